@@ -181,13 +181,16 @@ impl Shrinker {
     /// Sets one option after the other to the value of a quiet cluster.
     fn quieten(&mut self) {
         type Quiet = fn(&mut Options, &Options);
-        let quieter: [Quiet; 22] = [
+        let quieter: [Quiet; _] = [
             |options, _| options.loss = 0,
             |options, _| options.duplicate = 0,
             |options, _| options.tail = 0,
             |options, _| options.skew = 0,
             |options, _| options.turn = Range::micros(0, 0),
             |options, quiet| options.latency = quiet.latency,
+            |options, quiet| {
+                (options.regions, options.round_trip) = (quiet.regions, quiet.round_trip)
+            },
             |options, quiet| options.sync = quiet.sync,
             |options, quiet| options.run = quiet.run,
             |options, _| options.fails = 0,

@@ -85,6 +85,8 @@ scenarios! {
     restart_after_a_replaced_log_end,
     rules_of_runs,
     rules_through_outages,
+    servers_half_a_second_apart,
+    slow_network_recovers,
     snapshot_for_an_older_version,
     snapshot_receiver_dies,
     snapshot_sender_dies,
@@ -94,6 +96,7 @@ scenarios! {
     upgrade_held,
     upgrade_through_a_dead_leader,
     voters_change_behind_a_server,
+    votes_on_slow_disks,
     zone_changes_under_load,
 }
 

@@ -216,7 +216,7 @@ pub(crate) const KEYS: &[Key] = &[
         "Maximum time for a stop; runs that are still active are ended in time",
     ),
     built("profile", Kind::Text, "lan", "Timing of gossip: lan, wan or local"),
-    built("raft-multiplier", Kind::Number, "1", "Factor for all timeouts of Raft, 1 to 10"),
+    built("raft-multiplier", Kind::Number, "1", "Least factor for the timeouts of Raft, 1 to 10"),
     built(
         "upgrade-hold",
         Kind::Switch,

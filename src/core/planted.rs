@@ -67,6 +67,12 @@ faults! {
         DeadSinceTheLeadership = "dead-since-the-leadership",
         /// An agent starts what a leader has ordered that was deposed since.
         DeposedLeaderObeyed = "deposed-leader-obeyed",
+        /// Raft's timeouts do not follow the round trips between servers.
+        DistanceIgnored = "distance-ignored",
+        /// Elections that nobody wins are repeated with the same timeouts.
+        ElectionsNeverSlowDown = "elections-never-slow-down",
+        /// Raft's timeouts stay long after the network has recovered.
+        TimeoutsStayLong = "timeouts-stay-long",
         /// A start takes the end of its log for synced because it can read it and a sync succeeds.
         FailedSyncForgotten = "failed-sync-forgotten",
         /// A lost execution that turns out to have succeeded counts as an error and as a success.

@@ -455,6 +455,7 @@ fn log(event: &Event) {
         | Event::MemberLeft { .. }
         | Event::VotersChanged { .. }
         | Event::HistoryCaughtUp
+        | Event::TimeoutsChanged { .. }
         | Event::LevelRaised { .. }
         | Event::DiskFree => tracing::info!("{event}"),
         Event::NoLeader(_)

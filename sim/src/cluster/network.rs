@@ -32,6 +32,8 @@ struct Link {
 pub(crate) struct Net {
     count: usize,
     links: Vec<Link>,
+    /// Delay of each link between two regions.
+    distances: Vec<Duration>,
     latency: Range,
     loss: u32,
     duplicate: u32,
@@ -54,6 +56,9 @@ impl Net {
         Self {
             count,
             links: vec![Link::default(); count * count],
+            distances: (0..count * count)
+                .map(|at| options.distance(at / count, at % count))
+                .collect(),
             latency: options.latency,
             loss: options.loss,
             duplicate: options.duplicate,
@@ -111,7 +116,7 @@ impl Net {
         if self.draws.chance(loss) {
             return Fate::default();
         }
-        let mut by = self.link(from, to).lag;
+        let mut by = self.link(from, to).lag + self.distances[from * self.count + to];
         let longest = self.latency.to;
         if self.draws.chance(self.tail) {
             by += self.draws.span(Range::micros(longest, longest * TAIL_FACTOR));

@@ -135,6 +135,15 @@ impl From<Fault> for Detection {
             Fault::MoreLateThanTheMax => by(&["reasons"])
                 .plan_with("scenarios/late_runs_after_an_outage", 8..=10)
                 .seen_in(CRONCLAVE),
+            Fault::DistanceIgnored => by(&["writes", "progress"])
+                .plan("scenarios/servers_half_a_second_apart")
+                .seen_in(CRONCLAVE),
+            Fault::ElectionsNeverSlowDown => {
+                by(&["progress"]).plan("scenarios/votes_on_slow_disks").seen_in(CRONCLAVE)
+            }
+            Fault::TimeoutsStayLong => {
+                by(&["expectations"]).plan("scenarios/slow_network_recovers")
+            }
             Fault::NextInAnotherZone => by(&["next instants"]),
             // Only one seed in three has notifications.
             Fault::NoticeForgottenWhenSent => by(&["settles"]).drawn(3..=60),

@@ -109,8 +109,10 @@ const KINDS: [Kind; 30] = [
 pub fn generate(seed: u64) -> Plan {
     let mut options = Options::draw(seed);
     let incident = Incident::draw(&options, seed);
-    if let Some(incident) = incident {
-        incident.fit(&mut options);
+    match incident {
+        Some(incident) => incident.fit(&mut options),
+        // The steps of an incident are timed for one site.
+        None => options.draw_regions(),
     }
     let mut draft = Draft::new(options, seed);
     draft.break_things(incident);
@@ -394,7 +396,7 @@ impl Draft {
                 };
                 self.push(at, worse);
             }
-            at += CORE_HEALS * u32::from(self.options.raft_multiplier);
+            at += CORE_HEALS * self.options.slowness();
             // While a server replaces its lost earlier self, one more server is needed than that.
             // And a server whose log was cut waits for those that stay broken.
             let expect = match self.lost.is_empty() && !self.cuts {
@@ -405,7 +407,7 @@ impl Draft {
             at += WATCHED;
         }
         self.push(at, Action::HealAll);
-        at += CORE_HEALS * u32::from(self.options.raft_multiplier);
+        at += CORE_HEALS * self.options.slowness();
         let here = (0..self.options.servers).filter(|host| !self.left.contains(host));
         let here: Vec<Target> = here.map(Target::Host).collect();
         self.push(at, Action::Expect(Expect::Progress(here)));
@@ -427,7 +429,7 @@ impl Draft {
         here.iter().for_each(|host| self.push(down, Action::Kill(*host)));
         self.push(down, Action::Rest(NIGHT_REST));
         here.iter().for_each(|host| self.push(up, Action::Restart(*host)));
-        let at = up + CORE_HEALS * u32::from(self.options.raft_multiplier);
+        let at = up + CORE_HEALS * self.options.slowness();
         self.push(at, Action::Expect(Expect::Progress(here)));
         self.end = at + WATCHED;
     }

@@ -50,6 +50,10 @@ pub struct Options {
     pub raft_multiplier: u8,
     /// Duration of a packet's way.
     pub latency: Range,
+    /// Number of regions, over which the machines are spread in turn.
+    pub regions: usize,
+    /// Additional round trip between two regions, in milliseconds.
+    pub round_trip: u32,
     /// Number of lost packets in a million.
     pub loss: u32,
     /// Number of packets in a million that arrive twice.
@@ -122,6 +126,8 @@ impl Default for Options {
             spares: 0,
             raft_multiplier: 1,
             latency: Range::micros(200, 1_500),
+            regions: 1,
+            round_trip: 0,
             loss: 0,
             duplicate: 0,
             tail: 0,
@@ -247,6 +253,27 @@ impl Options {
         Self { clients: 1, jobs: 8, stock: 20, period: NIGHTLY, ..self }
     }
 
+    /// Spreads the machines of one seed in six over two or three regions. It uses a random stream
+    /// of its own.
+    pub(super) fn draw_regions(&mut self) {
+        let rng = &mut StdRng::seed_from_u64(self.seed ^ 0x7265_6769_6f6e_7321);
+        if rng.random_ratio(1, 6) {
+            self.regions = rng.random_range(2..=3);
+            self.round_trip = rng.random_range(20..=300);
+        }
+    }
+
+    /// Returns how much longer a packet between two machines takes because of their regions.
+    pub fn distance(&self, from: usize, to: usize) -> Duration {
+        let is_far = from % self.regions != to % self.regions;
+        Duration::from_micros(u64::from(self.round_trip) * 500) * u32::from(is_far)
+    }
+
+    /// Returns the factor for Raft's timeouts that servers reach at most while nothing is broken.
+    pub fn slowness(&self) -> u32 {
+        u32::from(self.raft_multiplier).max(self.round_trip.div_ceil(50).min(10))
+    }
+
     /// Returns whether a run has hours in which little happens.
     pub fn has_night(&self) -> bool {
         self.period >= NIGHTLY
@@ -264,6 +291,6 @@ impl Options {
 
     /// Returns the longest duration of an election with these options.
     pub fn election_max(&self) -> Duration {
-        Duration::from_millis(250) * u32::from(self.raft_multiplier)
+        Duration::from_millis(250) * self.slowness()
     }
 }

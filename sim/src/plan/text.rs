@@ -417,13 +417,15 @@ impl FromStr for Range {
 impl Options {
     /// Returns all options with their values, in the order in which they are printed.
     pub fn pairs(&self) -> Vec<(String, String)> {
-        let pairs: [(&str, &dyn fmt::Display); 32] = [
+        let pairs: [(&str, &dyn fmt::Display); _] = [
             ("seed", &self.seed),
             ("servers", &self.servers),
             ("agents", &self.agents),
             ("spares", &self.spares),
             ("raft-multiplier", &self.raft_multiplier),
             ("latency", &self.latency),
+            ("regions", &self.regions),
+            ("round-trip", &self.round_trip),
             ("loss", &self.loss),
             ("duplicate", &self.duplicate),
             ("tail", &self.tail),
@@ -468,6 +470,8 @@ impl Options {
             "spares" => self.spares = number(value).map_err(told)?,
             "raft-multiplier" => self.raft_multiplier = number(value).map_err(told)?,
             "latency" => self.latency = value.parse().map_err(told)?,
+            "regions" => self.regions = number(value).map_err(told)?,
+            "round-trip" => self.round_trip = number(value).map_err(told)?,
             "loss" => self.loss = number(value).map_err(told)?,
             "duplicate" => self.duplicate = number(value).map_err(told)?,
             "tail" => self.tail = number(value).map_err(told)?,
@@ -518,6 +522,9 @@ impl Plan {
             if value > 1_000_000 {
                 return Err(format!("{name} {value}: at most 1000000, parts in a million"));
             }
+        }
+        if options.regions == 0 || options.round_trip > 2_000 {
+            return Err("regions: at least 1; round-trip: at most 2000".to_owned());
         }
         if options.job_bytes > 500_000 {
             return Err("job-bytes: at most 500000".to_owned());
@@ -609,6 +616,8 @@ agents 2
 spares 1
 raft-multiplier 1
 latency 200..1500us
+regions 2
+round-trip 80
 loss 10
 duplicate 0
 tail 0

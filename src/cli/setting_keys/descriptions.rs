@@ -101,7 +101,8 @@ pub(super) const MORE: &[(&str, &str)] = &[
         "raft-multiplier",
         "With 1, a leader that does not answer is replaced within half a second, and one whose \
          process has ended at once. A higher value multiplies these times, and slow machines lose \
-         the leadership less often. Set the same value on all servers.",
+         the leadership less often. Set the same value on all servers. Servers that are far apart \
+         raise the factor by themselves.",
     ),
     ("upgrade-hold", "New features wait while a server has this setting. See compatibility.md."),
     (

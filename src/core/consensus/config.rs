@@ -6,12 +6,15 @@ use openraft::{Config, SnapshotPolicy};
 
 use crate::id::NodeId;
 
+/// Greatest factor for the times of Raft. With it a leader sends one heartbeat a second.
+pub const MULTIPLIER_MAX: u32 = 10;
+
 /// Settings of an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineConfig {
     /// Id of this node.
     pub id: NodeId,
-    /// Factor for all times, from 1 to 10.
+    /// Least factor for all times, from 1 to 10.
     pub multiplier: u32,
     /// Interval between a leader's heartbeats.
     pub heartbeat: Duration,
@@ -82,7 +85,7 @@ impl EngineConfig {
         let millis = |duration: Duration| {
             u64::try_from((duration * self.multiplier).as_millis()).unwrap_or(u64::MAX)
         };
-        if !(1..=10).contains(&self.multiplier) {
+        if !(1..=MULTIPLIER_MAX).contains(&self.multiplier) {
             return Err(BootError::Config(format!(
                 "raft-multiplier {} is not valid: expected 1 to 10",
                 self.multiplier

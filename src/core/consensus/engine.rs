@@ -14,7 +14,7 @@ use openraft::rt::{MpscReceiver as _, WatchReceiver as _};
 use openraft::{ChangeMembers, Config, RaftMetrics, ReadPolicy};
 
 use super::channels::{lock, mpsc, watch};
-use super::config::{BootError, EngineConfig};
+use super::config::{BootError, EngineConfig, MULTIPLIER_MAX};
 use super::durable_position::{Footing, Promise};
 use super::effect::{Change, ChangeError, Effect, Effects, NotLeader, ProposeError};
 use super::fast_election::Campaign;
@@ -51,6 +51,8 @@ pub(crate) type Raft<M> = Arc<openraft::Raft<TypeConfig, StateMachine<M>>>;
 pub struct Engine<M: Machine> {
     pub(crate) config: EngineConfig,
     raft_config: Arc<Config>,
+    /// Present factor for all times: that of `config`, or more.
+    pub(crate) multiplier: u32,
     pub(crate) host: Host,
     pub(crate) raft_tasks: RaftTasks<M>,
     pub(crate) net: Net,
@@ -138,7 +140,7 @@ pub(crate) enum Time {
     Ticks,
     /// Not at all until this time, or until something happens.
     Rests(Option<Mono>),
-    /// By this engine: the server is the leader, and its next heartbeats are due at this time.
+    /// By this engine: the server is the leader, and sent its last heartbeats at this time.
     Beats(Mono),
 }
 
@@ -198,6 +200,7 @@ impl<M: Machine> Engine<M> {
         };
         let net = Net::new(config.id, host.draw(), limits, tasks.clone());
         let mut engine = Self {
+            multiplier: config.multiplier,
             config,
             raft_config,
             host,
@@ -386,6 +389,24 @@ impl<M: Machine> Engine<M> {
     pub(crate) fn set_now(&mut self, now: Mono) {
         self.now = self.now.max(now);
         self.host.set_now(self.now);
+    }
+
+    /// Changes the factor for all times, also for timers that are running. Returns whether it was
+    /// another one before.
+    pub fn set_multiplier(&mut self, now: Mono, multiplier: u32) -> bool {
+        let multiplier = multiplier.clamp(self.config.multiplier, MULTIPLIER_MAX);
+        if multiplier == self.multiplier {
+            return false;
+        }
+        self.set_now(now);
+        self.host.set_speed(self.now, self.config.multiplier, multiplier);
+        (self.multiplier, self.quiet_at) = (multiplier, None);
+        true
+    }
+
+    /// Returns how long an answer of a follower or a quorum stays valid at the present factor.
+    pub fn lease(&self) -> Duration {
+        self.config.election_max * self.multiplier
     }
 
     /// Processes everything that has arrived, up to `now`.

@@ -49,6 +49,7 @@ mod rescue;
 pub(crate) mod runtime;
 mod sending;
 mod serve;
+mod slow_clock;
 mod snapshots;
 mod state_machine;
 mod status;
@@ -57,7 +58,7 @@ pub(crate) mod types;
 mod uncertain_tail;
 mod upkeep;
 
-pub use config::{BootError, EngineConfig, LogBounds};
+pub use config::{BootError, EngineConfig, LogBounds, MULTIPLIER_MAX};
 pub use content::Content;
 pub use durable_position::{Footing, Promise};
 pub use effect::{Change, ChangeError, Effect, NotLeader, ProposeError, TransferError};

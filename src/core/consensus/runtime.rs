@@ -30,6 +30,7 @@ use openraft::OptionalSend;
 use openraft::rt;
 
 use super::channels::{self, lock, oneshot};
+use super::slow_clock::SlowClock;
 use crate::time::Mono;
 
 /// The waker id of the future that is passed to `block_on`, which is not a task.
@@ -55,12 +56,25 @@ struct Shared {
 struct State {
     now: Instant,
     limit: Instant,
+    clock: SlowClock,
     tasks: BTreeMap<u64, (Option<Task>, Arc<TaskWaker>)>,
     next_task: u64,
     timers: BTreeMap<(Instant, u64), Waker>,
     next_timer: u64,
     seed: u64,
     draws: u64,
+}
+
+impl State {
+    /// Returns what the host's clock shows at the node's time `at`.
+    fn instant(&self, at: Mono) -> Instant {
+        Instant(self.clock.slow(at.as_micros().saturating_mul(1_000)))
+    }
+
+    /// Returns the node's time at which a timer with this deadline is due.
+    fn due(&self, deadline: Instant) -> Mono {
+        Mono::from_micros(self.clock.real(deadline.0).div_ceil(1_000))
+    }
 }
 
 struct TaskWaker {
@@ -87,6 +101,7 @@ impl Host {
         let state = State {
             now: Instant(0),
             limit: Instant(0),
+            clock: SlowClock::new(),
             tasks: BTreeMap::new(),
             next_task: MAIN + 1,
             timers: BTreeMap::new(),
@@ -107,9 +122,26 @@ impl Host {
     /// Sets the clock, which never goes back.
     pub(crate) fn set_now(&self, now: Mono) {
         let mut state = lock(&self.shared.state);
-        let now = Instant::from(now);
+        let now = state.instant(now);
         state.now = state.now.max(now);
         state.limit = state.limit.max(now + Duration::from_micros(1));
+    }
+
+    /// Lets the clock run at `ticks / per` of the node's from `now` on.
+    pub(crate) fn set_speed(&self, now: Mono, ticks: u32, per: u32) {
+        let now = now.as_micros().saturating_mul(1_000);
+        lock(&self.shared.state).clock.set_speed(now, ticks, per);
+    }
+
+    /// Returns the node's time at which the host's clock showed `at`.
+    pub(crate) fn mono(&self, at: Instant) -> Mono {
+        Mono::from_micros(lock(&self.shared.state).clock.real(at.0) / 1_000)
+    }
+
+    /// Returns the node's time at which the host's clock has advanced by `time` since `since`.
+    pub(crate) fn after(&self, since: Mono, time: Duration) -> Mono {
+        let state = lock(&self.shared.state);
+        state.due(state.instant(since) + time)
     }
 
     /// Adds a task.
@@ -130,7 +162,7 @@ impl Host {
     /// Returns the earliest deadline of all timers.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
         let state = lock(&self.shared.state);
-        state.timers.keys().next().map(|(deadline, _)| deadline.round_up())
+        state.timers.keys().next().map(|(deadline, _)| state.due(*deadline))
     }
 
     /// Drops every task. The host must be entered.
@@ -268,23 +300,6 @@ impl fmt::Debug for Host {
 /// display of an instant reads the system clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(u64);
-
-impl Instant {
-    /// Returns this time in microseconds, rounded down.
-    pub(crate) fn round_down(self) -> Mono {
-        Mono::from_micros(self.0 / 1_000)
-    }
-
-    fn round_up(self) -> Mono {
-        Mono::from_micros(self.0.div_ceil(1_000))
-    }
-}
-
-impl From<Mono> for Instant {
-    fn from(mono: Mono) -> Self {
-        Self(mono.as_micros().saturating_mul(1_000))
-    }
-}
 
 fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
@@ -533,9 +548,9 @@ impl rt::AsyncRuntime for Host {
             if main.queued.load(Ordering::Relaxed) || self.shared.poll_next() {
                 continue;
             }
-            let next = lock(&self.shared.state).timers.keys().next().map(|(deadline, _)| *deadline);
+            let next = self.next_deadline();
             let next = next.expect("a future that is blocked on waits for something that comes");
-            self.set_now(next.round_up());
+            self.set_now(next);
             self.shared.fire_within_limit();
         };
         drop(entered);

@@ -33,7 +33,6 @@ use crate::codec::record::{Doubt, Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
 use crate::id::{LogIndex, NodeId, Term, WriteId};
 use crate::planted::{Fault, is_planted};
-use crate::time::Mono;
 
 /// Number of packs that together hold as many bytes as the uncompressed part of the log.
 const PACKS: u64 = 128;
@@ -262,11 +261,11 @@ impl LogStore {
     }
 
     /// Returns the time of the oldest write that is not durable yet.
-    pub(crate) fn oldest_unsynced(&self) -> Option<Mono> {
+    pub(crate) fn oldest_unsynced(&self) -> Option<Instant> {
         let inner = lock(&self.inner);
         let under_way = inner.under_way.as_ref().map(|(_, group)| group.since);
         let open = (!inner.open.records.is_empty()).then_some(inner.open.since);
-        under_way.or(open).map(Instant::round_down)
+        under_way.or(open)
     }
 
     /// Returns whether every write is durable.

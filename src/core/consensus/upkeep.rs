@@ -14,6 +14,7 @@ use super::engine::{Engine, Raft, RaftTasks, Time};
 use super::fast_election::Campaign;
 use super::machine::Machine;
 use super::reading::{Members, Reading};
+use super::runtime::Host;
 use super::status::{Follower, Role, Status};
 use super::types::{LogId, index_of};
 use crate::id::{LogIndex, NodeId, Term};
@@ -63,7 +64,7 @@ impl<M: Machine> Engine<M> {
     pub fn transfer(&mut self, to: NodeId) -> Result<(), TransferError> {
         self.check_transfer(to)?;
         let Some(raft) = self.raft() else { return Err(TransferError::NotLeader) };
-        let deadline = self.now + self.config.lease() * 2;
+        let deadline = self.now + self.lease() * 2;
         self.upkeep.transfer = Some((self.status.term, deadline));
         self.quiet_at = None;
         let _entered = self.host.enter();
@@ -95,7 +96,7 @@ impl<M: Machine> Engine<M> {
     /// Returns how recently a peer must have answered to count as reachable. Followers acknowledge
     /// heartbeats, which are rare if Raft's times are multiplied.
     fn ack_max(&self) -> Duration {
-        TRANSFER_ACK_MAX.max(self.config.heartbeat * self.config.multiplier * 4)
+        TRANSFER_ACK_MAX.max(self.config.heartbeat * self.multiplier * 4)
     }
 
     fn is_reachable(&self, peer: NodeId) -> bool {
@@ -133,7 +134,7 @@ impl<M: Machine> Engine<M> {
         let leads = reading.state == ServerState::Leader;
         let has_others = reading.members.all.len() > 1;
         let heard = self.heard.filter(|(peer, _)| reading.current_leader == Some(*peer));
-        let until = heard.map(|(_, at)| at + self.config.lease());
+        let until = heard.map(|(_, at)| self.lease_end(at));
         let until = until.filter(|until| self.now < *until);
         let is_alone = reading.members.votes_alone(self.config.id);
         let time = match (leads, until) {
@@ -149,16 +150,31 @@ impl<M: Machine> Engine<M> {
         self.upkeep.time = time;
     }
 
-    /// Triggers the leader's heartbeats if they are due. Returns the time of the next ones.
+    /// Triggers the leader's heartbeats if they are due. Returns the time of the last ones.
     fn beat(&self, raft: &Raft<M>) -> Mono {
         if let Time::Beats(at) = self.upkeep.time
-            && self.now < at
+            && self.now < self.beat_after(at)
         {
             return at;
         }
         // They are sent at once, unless openraft's queue is full: then they are late.
         drop(raft.trigger().heartbeat().now_or_never());
-        self.now + self.config.heartbeat * self.config.multiplier
+        self.now
+    }
+
+    /// Returns when the heartbeats after those of `last` are due.
+    fn beat_after(&self, last: Mono) -> Mono {
+        self.host.after(last, self.config.heartbeat * self.config.multiplier)
+    }
+
+    /// Returns the end of a lease that began at `since`, as openraft sees it.
+    fn lease_end(&self, since: Mono) -> Mono {
+        self.host.after(since, self.config.lease())
+    }
+
+    /// Returns the time of the oldest write that is not durable yet.
+    fn unsynced_since(&self) -> Option<Mono> {
+        self.store.oldest_unsynced().map(|at| self.host.mono(at))
     }
 
     /// Returns when [`Engine::run`] has to be called for work that openraft's clock does not
@@ -167,7 +183,7 @@ impl<M: Machine> Engine<M> {
         let beat = match self.upkeep.time {
             Time::Ticks => None,
             Time::Rests(until) => until,
-            Time::Beats(at) => Some(at),
+            Time::Beats(at) => Some(self.beat_after(at)),
         };
         beat.into_iter().chain(self.campaign.map(|campaign| campaign.at())).min()
     }
@@ -239,8 +255,7 @@ impl<M: Machine> Engine<M> {
 
     fn hand_over_slow_disk(&mut self, reading: &Reading) {
         let is_slow = self
-            .store
-            .oldest_unsynced()
+            .unsynced_since()
             .is_some_and(|since| self.now.saturating_since(since) > UNSYNCED_MAX);
         let is_leader = reading.state == ServerState::Leader;
         let is_due = is_slow && is_leader && !self.upkeep.is_disk_full;
@@ -315,7 +330,7 @@ impl<M: Machine> Engine<M> {
         };
         let leader = self.live_leader(&reading);
         let store = &self.store;
-        let stored = (store.oldest_unsynced(), store.bytes(), store.is_fresh(), store.doubt());
+        let stored = (self.unsynced_since(), store.bytes(), store.is_fresh(), store.doubt());
         let known = &self.status;
         let was = (known.unsynced_since, known.log_bytes, known.is_fresh, known.doubt);
         let is_same = self.status_of.as_ref().is_some_and(|of| Arc::ptr_eq(of, &reading));
@@ -344,7 +359,7 @@ impl<M: Machine> Engine<M> {
             applied: log(&reading.last_applied),
             snapshot: log(&reading.snapshot),
             purged: log(&reading.purged),
-            followers: followers(&reading),
+            followers: followers(&reading, &self.host),
             unsynced_since,
             log_bytes,
             is_fresh,
@@ -376,8 +391,7 @@ impl<M: Machine> Engine<M> {
             drop(raft.handle_transfer_leader(TransferLeaderRequest::new(vote, peer, None)).await);
         });
         let is_connected = |voter| self.net.is_connected(voter);
-        let multiplier = self.config.multiplier;
-        self.campaign = Some(Campaign::new(self.now, me, &voters, is_connected, multiplier));
+        self.campaign = Some(Campaign::new(self.now, me, &voters, is_connected, self.multiplier));
     }
 
     /// Asks the other voters for their votes if the time of an early election has come.
@@ -402,7 +416,7 @@ impl<M: Machine> Engine<M> {
     /// nothing could be written.
     pub fn hears(&self, peer: NodeId) -> bool {
         let heard = self.heard.filter(|(leader, _)| *leader == peer);
-        heard.is_some_and(|(_, at)| self.now.saturating_since(at) < self.config.lease())
+        heard.is_some_and(|(_, at)| self.now < self.lease_end(at))
     }
 
     /// Returns the leader, if it is known to be alive.
@@ -414,14 +428,13 @@ impl<M: Machine> Engine<M> {
         let seen = if reading.membership_config.voter_ids().eq([leader]) {
             Some(self.now)
         } else {
-            reading.last_quorum_acked.map(|at| at.into_inner().round_down())
+            reading.last_quorum_acked.map(|at| self.host.mono(at.into_inner()))
         };
-        let lease = self.config.lease();
-        seen.is_some_and(|at| self.now.saturating_since(at) < lease).then_some(leader)
+        seen.is_some_and(|at| self.now < self.lease_end(at)).then_some(leader)
     }
 }
 
-fn followers(reading: &Reading) -> std::collections::BTreeMap<NodeId, Follower> {
+fn followers(reading: &Reading, host: &Host) -> std::collections::BTreeMap<NodeId, Follower> {
     let (Some(matched), Some(acked)) = (&reading.replication, &reading.heartbeat) else {
         return std::collections::BTreeMap::new();
     };
@@ -429,7 +442,7 @@ fn followers(reading: &Reading) -> std::collections::BTreeMap<NodeId, Follower> 
         .iter()
         .map(|(id, matched)| {
             let acked = acked.get(id).copied().flatten();
-            let acked = acked.map(|at| at.into_inner().round_down());
+            let acked = acked.map(|at| host.mono(at.into_inner()));
             (*id, Follower { matched: matched.as_ref().map(index_of), acked })
         })
         .collect()

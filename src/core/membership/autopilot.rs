@@ -223,6 +223,11 @@ impl Autopilot {
         Self { lease, ..self }
     }
 
+    /// Changes the length of the leader's lease.
+    pub fn set_lease(&mut self, lease: Duration) {
+        self.lease = lease;
+    }
+
     /// Returns the next step, or `None` if nothing needs to change or the change must wait.
     pub fn next_step(&mut self, now: Mono, view: &View<'_>) -> Option<Step> {
         self.set_bars(view);

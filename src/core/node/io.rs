@@ -422,6 +422,13 @@ pub enum Event {
         /// The program version that raised it.
         by: String,
     },
+    /// This server has adapted Raft's timeouts to the network.
+    TimeoutsChanged {
+        /// The new factor for all timeouts.
+        multiplier: u32,
+        /// The longest round trip from this server to another one.
+        round_trip: Duration,
+    },
     /// A setting has no effect, or not the effect that an operator may expect; the text says which.
     SettingNotice(String),
     /// The clocks of a quorum agreed on another time, and this leader has set the cluster's clock
@@ -509,6 +516,12 @@ impl fmt::Display for Event {
             Self::AccessKnown(access) => {
                 write!(f, "the cluster has {} tokens", access.tokens.len())
             }
+            Self::TimeoutsChanged { multiplier, round_trip } => write!(
+                f,
+                "the factor for Raft's timeouts is now {multiplier}; the longest round trip from \
+                 here to another server is {} ms",
+                round_trip.as_millis()
+            ),
             Self::HistoryCaughtUp => f.write_str("the execution history has caught up"),
             Self::LevelRaised { level, by } => write!(
                 f,

@@ -26,6 +26,7 @@ impl Node {
         while let Some(input) = self.inputs.pop_front() {
             self.on_input(input);
         }
+        self.adapt_timeouts();
         for _ in 0..ROUNDS_MAX {
             if self.lifecycle.is_over() || !self.round() {
                 break;
@@ -123,6 +124,15 @@ impl Node {
             } else {
                 return;
             }
+        }
+    }
+
+    fn adapt_timeouts(&mut self) {
+        let now = self.now.mono;
+        let multiplier = self.peers.choose_multiplier(now);
+        if !self.lifecycle.is_over() && self.replica.set_multiplier(now, multiplier) {
+            let round_trip = self.peers.round_trip(now);
+            self.event(Event::TimeoutsChanged { multiplier, round_trip });
         }
     }
 

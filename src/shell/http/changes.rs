@@ -91,6 +91,7 @@ pub(super) fn about(event: &Event) -> Option<&JobName> {
         | Event::Launching(_)
         | Event::HistoryBehind { .. }
         | Event::HistoryCaughtUp
+        | Event::TimeoutsChanged { .. }
         | Event::LevelRaised { .. }
         | Event::SettingNotice(_)
         | Event::AccessKnown(_)

@@ -157,6 +157,7 @@ fn shown(event: &Event) -> Option<(&'static str, Value)> {
         | Event::DiskFree
         | Event::HistoryBehind { .. }
         | Event::HistoryCaughtUp
+        | Event::TimeoutsChanged { .. }
         | Event::LevelRaised { .. }
         | Event::SettingNotice(_)
         | Event::ClockSet { .. } => ("notice", json!({})),

@@ -208,6 +208,7 @@ impl ClusterSituations {
     pub(crate) fn on_event(&mut self, event: &Event) {
         match event {
             Event::DiskFull(_) => self.note(Situation::DiskFull),
+            Event::TimeoutsChanged { .. } => self.note(Situation::TimeoutsChanged),
             Event::ClockOff { .. } => self.note(Situation::ClockOff),
             Event::Settled { .. } => self.note(Situation::DoubtSettled),
             Event::LeadershipWon(term) => {

@@ -42,6 +42,8 @@ situations! {
     BeyondToleratedHeld = "one fault too many held 10 s",
     /// A leader crashed during a write to its disk.
     LeaderCrashUnsynced = "leader crash with unsynced tail",
+    /// A server adapted Raft's timeouts to the network.
+    TimeoutsChanged = "timeouts adapted",
     /// A leader crashed.
     LeaderCrash = "leader crash",
     /// A leader was restarted before its lease was over, and got a read in that time.

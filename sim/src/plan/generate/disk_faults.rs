@@ -111,7 +111,7 @@ impl Draft {
     /// it, and are cut off during that write.
     fn forget_once(&mut self, quorum: usize) {
         let servers = self.options.servers;
-        let slowness = u32::from(self.options.raft_multiplier);
+        let slowness = self.options.slowness();
         let blocks = |cut: usize| {
             let block = |from: usize, to: usize| (from..to).map(Target::After).collect();
             Action::Partition(vec![block(0, cut), block(cut, servers)])

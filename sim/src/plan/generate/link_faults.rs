@@ -122,7 +122,7 @@ impl Draft {
         let count = self.rng.random_range(20..=150);
         let burst_at = at + self.millis(5, 60);
         self.push(burst_at, Action::Burst(leader, count));
-        let elected_at = at + self.millis(700, 2_000) * u32::from(self.options.raft_multiplier);
+        let elected_at = at + self.millis(700, 2_000) * self.options.slowness();
         if self.rng.random_ratio(1, 2) {
             let count = self.rng.random_range(10..=150);
             self.push(elected_at, Action::Burst(next, count));

@@ -120,7 +120,7 @@ impl Draft {
     /// Delays a leader's orders to an agent until another leader is elected.
     fn late_orders(&mut self, agent: usize, at: Duration) {
         let (leader, agent, at) = (Target::After(0), Target::Host(agent), at.max(FOUNDED));
-        let lag = self.millis(1_000, 2_000) * u32::from(self.options.raft_multiplier);
+        let lag = self.millis(1_000, 2_000) * self.options.slowness();
         self.push(at, Action::Mark);
         self.push(at, Action::Lag(leader, agent, lag));
         let cut_at = at + lag + self.millis(0, 1_000);

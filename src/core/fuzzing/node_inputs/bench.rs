@@ -426,7 +426,7 @@ impl Bench {
 
     /// The peer sends messages.
     pub(super) fn say(&mut self, place: usize, wall: Wall, messages: Vec<Message>) {
-        self.frame(place, encode(&Envelope { wall, messages }));
+        self.frame(place, encode(&Envelope { wall, messages, stamp: None }));
     }
 
     /// The peer sends a frame.

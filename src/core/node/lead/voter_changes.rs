@@ -14,7 +14,6 @@ use crate::membership::autopilot::{
 };
 use crate::node::config::NodeConfig;
 use crate::node::peers::message::{Message, Watch};
-use crate::node::replica::engine_config;
 use crate::node::request::REQUEST_TIMEOUT;
 use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
@@ -48,10 +47,9 @@ struct Leaver {
 
 impl VoterChanges {
     pub(super) fn new(now: Mono, config: &NodeConfig) -> Self {
-        let lease = engine_config(config).lease();
         Self {
             since: now,
-            autopilot: Autopilot::new(config.dead_server_grace).with_lease(lease),
+            autopilot: Autopilot::new(config.dead_server_grace),
             leaving: BTreeMap::new(),
             removals: BTreeMap::new(),
             is_changing: false,
@@ -176,6 +174,9 @@ impl Lead {
         let now = context.now.mono;
         if let Some(Leading { voter_changes, .. }) = &mut self.leading {
             voter_changes.forget_overdue(now);
+            if let Some(engine) = context.replica.engine() {
+                voter_changes.autopilot.set_lease(engine.lease());
+            }
         }
         self.answer_removals(context);
         self.refuse_leavers(context);

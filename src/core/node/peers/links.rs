@@ -26,6 +26,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::message::{Envelope, Hello, Message};
+use super::pace::Pace;
 use crate::codec::frame::{FRAME_LEN_MAX, Lane};
 use crate::codec::{decode, encode};
 use crate::consensus::{Footing, Promise, Standing};
@@ -185,6 +186,7 @@ pub(super) struct Links {
     outgoing: BTreeMap<(SessionId, Lane), Vec<Message>>,
     version: u64,
     outputs: Vec<Output>,
+    pub(super) pace: Pace,
 }
 
 impl Links {
@@ -202,6 +204,7 @@ impl Links {
             outgoing: BTreeMap::new(),
             version: 0,
             outputs: Vec::new(),
+            pace: Pace::default(),
         }
     }
 
@@ -268,11 +271,15 @@ impl Links {
         }
     }
 
+    /// Returns whether the other side is a server, or has not sent its Hello yet.
+    fn may_be_server(&self, session: SessionId) -> bool {
+        let peer = self.sessions.get(&session).and_then(|entry| self.peers.get(&entry.peer?));
+        peer.is_none_or(|peer| peer.hello.server)
+    }
+
     fn say_to_servers(&mut self, message: &Message) {
-        // A node that has not sent its Hello may be a server. It has got this node's Hello before.
-        let is_agent = |id: NodeId| self.peers.get(&id).is_some_and(|peer| !peer.hello.server);
-        let open = self.sessions.iter().filter(|(_, entry)| !entry.peer.is_some_and(is_agent));
-        let open: Vec<SessionId> = open.map(|(&session, _)| session).collect();
+        let open = self.sessions.keys().copied();
+        let open: Vec<SessionId> = open.filter(|session| self.may_be_server(*session)).collect();
         for session in open {
             self.say(session, message.clone());
         }
@@ -375,6 +382,7 @@ impl Links {
         let Some(ended) = self.sessions.remove(&session) else { return Vec::new() };
         self.version += 1;
         self.outgoing.retain(|(id, _), _| *id != session);
+        self.pace.forget(session);
         let dialed =
             self.dials.iter().filter(|(_, dial)| dial.state == DialState::Connected(session));
         let dialed: Vec<NodeId> = dialed.map(|(&id, _)| id).collect();
@@ -451,6 +459,10 @@ impl Links {
                     return events;
                 }
             }
+        }
+        let has_greeted = self.sessions.get(&session).is_some_and(|entry| entry.peer.is_some());
+        if has_greeted && self.may_be_server(session) {
+            self.pace.on_frame(now, session, envelope.stamp);
         }
         events
     }
@@ -732,7 +744,9 @@ impl Links {
     pub(super) fn flush(&mut self, now: Now) -> Vec<Output> {
         let mut outputs = Vec::new();
         for ((session, lane), messages) in std::mem::take(&mut self.outgoing) {
-            for payload in frames(now.wall, messages) {
+            let is_timed = lane == Lane::Control && self.me.server && self.may_be_server(session);
+            let stamp = is_timed.then(|| self.pace.stamp(now.mono, session));
+            for payload in frames(Envelope { wall: now.wall, messages, stamp }) {
                 outputs.push(Output::Send { session, lane, payload });
             }
         }
@@ -742,15 +756,15 @@ impl Links {
 }
 
 /// Encodes the messages as one frame, or as several if they are too long.
-fn frames(wall: Wall, messages: Vec<Message>) -> Vec<bytes::Bytes> {
-    let mut envelope = Envelope { wall, messages };
+fn frames(mut envelope: Envelope) -> Vec<bytes::Bytes> {
     let whole = encode(&envelope);
     if whole.len() <= FRAME_LEN_SOFT || envelope.messages.len() < 2 {
         return vec![whole];
     }
     let rest = envelope.messages.split_off(envelope.messages.len() / 2);
-    let mut halves = frames(wall, envelope.messages);
-    halves.extend(frames(wall, rest));
+    let rest = Envelope { messages: rest, ..envelope };
+    let mut halves = frames(envelope);
+    halves.extend(frames(rest));
     halves
 }
 

@@ -23,6 +23,21 @@ pub struct Envelope {
     pub wall: Wall,
     /// The messages.
     pub messages: Vec<Message>,
+    /// Measures the round trip. Only between servers and in the lane for control messages. Older
+    /// versions do not send it.
+    #[serde(default, rename = "stamp@2")]
+    pub stamp: Option<Stamp>,
+}
+
+/// Times from which the receiver calculates the round trip, in microseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    /// The sender's monotonic clock.
+    pub sent: u64,
+    /// `sent` of the last stamp that the sender has received, and how long ago that arrived.
+    pub echo: Option<(u64, u64)>,
+    /// The least factor for Raft's timeouts that the sender asks for.
+    pub multiplier: u32,
 }
 
 /// A message from one node to another.

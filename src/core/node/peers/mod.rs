@@ -6,6 +6,7 @@
 //! | [`Roster`] | live nodes, by gossip |
 //! | [`founding`] | the founding of a cluster |
 //! | [`leadership`] | the current leader, and what is missing without one |
+//! | [`pace`] | round trips between servers, and the factor for Raft's timeouts |
 //! | [`foreign_clusters`] | nodes of other clusters |
 //! | [`members`], [`observed`] | answers to users about the other nodes |
 //!
@@ -20,6 +21,7 @@ mod links;
 mod members;
 pub mod message;
 mod observed;
+mod pace;
 pub mod problems;
 #[cfg(test)]
 pub(in crate::node) mod tests;
@@ -349,6 +351,16 @@ impl Peers {
             self.footing_at = now + FOOTING_EVERY;
             self.links.send_footing(engine.footing());
         }
+    }
+
+    /// Returns the factor for Raft's timeouts that suits the network now.
+    pub(super) fn choose_multiplier(&mut self, now: Mono) -> u32 {
+        self.links.pace.choose(now, &self.raft, self.config.raft_multiplier.into())
+    }
+
+    /// Returns the longest round trip to another server.
+    pub(super) fn round_trip(&self, now: Mono) -> Duration {
+        self.links.pace.round_trip(now)
     }
 
     fn on_voters(&mut self) {

@@ -42,7 +42,7 @@ pub(in crate::node) fn meet(
     peers.on_connected(NOW, SessionId(session), None, remote);
     let hello = [Message::Hello(Box::new(hello))];
     let messages = hello.into_iter().chain(messages.iter().cloned()).collect();
-    let payload = encode(&Envelope { wall: Wall::EPOCH, messages });
+    let payload = encode(&Envelope { wall: Wall::EPOCH, messages, stamp: None });
     peers.on_frame(NOW, SessionId(session), &payload, &Replica::default());
     id
 }

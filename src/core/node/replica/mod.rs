@@ -68,7 +68,7 @@ pub(super) struct Known {
 }
 
 /// Returns the settings of the Raft engine.
-pub(super) fn engine_config(config: &NodeConfig) -> EngineConfig {
+fn engine_config(config: &NodeConfig) -> EngineConfig {
     let multiplier = u32::from(config.raft_multiplier);
     EngineConfig { multiplier, log: config.log, ..EngineConfig::new(config.id()) }
 }
@@ -188,6 +188,11 @@ impl Replica {
         let admitted = boot.flatten().map(|boot| Admitted { boot, addr: addr() });
         let promise = self.engine.as_ref().and_then(|engine| engine.promise_of(id));
         Known { admitted, promise }
+    }
+
+    /// Sets the factor for Raft's timeouts. Returns whether it was another one before.
+    pub(super) fn set_multiplier(&mut self, now: Mono, multiplier: u32) -> bool {
+        self.engine.as_mut().is_some_and(|engine| engine.set_multiplier(now, multiplier))
     }
 
     /// Runs the engine up to `now`. Returns what is new; `None` on an agent.

@@ -29,7 +29,8 @@ impl Bench {
     }
 
     fn hear(&mut self, session: SessionId, message: Message) {
-        let payload = encode(&Envelope { wall: self.now.wall, messages: vec![message] });
+        let payload =
+            encode(&Envelope { wall: self.now.wall, messages: vec![message], stamp: None });
         self.input(Input::Frame { session, payload });
     }
 
