@@ -97,6 +97,7 @@ scenarios! {
     upgrade_through_a_dead_leader,
     voters_change_behind_a_server,
     votes_on_slow_disks,
+    writes_repeated_after_a_lost_answer,
     zone_changes_under_load,
 }
 

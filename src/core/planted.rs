@@ -61,6 +61,10 @@ faults! {
         ChildOpenedTwice = "child-opened-twice",
         /// The clocks of agents count for the cluster's clock, as those of voters do.
         ClocksOfAgentsCount = "clocks-of-agents-count",
+        /// A toggle or a manual run is rejected because another write came just before it.
+        ConflictOfTheLeader = "conflict-of-the-leader",
+        /// A repeated save is answered with the job that another client has saved since.
+        LaterValueAnswered = "later-value-answered",
         /// A run is assigned to any node that the leader remembers, also to a dead one.
         DeadNodeChosen = "dead-node-chosen",
         /// A server that is back with a new incarnation counts as dead since the leader's election.

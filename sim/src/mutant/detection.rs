@@ -144,6 +144,12 @@ impl From<Fault> for Detection {
             Fault::TimeoutsStayLong => {
                 by(&["expectations"]).plan("scenarios/slow_network_recovers")
             }
+            Fault::ConflictOfTheLeader => {
+                by(&["durability"]).plan("scenarios/one_job_of_many_clients").seen_in(CRONCLAVE)
+            }
+            Fault::LaterValueAnswered => by(&["durability"])
+                .plan_with("scenarios/writes_repeated_after_a_lost_answer", 1..=5)
+                .seen_in(CRONCLAVE),
             Fault::NextInAnotherZone => by(&["next instants"]),
             // Only one seed in three has notifications.
             Fault::NoticeForgottenWhenSent => by(&["settles"]).drawn(3..=60),

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use crate::history::change::Change;
 use crate::id::{LogIndex, NodeName};
 use crate::jobs::execution::Outcome;
+use crate::jobs::job::Job;
+use crate::planted::{Fault, is_planted};
 use crate::state::command::{Command, Stamped};
-use crate::state::command_properties::ChangedJobs;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::state::turn::Turn;
@@ -131,20 +132,20 @@ impl State {
         done.unwrap_or_else(Applied::Rejected)
     }
 
-    /// Returns the result of a write that was applied before, with the job as it is now.
+    /// Returns the result of a write that was applied before. It has a job only if that still is as
+    /// the write has left it: a client must not be shown the later change of another one.
     fn repeat(&self, command: &Command, answer: Answer) -> Applied {
-        let name = match command.changed_jobs() {
-            Some(ChangedJobs::Saved(name)) => Some(name),
-            Some(ChangedJobs::Deleted(_) | ChangedJobs::DeletedWithChildren(_)) | None => None,
-        };
-        let job = name.and_then(|name| self.jobs.get(name)).cloned();
-        match (answer, job) {
-            (Answer::Put { created }, Some(job)) => Applied::Put { job, created },
-            (Answer::Toggled, Some(job)) => Applied::Toggled(job),
-            (Answer::Claimed(claims), _) => Applied::Claimed(claims),
-            (Answer::Rejected(reject), _) => Applied::Rejected(reject),
-            (Answer::Put { .. } | Answer::Toggled, None) => Applied::Repeated,
-            (Answer::Deleted | Answer::Other, _) => Applied::Repeated,
+        match answer {
+            Answer::Put { created } => {
+                let Command::PutJob { spec, .. } = command else { return Applied::Repeated };
+                let is_same =
+                    |job: &&Arc<Job>| job.spec == *spec || is_planted(Fault::LaterValueAnswered);
+                let job = self.jobs.get(&spec.name).filter(is_same).cloned();
+                job.map_or(Applied::Repeated, |job| Applied::Put { job, created })
+            }
+            Answer::Claimed(claims) => Applied::Claimed(claims),
+            Answer::Rejected(reject) => Applied::Rejected(reject),
+            Answer::Toggled | Answer::Deleted | Answer::Other => Applied::Repeated,
         }
     }
 

@@ -41,7 +41,7 @@ pub enum Applied {
     },
     /// The command changed nothing.
     Rejected(Reject),
-    /// The command was applied before, and its job has been deleted since.
+    /// The command was applied before, and its result is no longer known in full.
     Repeated,
     /// The cluster's clock is set.
     ClockSet {
@@ -57,6 +57,17 @@ pub enum Applied {
     Placed,
     /// These open executions got marks that they did not have.
     Marked(Vec<Arc<Execution>>),
+}
+
+impl Applied {
+    /// Returns whether the command changed nothing, because its job had changed since the leader
+    /// prepared it.
+    pub(crate) fn is_overtaken(&self) -> bool {
+        let Self::Claimed(claims) = self else {
+            return matches!(self, Self::Rejected(Reject::StaleRevision(_)));
+        };
+        matches!(claims[..], [Err(Reject::StaleRevision(_))])
+    }
 }
 
 /// The executions that one claim created. Their ids are consecutive. There are none for scheduled

@@ -391,7 +391,9 @@ fn a_repeated_write_is_done_once_and_answered_alike() {
     assert!(matches!(bench.run_as(id(3), toggle.clone()), Applied::Rejected(_)));
     assert!(!bench.job("a").spec.disabled);
     let toggled = bench.run_as(id(5), toggle.clone());
-    assert_eq!(bench.run_as(id(5), toggle), toggled);
+    assert!(matches!(toggled, Applied::Toggled(_)));
+    assert_eq!(bench.run_as(id(5), toggle), Applied::Repeated);
+    assert_eq!(bench.run_as(id(1), put.clone()), Applied::Repeated, "the job has changed since");
     assert!(bench.job("a").spec.disabled);
 
     let delete = Command::DeleteJob { name: name("a") };

@@ -160,9 +160,8 @@ fn class_of_node(error: &RequestError) -> (StatusCode, &'static str) {
 pub(super) fn refused(name: &JobName, applied: &Applied) -> ApiError {
     match applied {
         Applied::Rejected(reject) => rejected(name, *reject),
-        Applied::Repeated => {
-            ApiError::Conflict(format!("job {:?} was deleted in the meantime", name.as_str()))
-        }
+        // The write was carried out, so the status must not be 4xx.
+        Applied::Repeated => RequestError::Unknown.into(),
         Applied::Founded(_)
         | Applied::Admitted
         | Applied::SettingsChanged

@@ -69,7 +69,14 @@ pub(super) async fn forget<B: Backend>(
     asked: Asked<B>,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let applied = asked.write(Asked::<B>::deadline(), Write::ForgetRuns(name.clone())).await?;
+    let until = Asked::<B>::deadline();
+    let applied = asked.write(until, Write::ForgetRuns(name.clone())).await?;
+    if applied == Applied::Repeated
+        && let Ok(view) = asked.view(until).await
+        && let Some(job) = view.state.job(&name)
+    {
+        return Ok(asked.answer(StatusCode::OK, &JobView::from(&**job)));
+    }
     let Applied::Put { job, .. } = applied else { return Err(refused(&name, &applied)) };
     Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
 }

@@ -182,8 +182,15 @@ async fn put<B: Backend>(
     if let Applied::Rejected(reject) = applied {
         return Err(unrelated(&asked.view(until).await?.state, &spec, reject));
     }
-    let Applied::Put { job, .. } = applied else { return Err(refused(&name, &applied)) };
-    warnings.extend(never_due(&job));
+    let job = if let Applied::Put { job, .. } = &applied {
+        warnings.extend(never_due(job));
+        JobView::from(&**job)
+    } else if applied == Applied::Repeated {
+        warnings.push("the job was saved, and another call has changed or deleted it since".into());
+        JobView::of_spec(&spec)
+    } else {
+        return Err(refused(&name, &applied));
+    };
     if asked.params.flag("runoncreate") {
         match runs::claim(&asked, until, &name, None).await {
             Ok(_) => {}
@@ -194,7 +201,7 @@ async fn put<B: Backend>(
             Err(error) => return Err(ApiError::StoredNotRun(Box::new(error))),
         }
     }
-    let stored = Stored { job: JobView::from(&*job), warnings: &warnings };
+    let stored = Stored { job, warnings: &warnings };
     let mut answer = asked.answer(StatusCode::CREATED, &stored);
     for warning in &warnings {
         tracing::warn!(job = name.as_str(), "{warning}");

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use cronclave::id::{CommandId, JobName, LogIndex};
 use cronclave::node::request::{Reply, Request, RequestError, Write};
 use cronclave::state::State;
-use cronclave::state::command_result::Applied;
+use cronclave::state::command_result::{Applied, Reject};
 
 use super::linearizability::token;
 use crate::check::model::state::Model;
@@ -129,6 +129,10 @@ impl Durability {
         asked.known = known;
         if let (Known::Refused, Some((index, _))) = (known, self.tokens.get(&op)) {
             self.count.check(judge, false, || refused_is_there(op, *index));
+        }
+        if let Answer::Reply(Reply::Written(applied)) = answer {
+            let wrong = wrong_in(op, applied);
+            self.count.check(judge, wrong.is_none(), || format!("write {} {}", op.0, say(wrong)));
         }
         if let Answer::Reply(Reply::Written(applied)) = answer
             && let Applied::Put { job, .. } | Applied::Toggled(job) = &**applied
@@ -261,6 +265,17 @@ impl Durability {
     }
 }
 
+/// Returns what is wrong with the answer to a write, whatever the log contains.
+fn wrong_in(op: OpId, applied: &Applied) -> Option<&'static str> {
+    if let Applied::Put { job, .. } = applied {
+        let is_foreign = token(&job.spec.displayname).is_some_and(|shown| shown != op);
+        return is_foreign.then_some("was answered with the job of another write");
+    }
+    let is_stale = matches!(applied, Applied::Rejected(Reject::StaleRevision(_)))
+        || matches!(applied, Applied::Claimed(runs) if matches!(runs[..], [Err(Reject::StaleRevision(_))]));
+    is_stale.then_some("was rejected for an old revision, although it named none")
+}
+
 fn refused_is_there(op: OpId, index: LogIndex) -> String {
     format!("write {} was rejected, but is in the log as entry {index}", op.0)
 }
@@ -284,7 +299,7 @@ fn known_by(applied: &Applied) -> Known {
         Applied::Claimed(claims) if claims.iter().any(Result::is_ok) => Known::Acknowledged,
         Applied::Claimed(_) => Known::Refused,
         // It may have been carried out before. Nobody remembers that.
-        Applied::Rejected(cronclave::state::command_result::Reject::Forgotten) => Known::Unknown,
+        Applied::Rejected(Reject::Forgotten) => Known::Unknown,
         Applied::Rejected(_) => Known::Refused,
     }
 }

@@ -18,7 +18,7 @@ use super::io::Output;
 use super::peers::Peers;
 use super::peers::message::{Message, Refusal};
 use super::replica::Replica;
-use super::request::{Consistency, Reply, Request, RequestError};
+use super::request::{Consistency, Reply, Request, RequestError, Write};
 use crate::consensus::ProposeError;
 use crate::history::query::{Page, Query, Select};
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId};
@@ -348,7 +348,17 @@ impl Clients {
         result: Result<Box<Applied>, Refusal>,
     ) {
         let Some(request) = self.requests.of_command(self.me, self.boot, id) else { return };
+        let is_toggle =
+            |what: &What| matches!(what, What::Write { write: Write::ToggleJob(_), .. });
+        let is_toggle = self.requests.get_mut(request).is_some_and(|open| is_toggle(&open.what));
         match result {
+            // The client has named no revision, so the conflict is not its concern.
+            Ok(applied) if applied.is_overtaken() && !is_planted(Fault::ConflictOfTheLeader) => {
+                self.requests.begin_again(request);
+            }
+            // Only the first entry of the write shows whether it has enabled or disabled the job.
+            // This server answers when it applies that entry.
+            Ok(applied) if is_toggle && *applied == Applied::Repeated => {}
             Ok(applied) => self.answer(request, Reply::Written(applied)),
             Err(refusal) => self.on_refused(now, request, refusal),
         }

@@ -199,6 +199,17 @@ impl Requests {
         Some(open)
     }
 
+    /// Has a write that the state has rejected tried again as a new one. Its old number stays
+    /// rejected, whichever copies of it are still on their way.
+    pub(super) fn begin_again(&mut self, request: RequestId) {
+        let Some(open) = self.open.get_mut(&request) else { return };
+        self.last += 1;
+        self.by_number.remove(&open.number);
+        self.by_number.insert(self.last, request);
+        (open.number, open.stage) = (self.last, Stage::Waiting);
+        (open.exposed, open.was_exposed) = (false, false);
+    }
+
     /// Has a request tried again after [`PAUSE`].
     pub(super) fn pause(&mut self, now: Mono, request: RequestId) {
         if let Some(open) = self.open.get_mut(&request) {

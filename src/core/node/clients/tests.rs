@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use super::*;
+use crate::id::Revision;
 use crate::node::config::NodeRole;
 use crate::node::peers::tests::{alone, lead, meet};
 use crate::node::request::{REQUEST_TIMEOUT, Write};
 use crate::node::tests::config;
+use crate::state::command_result::Reject;
 
 const NOW: Mono = Mono::from_micros(1_000_000);
 const ID: RequestId = RequestId(1);
@@ -63,6 +65,13 @@ impl Bench {
     }
 }
 
+fn id_of(messages: &[Message]) -> CommandId {
+    match messages {
+        [Message::Forward { id, .. }] => *id,
+        other => panic!("{other:?}"),
+    }
+}
+
 fn delete() -> Request {
     Request::Write(Write::DeleteJob(JobName::new("a").unwrap()))
 }
@@ -96,10 +105,6 @@ fn what_the_leader_has_got_may_have_been_carried_out() {
 fn a_write_keeps_its_id_until_it_is_answered() {
     let mut bench = Bench::start();
     bench.request(delete());
-    let id_of = |messages: &[Message]| match messages {
-        [Message::Forward { id, .. }] => *id,
-        other => panic!("{other:?}"),
-    };
     let id = id_of(&bench.pass_on(NOW));
     assert_eq!(bench.pass_on(NOW).len(), 0, "the leader has it");
     bench.clients.on_forwarded(NOW, id, Err(Refusal::NotYet));
@@ -110,6 +115,33 @@ fn a_write_keeps_its_id_until_it_is_answered() {
     // The first of these attempts has changed nothing, but nobody knows about the second one.
     let invalid = RequestError::Invalid("no".to_owned());
     bench.clients.on_forwarded(NOW, id, Err(Refusal::Failed(invalid)));
+    assert_eq!(bench.error(), None);
+    assert_eq!(bench.expire(), RequestError::Unknown);
+}
+
+#[test]
+fn a_write_that_another_has_overtaken_is_tried_again_with_a_new_id() {
+    let (name, stale) = (JobName::new("a").unwrap(), Reject::StaleRevision(Revision(7)));
+    for (write, applied) in [
+        (Write::ToggleJob(name.clone()), Applied::Rejected(stale)),
+        (Write::RunJob(name), Applied::Claimed(vec![Err(stale)])),
+    ] {
+        let mut bench = Bench::start();
+        bench.request(Request::Write(write));
+        let first = id_of(&bench.pass_on(NOW));
+        bench.clients.on_forwarded(NOW, first, Ok(Box::new(applied.clone())));
+        assert_ne!(id_of(&bench.pass_on(NOW)), first);
+        bench.clients.on_forwarded(NOW, first, Ok(Box::new(applied)));
+        assert_eq!(bench.pass_on(NOW).len(), 0, "the leader and the log both report the first");
+    }
+}
+
+#[test]
+fn a_repeated_toggle_is_not_answered_with_a_guess() {
+    let mut bench = Bench::start();
+    bench.request(Request::Write(Write::ToggleJob(JobName::new("a").unwrap())));
+    let id = id_of(&bench.pass_on(NOW));
+    bench.clients.on_forwarded(NOW, id, Ok(Box::new(Applied::Repeated)));
     assert_eq!(bench.error(), None);
     assert_eq!(bench.expire(), RequestError::Unknown);
 }
