@@ -111,6 +111,10 @@ pub struct Course {
     /// The link to earlier attempts, if one of them was lost.
     #[serde(default, rename = "recovery@2")]
     pub recovery: Option<Box<Recovery>>,
+    /// Whether the [number of its run](Execution::group_number) has a part of the run's id. Older
+    /// executions keep the number that they had.
+    #[serde(default, rename = "has_own_number@2")]
+    pub has_own_number: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because
@@ -234,6 +238,16 @@ impl Outcome {
 }
 
 impl Execution {
+    /// Returns the number by which Dkron's API names the run: its creation in nanoseconds since
+    /// 1970. The cluster's clock has microseconds, so the last three digits can tell apart up to
+    /// 1,000 runs of one log entry, or of consecutive entries, with the same time stamp.
+    pub fn group_number(&self) -> i64 {
+        // 383 has no factor in common with 1,000, and its first multiples are far from each other.
+        let digits = (self.group.claim.0 % 1_000 + u64::from(self.group.slot) * 383) % 1_000;
+        let digits = if self.course.has_own_number { digits } else { 0 };
+        self.claimed_at.as_micros().saturating_mul(1_000).saturating_add_unsigned(digits)
+    }
+
     /// Returns the id that links the attempts of a run since the first one that was lost. For any
     /// other execution it is the execution's own id.
     pub fn first_lost(&self) -> ExecutionId {

@@ -355,7 +355,7 @@ impl<'a> From<&'a Execution> for ExecutionView<'a> {
             },
             output_truncated: row.output_truncated,
             node_name: row.node.as_ref().map_or("", |target| target.name.as_str()),
-            group: row.claimed_at.as_micros().saturating_mul(1_000),
+            group: row.group_number(),
             attempt: row.attempt,
             due: row.due,
             outcome: row.outcome.as_str(),

@@ -31,7 +31,7 @@ impl State {
         }
         self.applied = Some(index);
         self.last_stamp = self.last_stamp.max(entry.stamp);
-        let mut turn = Turn::new(index, self.last_stamp);
+        let mut turn = Turn::new(index, self.last_stamp, self.level);
         let applied = match entry.id {
             None => self.carry_out_for(&mut turn, entry),
             Some(id) => match self.carried.look(id) {

@@ -9,6 +9,7 @@
 //! | 5 | `04bed19` | more executors, [secrets], [notifications] |
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
+//! | 8 | 0.4.0 | none; a `group` for each run, cancelled waiting runs count as errors |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -68,8 +69,12 @@ impl Level {
     /// `node_wait` and `managed_by`.
     pub const LOST: Self = Self(7);
 
+    /// The first level at which runs that are created in the same microsecond differ in the API's
+    /// `group`, and at which a run that is cancelled while it waits counts as an error.
+    pub const EACH_RUN: Self = Self(8);
+
     /// The newest level that this version supports.
-    pub const KNOWN: Self = Self(7);
+    pub const KNOWN: Self = Self(8);
 }
 
 impl Level {

@@ -61,6 +61,7 @@ impl State {
         let mut row = turn.new_row(job, id, Trigger::Retry, before.due);
         row.group = before.group;
         row.claimed_at = before.claimed_at;
+        row.course.has_own_number = before.course.has_own_number;
         row.attempt = before.attempt.saturating_add(1);
         row.not_before = turn.stamp + job.spec.rules().retry.pause_after(before.attempt, before.id);
         row.finished_at = None;

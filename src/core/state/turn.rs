@@ -9,6 +9,7 @@ use crate::jobs::job::Job;
 use crate::jobs::late_times::Span;
 use crate::jobs::text_ends::head;
 use crate::state::command_result::{Fate, Reject, Rows};
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The most bytes that are kept of a reason.
@@ -19,14 +20,15 @@ pub(super) const REASON_LEN_MAX: usize = 4_096;
 pub(super) struct Turn {
     pub(super) index: LogIndex,
     pub(super) stamp: Wall,
+    level: Level,
     slot: u32,
     pub(super) changes: Vec<Change>,
 }
 
 impl Turn {
     /// Begins the entry at `index`, at which the cluster's clock shows `stamp`.
-    pub(super) fn new(index: LogIndex, stamp: Wall) -> Self {
-        Self { index, stamp, slot: 0, changes: Vec::new() }
+    pub(super) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
+        Self { index, stamp, level, slot: 0, changes: Vec::new() }
     }
 
     pub(super) fn next_id(&self) -> ExecutionId {
@@ -108,7 +110,11 @@ impl Turn {
             output: Arc::from(""),
             output_truncated: false,
             span: None,
-            course: Course { expect: job.spec.rules().expect, ..Course::default() },
+            course: Course {
+                expect: job.spec.rules().expect,
+                has_own_number: self.level >= Level::EACH_RUN,
+                ..Course::default()
+            },
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::jobs::run_status::Group;
 use crate::state::State;
 use crate::state::command::Placement;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::execution_results::count;
+use crate::state::level::Level;
 use crate::state::limits::OPEN_PER_JOB_MAX;
 use crate::state::turn::Turn;
 use crate::time::Wall;
@@ -231,6 +233,12 @@ impl State {
                 return self.give_up(turn, Arc::new(row), reason);
             }
             self.end_waiting(turn, row, Outcome::Cancelled, reason);
+            if self.level >= Level::EACH_RUN
+                && let Some(job) = self.jobs.get_mut(&row.job)
+            {
+                count(Arc::make_mut(job), Outcome::Cancelled, turn.stamp);
+                self.tally.count(Outcome::Cancelled, turn.stamp);
+            }
             return;
         }
         if row.course.cancelled.is_none()

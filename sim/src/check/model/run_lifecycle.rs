@@ -228,7 +228,14 @@ impl Model {
         context.steps.push(Step::RuleEffect(RuleEffect::Cancelled(id)));
         if row.outcome == Outcome::Waiting {
             match row.attempt {
-                0 | 1 => self.end_unbegun(context, &row, Outcome::Cancelled, reason),
+                0 | 1 => {
+                    self.end_unbegun(context, &row, Outcome::Cancelled, reason);
+                    if self.level >= Level::EACH_RUN
+                        && let Some(job) = self.jobs.get_mut(&row.job)
+                    {
+                        job.counts.on_end(Outcome::Cancelled, context.stamp, false);
+                    }
+                }
                 _ => self.end(context, &row, &not_run(Outcome::Failed, reason)),
             }
         }

@@ -416,3 +416,22 @@ fn a_job_that_is_deleted_takes_with_it_what_has_no_node() {
     assert_eq!(bench.state.open().map(|row| row.id).collect::<Vec<_>>(), [first]);
     assert_eq!(bench.state.waiting().count(), 0);
 }
+
+#[test]
+fn each_run_has_its_group_and_counts_when_it_is_cancelled_without_a_node() {
+    for (level, groups, errors) in [(Level::LOST, 1, 0), (Level::EACH_RUN, 4, 1)] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level, by: String::new() });
+        bench.put_idle(JobSpec { concurrency: Concurrency::Queue, ..spec("a") });
+        bench.fire("a", &["n1", "n2"]);
+        let claim = bench.claim_of("a", Trigger::Manual, Plan::Run(vec![target("n1")]));
+        bench.run(Command::Claim(vec![claim.clone(), claim]));
+        let execution = bench.fire("a", &["n1"])[0];
+        bench.run(Command::Cancel { execution, reason: "no longer needed".to_owned() });
+        let mut numbers: Vec<i64> =
+            bench.rows_of("a").iter().map(|row| row.group_number()).collect();
+        numbers.sort_unstable();
+        numbers.dedup();
+        assert_eq!((numbers.len(), bench.job("a").error_count), (groups, errors), "level {level}");
+    }
+}
