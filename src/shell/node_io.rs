@@ -218,7 +218,7 @@ impl TokioWorld {
                 self.run_events.push(now, Input::RunStarted { execution, at: wall() });
             }
             ExecEvent::Finished { execution, result } => {
-                self.run_events.push(now, Input::RunFinished { execution, result });
+                self.run_events.push_end(now, Input::RunFinished { execution, result });
             }
             ExecEvent::Output { reader, answer } => {
                 self.ready.push_back(Input::OutputRead { reader, answer });

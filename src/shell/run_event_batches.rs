@@ -12,7 +12,10 @@ use tokio::time::Instant;
 /// Number of executions that have to wait for their start before this queue waits for them.
 const STARTING_MIN: usize = 16;
 
-/// Longest time that an entry waits.
+/// Longest time that an end waits. If the node is killed meanwhile, the result is lost.
+const END_WAIT_MAX: Duration = Duration::from_millis(25);
+
+/// Longest time that a start waits.
 const WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// Largest number of entries that wait.
@@ -29,23 +32,29 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(super) struct RunEventBatches<T> {
     waiting: VecDeque<T>,
-    /// When the oldest waiting entry came.
-    since: Instant,
+    /// When the waiting entries are taken at the latest.
+    until: Instant,
     /// When the last group was taken completely.
     last: Option<Instant>,
 }
 
 impl<T> RunEventBatches<T> {
     pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), since: now, last: None }
+        Self { waiting: VecDeque::new(), until: now, last: None }
     }
 
-    /// Queues a start or an end.
+    /// Queues a start.
     pub(super) fn push(&mut self, now: Instant, event: T) {
         if self.waiting.is_empty() {
-            self.since = now;
+            self.until = now + WAIT_MAX;
         }
         self.waiting.push_back(event);
+    }
+
+    /// Queues an end.
+    pub(super) fn push_end(&mut self, now: Instant, event: T) {
+        self.push(now, event);
+        self.until = self.until.min(now + END_WAIT_MAX);
     }
 
     pub(super) fn len(&self) -> usize {
@@ -74,12 +83,12 @@ impl<T> RunEventBatches<T> {
         let is_full = self.waiting.len() >= WAITING_MAX;
         if self.waiting.is_empty() {
             None
-        } else if is_full || now >= self.since + WAIT_MAX {
+        } else if is_full || now >= self.until {
             Some(now)
         } else if starting < STARTING_MIN {
             Some(self.last.map_or(now, |last| now.max(last + GATHERS_FOR)))
         } else {
-            Some((now + LOOK_EVERY).min(self.since + WAIT_MAX))
+            Some((now + LOOK_EVERY).min(self.until))
         }
     }
 }
@@ -106,6 +115,16 @@ mod tests {
         assert_eq!(run_events.pop(at(751), STARTING_MIN), Some(1));
         assert_eq!(run_events.pop(at(751), STARTING_MIN), Some(2), "all of them go in");
         assert_eq!(run_events.pop(at(751), STARTING_MIN), None);
+    }
+
+    #[test]
+    fn an_end_hardly_waits_for_starts() {
+        let now = Instant::now();
+        let mut run_events = RunEventBatches::new(now);
+        run_events.push(now, "start");
+        run_events.push_end(now, "end");
+        let taken = [(); 2].map(|()| run_events.pop(now + END_WAIT_MAX, STARTING_MIN));
+        assert_eq!(taken, [Some("start"), Some("end")]);
     }
 
     #[test]
