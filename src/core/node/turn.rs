@@ -143,7 +143,13 @@ impl Node {
                 }
             }
             PeersEffect::Down(peer) => {
-                self.replica.with(|engine| engine.on_disconnected(peer));
+                let now = self.now.mono;
+                self.replica.with(|engine| {
+                    // Voters count their turns in an early election from now. An idle engine has an
+                    // older time, by which all turns would have come at once.
+                    engine.set_now(now);
+                    engine.on_disconnected(peer);
+                });
                 if self.peers.leader() == Some(peer) {
                     self.clients.on_leader(None);
                 }
