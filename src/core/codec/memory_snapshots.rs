@@ -18,10 +18,30 @@ use crate::planted::{Fault, is_planted};
 #[derive(Clone, Debug, Default)]
 pub struct MemorySnapshots {
     origin: Origin,
-    newest: Option<(SnapshotFile, Bytes)>,
+    newest: Option<Parts>,
     /// Files that are being read. An old one has already lost its name.
     open: BTreeMap<SnapshotFile, Bytes>,
     incoming: Option<(SnapshotFile, Vec<u8>)>,
+}
+
+/// The parts of a file. They are only joined for a reader, because most files never have one.
+#[derive(Clone, Debug)]
+struct Parts {
+    snapshot: Snapshot,
+    history: History,
+    origin: Origin,
+}
+
+impl Parts {
+    fn of(file: &Bytes) -> Result<Self, SnapshotDamage> {
+        let origin = snapshot::Header::decode(file)?.origin;
+        Ok(Self { snapshot: snapshot::decode(file)?, history: snapshot::history(file)?, origin })
+    }
+
+    fn join(&self) -> Bytes {
+        let Snapshot { file, meta, data } = &self.snapshot;
+        snapshot::encode(file.index, meta, data, &self.history, self.origin).1
+    }
 }
 
 impl MemorySnapshots {
@@ -38,27 +58,34 @@ impl MemorySnapshots {
         state: &[u8],
         history: &History,
     ) -> SnapshotFile {
-        let (file, bytes) = snapshot::encode(index, meta, state, history, self.origin);
-        self.keep_newest(file, bytes);
+        let mut encoder = snapshot::Encoder::new(index, meta, state);
+        for block in &history.blocks {
+            encoder.block(block);
+        }
+        let file = encoder.finish(self.origin, history.upto).file();
+        let (meta, data) = (Bytes::copy_from_slice(meta), Bytes::copy_from_slice(state));
+        let snapshot = Snapshot { file, meta, data };
+        self.keep_newest(Parts { snapshot, history: history.clone(), origin: self.origin });
         file
     }
 
     /// Keeps the file if no snapshot covers a later entry. Files are named after their last entry.
-    fn keep_newest(&mut self, file: SnapshotFile, bytes: Bytes) {
-        if self.newest.as_ref().is_none_or(|(newest, _)| newest.index <= file.index)
+    fn keep_newest(&mut self, file: Parts) {
+        let index = file.snapshot.index();
+        if self.newest.as_ref().is_none_or(|newest| newest.snapshot.index() <= index)
             || is_planted(Fault::LateSnapshotReplacesNewer)
         {
-            self.newest = Some((file, bytes));
+            self.newest = Some(file);
         }
     }
 
     /// Reads a part of a file, which may be shorter at the end; `None` if the file is gone. The
     /// file stays readable until [`MemorySnapshots::close`].
     pub fn read(&mut self, file: SnapshotFile, offset: u64, len: usize) -> Option<Bytes> {
-        if let Some((newest, bytes)) = &self.newest
-            && *newest == file
+        if let Some(newest) = &self.newest
+            && newest.snapshot.file == file
         {
-            self.open.entry(file).or_insert_with(|| bytes.clone());
+            self.open.entry(file).or_insert_with(|| newest.join());
         }
         let bytes = self.open.get(&file)?;
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
@@ -102,8 +129,9 @@ impl MemorySnapshots {
 
     /// Makes the received snapshot the newest one. Does nothing if there is none.
     pub fn install(&mut self, file: SnapshotFile) {
-        if let Some((known, bytes)) = self.incoming.take_if(|(known, _)| *known == file) {
-            self.keep_newest(known, Bytes::from(bytes));
+        if let Some((_, bytes)) = self.incoming.take_if(|(known, _)| *known == file) {
+            let file = Parts::of(&Bytes::from(bytes));
+            self.keep_newest(file.expect("it was verified before it got its name"));
         }
     }
 
@@ -114,14 +142,12 @@ impl MemorySnapshots {
 
     /// Returns the newest snapshot, without its execution history.
     pub fn newest(&self) -> Option<Snapshot> {
-        let (_, bytes) = self.newest.as_ref()?;
-        Some(snapshot::decode(bytes).expect("it was verified before it got its name"))
+        self.newest.as_ref().map(|newest| newest.snapshot.clone())
     }
 
     /// Returns the execution history in the newest snapshot.
     pub fn history(&self) -> History {
-        let history = self.newest.as_ref().map(|(_, bytes)| snapshot::history(bytes));
-        history.transpose().expect("it was verified before it got its name").unwrap_or_default()
+        self.newest.as_ref().map(|newest| newest.history.clone()).unwrap_or_default()
     }
 
     /// Simulates a loss of power or the death of the node.

@@ -8,12 +8,16 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use redb::StorageBackend;
 
 /// Size of a page in bytes. Writes are torn within a page.
 const PAGE_LEN: usize = 4_096;
+
+/// A page, or `None` for one of zeros. The database makes its file much longer than it needs.
+type Page = Option<Arc<[u8]>>;
 
 /// A simulated file. Clones share the same content. See the [module](self).
 #[derive(Clone, Debug, Default)]
@@ -25,9 +29,11 @@ pub struct MemoryBackend {
 
 #[derive(Debug, Default)]
 struct File {
-    bytes: Vec<u8>,
+    /// The content. Bytes of the last page beyond `len` are zero.
+    pages: Vec<Page>,
+    len: usize,
     /// The synced content of each page that was written since the last sync.
-    undo: BTreeMap<usize, Vec<u8>>,
+    undo: BTreeMap<usize, Page>,
     synced_len: usize,
     /// The lengths that the file has had since the last sync.
     lens: Vec<usize>,
@@ -55,17 +61,18 @@ impl MemoryBackend {
         let lens = std::mem::take(&mut file.lens);
         let kept = if lens.is_empty() { 0 } else { keep(lens.len()).min(lens.len()) };
         let len = kept.checked_sub(1).map_or(file.synced_len, |last| lens[last]);
-        file.bytes.resize(file.synced_len.max(file.bytes.len()), 0);
+        file.resize(file.synced_len.max(file.len));
         for (page, old) in std::mem::take(&mut file.undo) {
-            let start = (page * PAGE_LEN).min(file.bytes.len());
-            let end = (start + PAGE_LEN).min(file.bytes.len());
-            let new = &mut file.bytes[start..end];
-            let kept = keep(new.len()).min(new.len());
-            for (at, byte) in new.iter_mut().enumerate().skip(kept) {
-                *byte = old.get(at).copied().unwrap_or(0);
+            let end = file.len.saturating_sub(page * PAGE_LEN).min(PAGE_LEN);
+            let lost = keep(end).min(end)..end;
+            match old {
+                _ if lost.is_empty() => {}
+                None if file.pages[page].is_none() => {}
+                None => file.page_mut(page)[lost].fill(0),
+                Some(old) => file.page_mut(page)[lost.clone()].copy_from_slice(&old[lost]),
             }
         }
-        file.bytes.resize(len, 0);
+        file.resize(len);
         file.synced_len = len;
         file.life += 1;
         file.sync_last = None;
@@ -86,14 +93,15 @@ impl MemoryBackend {
     /// Flips the bits of `mask` in one byte, as a failing disk may do. Does nothing if the byte
     /// does not exist.
     pub fn rot(&self, offset: usize, mask: u8) {
-        if let Some(byte) = self.file().bytes.get_mut(offset) {
-            *byte ^= mask;
+        let mut file = self.file();
+        if offset < file.len {
+            file.page_mut(offset / PAGE_LEN)[offset % PAGE_LEN] ^= mask;
         }
     }
 
     /// Returns the length of the file in bytes.
     pub fn file_len(&self) -> usize {
-        self.file().bytes.len()
+        self.file().len
     }
 
     fn file(&self) -> MutexGuard<'_, File> {
@@ -112,35 +120,59 @@ impl File {
     /// Saves the synced content of the pages from `start` to `end` before they change.
     fn remember(&mut self, start: usize, end: usize) {
         for page in start / PAGE_LEN..end.div_ceil(PAGE_LEN) {
-            let bytes = &self.bytes;
-            self.undo.entry(page).or_insert_with(|| {
-                let start = (page * PAGE_LEN).min(bytes.len());
-                let end = (start + PAGE_LEN).min(bytes.len());
-                bytes[start..end].to_vec()
-            });
+            self.undo.entry(page).or_insert_with(|| self.pages.get(page).cloned().flatten());
         }
     }
+
+    fn resize(&mut self, len: usize) {
+        self.pages.resize(len.div_ceil(PAGE_LEN), None);
+        if len < self.len && !len.is_multiple_of(PAGE_LEN) {
+            self.page_mut(len / PAGE_LEN)[len % PAGE_LEN..].fill(0);
+        }
+        self.len = len;
+    }
+
+    fn page_mut(&mut self, page: usize) -> &mut [u8] {
+        Arc::make_mut(self.pages[page].get_or_insert_with(|| Arc::from([0; PAGE_LEN])))
+    }
+}
+
+/// Splits `len` bytes from `start` on by pages. Returns for each part its page, its place in the
+/// page, and its place among these bytes.
+fn parts(start: usize, len: usize) -> impl Iterator<Item = (usize, Range<usize>, Range<usize>)> {
+    (start / PAGE_LEN..(start + len).div_ceil(PAGE_LEN)).map(move |page| {
+        let base = page * PAGE_LEN;
+        let (from, to) = (start.max(base), (start + len).min(base + PAGE_LEN));
+        (page, from - base..to - base, from - start..to - start)
+    })
 }
 
 impl StorageBackend for MemoryBackend {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.living()?.bytes.len() as u64)
+        Ok(self.living()?.len as u64)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let file = self.living()?;
         let start = usize::try_from(offset).map_err(|_| ErrorKind::UnexpectedEof)?;
-        let bytes = file.bytes.get(start..).and_then(|bytes| bytes.get(..out.len()));
-        out.copy_from_slice(bytes.ok_or(ErrorKind::UnexpectedEof)?);
+        if start.saturating_add(out.len()) > file.len {
+            return Err(ErrorKind::UnexpectedEof.into());
+        }
+        for (page, inside, part) in parts(start, out.len()) {
+            match &file.pages[page] {
+                Some(page) => out[part].copy_from_slice(&page[inside]),
+                None => out[part].fill(0),
+            }
+        }
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut file = self.living()?;
         let len = usize::try_from(len).map_err(|_| ErrorKind::FileTooLarge)?;
-        let (least, most) = (len.min(file.bytes.len()), len.max(file.bytes.len()));
+        let (least, most) = (len.min(file.len), len.max(file.len));
         file.remember(least, most);
-        file.bytes.resize(len, 0);
+        file.resize(len);
         file.lens.push(len);
         Ok(())
     }
@@ -153,7 +185,7 @@ impl StorageBackend for MemoryBackend {
         file.syncs += 1;
         file.undo.clear();
         file.lens.clear();
-        file.synced_len = file.bytes.len();
+        file.synced_len = file.len;
         Ok(())
     }
 
@@ -162,11 +194,16 @@ impl StorageBackend for MemoryBackend {
         let start = usize::try_from(offset).map_err(|_| ErrorKind::FileTooLarge)?;
         let end = start + data.len();
         file.remember(start, end);
-        if file.bytes.len() < end {
-            file.bytes.resize(end, 0);
+        if file.len < end {
+            file.resize(end);
             file.lens.push(end);
         }
-        file.bytes[start..end].copy_from_slice(data);
+        for (page, inside, part) in parts(start, data.len()) {
+            match inside.len() {
+                PAGE_LEN => file.pages[page] = Some(Arc::from(&data[part])),
+                _ => file.page_mut(page)[inside].copy_from_slice(&data[part]),
+            }
+        }
         Ok(())
     }
 }

@@ -129,9 +129,17 @@ pub(super) fn each(
     txn: &ReadTransaction,
     take: &mut dyn FnMut(&Deed) -> Result<(), HistoryError>,
 ) -> Result<(), HistoryError> {
+    each_encoded(txn, &mut |bytes| take(&decode_checked(bytes)?))
+}
+
+/// Passes all entries to `take` as they are encoded, oldest first. Their checksums are right.
+pub(super) fn each_encoded(
+    txn: &ReadTransaction,
+    take: &mut dyn FnMut(&[u8]) -> Result<(), HistoryError>,
+) -> Result<(), HistoryError> {
     let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(()) };
     for item in deeds.iter()? {
-        take(&decode(item?.1.value())?)?;
+        take(checked(item?.1.value())?)?;
     }
     Ok(())
 }
@@ -142,10 +150,19 @@ fn read(deeds: &ReadOnlyTable<DeedKey, &'static [u8]>, key: DeedKey) -> Result<D
 }
 
 fn decode(bytes: &[u8]) -> Result<Deed, HistoryError> {
+    decode_checked(checked(bytes)?)
+}
+
+/// Checks the checksum of a stored value, and returns the encoded entry behind it.
+fn checked(bytes: &[u8]) -> Result<&[u8], HistoryError> {
     let (crc, bytes) = bytes.split_first_chunk().ok_or_else(|| damaged("an entry is too short"))?;
     if crc32c::crc32c(bytes) != u32::from_le_bytes(*crc) {
         return Err(damaged("an entry has a wrong checksum"));
     }
+    Ok(bytes)
+}
+
+fn decode_checked(bytes: &[u8]) -> Result<Deed, HistoryError> {
     codec::decode("deed", bytes).map_err(|error| damaged(&error.to_string()))
 }
 

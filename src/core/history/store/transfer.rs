@@ -157,31 +157,18 @@ impl View {
         let head = Head { upto: self.meta.upto, newest: self.meta.newest };
         put(block(HEAD, &codec::encode(&head)))?;
         let mut end = End::default();
-        let mut rows = BytesMut::new();
+        let mut rows = Blocks::new(ROWS_BLOCK);
         self.each_row(&mut |row| {
-            let encoded = codec::encode(row);
-            if !rows.is_empty() && rows.len() + encoded.len() > BLOCK_LEN {
-                put(end.add_block(ROWS_BLOCK, &rows.split()))?;
-            }
             end.add_row(row);
-            rows.extend_from_slice(&encoded);
-            Ok(())
+            rows.push(&codec::encode(row), &mut end).map_or(Ok(()), &mut *put)
         })?;
-        if !rows.is_empty() {
-            put(end.add_block(ROWS_BLOCK, &rows.split()))?;
-        }
-        audit_log::each(&self.txn, &mut |deed| {
-            let encoded = codec::encode(deed);
-            if !rows.is_empty() && rows.len() + encoded.len() > BLOCK_LEN {
-                put(end.add_block(DEEDS_BLOCK, &rows.split()))?;
-            }
+        rows.finish(&mut end).map_or(Ok(()), &mut *put)?;
+        let mut deeds = Blocks::new(DEEDS_BLOCK);
+        audit_log::each_encoded(&self.txn, &mut |encoded| {
             end.deeds += 1;
-            rows.extend_from_slice(&encoded);
-            Ok(())
+            Ok(deeds.push(encoded, &mut end).map_or(Ok(()), &mut *put)?)
         })?;
-        if !rows.is_empty() {
-            put(end.add_block(DEEDS_BLOCK, &rows))?;
-        }
+        deeds.finish(&mut end).map_or(Ok(()), &mut *put)?;
         Ok(put(block(END, &codec::encode(&end)))?)
     }
 
@@ -229,14 +216,42 @@ impl End {
         self.bytes += tables::weight(row, row.output.len());
     }
 
-    fn add_block(&mut self, kind: u8, rows: &[u8]) -> Bytes {
-        let block = block(kind, rows);
-        self.add_crc(&block);
-        block
-    }
-
     fn add_crc(&mut self, block: &[u8]) {
         self.crc = crc32c::crc32c_append(self.crc, &block[block.len() - CRC_LEN..]);
+    }
+}
+
+/// Writes records into blocks of one kind. Each byte is copied once.
+struct Blocks {
+    kind: u8,
+    /// The current block without its checksum; empty before its first record.
+    open: Vec<u8>,
+}
+
+impl Blocks {
+    fn new(kind: u8) -> Self {
+        Self { kind, open: Vec::new() }
+    }
+
+    /// Adds a record. Returns the previous block if the record does not fit into it.
+    fn push(&mut self, record: &[u8], end: &mut End) -> Option<Bytes> {
+        let fits = self.open.len() + record.len() <= PREFIX_LEN + BLOCK_LEN;
+        let full = if fits { None } else { self.finish(end) };
+        if self.open.is_empty() {
+            self.open.reserve_exact(PREFIX_LEN + BLOCK_LEN.max(record.len()) + CRC_LEN);
+            self.open.extend_from_slice(&[BLOCK_FORMAT, self.kind]);
+        }
+        self.open.extend_from_slice(record);
+        full
+    }
+
+    /// Returns the current block if it has a record, and adds its checksum to `end`.
+    fn finish(&mut self, end: &mut End) -> Option<Bytes> {
+        let mut block = Some(std::mem::take(&mut self.open)).filter(|open| !open.is_empty())?;
+        let crc = crc32c::crc32c(&block);
+        block.extend_from_slice(&crc.to_le_bytes());
+        end.add_crc(&block);
+        Some(Bytes::from(block))
     }
 }
 
