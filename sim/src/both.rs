@@ -79,7 +79,10 @@ pub fn judge(plan: &Plan, command: &str) -> Result<(), String> {
 
 /// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
 /// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: [&str; 8] = [
+const SELDOM: [&str; 11] = [
+    "clock changes",
+    "failed syncs",
+    "failover",
     "cancelled runs",
     "chains",
     "limits",

@@ -19,6 +19,7 @@
 //! | `campaign` | the totals of many runs, and whether they prove anything |
 //! | `shrink` | makes a failing plan smaller |
 //! | [`story`] | the log of a run, as text and as a page |
+//! | `words` | commands, jobs and values in words |
 //! | `lattice` | every set of crashed servers, partition and lost disk of small clusters |
 //! | [`mutant`], [`mutants`] | planted faults, which the checkers have to find |
 //!
@@ -49,6 +50,7 @@ pub mod run;
 pub mod shrink;
 pub mod story;
 mod trace;
+mod words;
 
 #[cfg(all(feature = "sim", madsim))]
 mod madsim_world;

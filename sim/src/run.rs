@@ -10,6 +10,7 @@ pub use crate::cluster::{Counts, Detail};
 use crate::heap::Heap;
 use crate::plan::Plan;
 use crate::story::{Moment, Story, What};
+use crate::words;
 
 /// The world in which a plan runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +55,9 @@ impl Class {
     pub fn of(checker: &str) -> Self {
         match checker {
             "halts" | "unwinds" => Self::Crash,
-            "progress" | "settles" | "answers" | "writes" | "workload" | "spins" => Self::Liveness,
+            "progress" | "settles" | "answers" | "writes" | "workload" | "spins" | "failover" => {
+                Self::Liveness
+            }
             _ => Self::Correctness,
         }
     }
@@ -166,9 +169,15 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     let coverage = sim.checkers.coverage().clone();
     let names = sim.names();
     for found in &mut violations {
-        found.text = in_names(&found.text, &names);
+        let text = words::with_entries(&found.text, |index| sim.checkers.describe_entry(index));
+        found.text = words::plain(&in_names(&text, &names));
     }
     let mut story = sim.into_story();
+    for moment in &mut story.moments {
+        if let What::Event(text) | What::Client(text) = &mut moment.what {
+            *text = words::plain(&in_names(text, &names));
+        }
+    }
     for Violation { checker, at, text } in &violations {
         let (checker, text) = (checker.clone(), text.clone());
         let what = What::Violation { checker, text };
@@ -178,7 +187,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     Report { violations, comparisons, coverage, counts, simulated, hash, story }
 }
 
-/// Replaces the ids of nodes by the names of their machines.
+/// Replaces the ids of nodes by their names.
 fn in_names(text: &str, names: &[(String, String)]) -> String {
     names.iter().fold(text.to_owned(), |text, (id, name)| text.replace(id, name))
 }

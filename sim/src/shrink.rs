@@ -181,7 +181,7 @@ impl Shrinker {
     /// Sets one option after the other to the value of a quiet cluster.
     fn quieten(&mut self) {
         type Quiet = fn(&mut Options, &Options);
-        let quieter: [Quiet; 22] = [
+        let quieter: [Quiet; 23] = [
             |options, _| options.loss = 0,
             |options, _| options.duplicate = 0,
             |options, _| options.tail = 0,
@@ -199,6 +199,7 @@ impl Shrinker {
             |options, _| options.stock = options.crowd,
             |options, _| options.variety = 0,
             |options, _| options.rules = 0,
+            |options, quiet| options.history = quiet.history,
             |options, quiet| options.leave_drain = quiet.leave_drain,
             |options, quiet| options.snapshot_kb = quiet.snapshot_kb,
             |options, quiet| options.segment_kb = quiet.segment_kb,

@@ -19,6 +19,7 @@ macro_rules! scenarios {
 }
 
 scenarios! {
+    administrator_at_work,
     agents_later_than_the_new_leader,
     agent_back_after_all_servers_were_replaced,
     agent_long_gone,
@@ -34,7 +35,9 @@ scenarios! {
     clocks_of_suspended_machines,
     clocks_put_back,
     clocks_put_back_one_after_the_other,
+    clocks_put_back_over_midnight,
     clocks_put_forward,
+    copy_beside_its_original,
     cut_of_four_in_halves,
     cut_of_the_leader_of_five_and_one,
     cut_of_the_leader_of_three,
@@ -56,6 +59,7 @@ scenarios! {
     full_lone_server,
     full_three_of_five,
     full_two_of_three,
+    history_at_its_limits,
     jobs_of_all_kinds,
     late_orders_of_a_deposed_leader,
     late_runs_after_an_outage,
@@ -68,6 +72,7 @@ scenarios! {
     leave_beside_a_server_long_dead,
     leave_beside_a_server_that_has_just_died,
     log_from_the_future,
+    lost_runs_end_after_all,
     lost_server_and_a_clock_an_hour_ahead,
     lost_server_and_a_clock_an_hour_back,
     more_due_at_once_than_an_entry_claims,
@@ -91,8 +96,10 @@ scenarios! {
     spare_takes_the_place_of_a_server_cut_off,
     stand_of_a_lone_server,
     thousands_of_jobs,
+    two_leaders_die_at_once,
     upgrade_held,
     upgrade_through_a_dead_leader,
+    upgrade_while_a_server_is_down,
     voters_change_behind_a_server,
     zone_changes_under_load,
 }

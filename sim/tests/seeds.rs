@@ -37,7 +37,7 @@ fn seeds(fixed: &[u64], place: usize) {
 }
 
 /// Short plans for clusters of all sizes, with most kinds of faults.
-const FIXED: [u64; 8] = [3, 4, 7, 8, 12, 13, 16, 20];
+const FIXED: [u64; 8] = [3, 4, 7, 12, 16, 20, 25, 46];
 
 #[test]
 fn every_other_seed_is_green_in_both_worlds() {

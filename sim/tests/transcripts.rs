@@ -10,7 +10,7 @@ use cronclave::time::Mono;
 use cronclave_sim::plan::{Action, Plan};
 use cronclave_sim::run::{Detail, Look, World, run};
 use cronclave_sim::story::Story;
-use cronclave_sim::story::log::Log;
+use cronclave_sim::story::log::{Log, short_lines};
 
 #[path = "../../tests/transcripts/expected.rs"]
 mod expected;
@@ -43,12 +43,9 @@ fn check(path: &Path) -> Result<(), String> {
 fn log_of(plan: &Plan, story: &Story) -> String {
     let mark = plan.steps.iter().find(|step| step.action == Action::Mark);
     let (begin, end) = (mark.map_or(Duration::ZERO, |mark| mark.at), plan.end);
-    let mut log = Log::new(&story.hosts);
-    let mut lines = vec![log.header()];
-    for moment in &story.moments {
-        let is_shown = (begin..end).contains(&moment.at.saturating_since(Mono::ZERO));
-        lines.extend(log.short_line(moment).filter(|_| is_shown));
-    }
+    let mut lines = vec![Log::new(&story.hosts).header()];
+    let is_shown = |at: &Mono| (begin..end).contains(&at.saturating_since(Mono::ZERO));
+    lines.extend(short_lines(story).into_iter().filter(|(at, _)| is_shown(at)).map(|it| it.1));
     // No line ends with spaces, since editors remove them.
     lines.iter().map(|line| line.trim_end().to_owned() + "\n").collect()
 }

@@ -53,6 +53,8 @@ macro_rules! faults {
 faults! {
     /// A fault in the code of a node.
     pub enum Fault {
+        /// The level is raised without a server that is down, whose version is unknown.
+        AbsentServerNotAsked = "absent-server-not-asked",
         /// A cancelled execution is retried.
         CancelledRunRetried = "cancelled-run-retried",
         /// A new leader starts no child runs that were created under the previous leader.
@@ -61,12 +63,18 @@ faults! {
         ChildOpenedTwice = "child-opened-twice",
         /// The clocks of agents count for the cluster's clock, as those of voters do.
         ClocksOfAgentsCount = "clocks-of-agents-count",
+        /// A node on a copy of a data directory is accepted beside the original.
+        CopyAccepted = "copy-accepted",
+        /// Gossip ignores a node after a copy of its data directory has started and died.
+        DeadCopyKeepsItsPlace = "dead-copy-keeps-its-place",
         /// A run is assigned to any node that the leader remembers, also to a dead one.
         DeadNodeChosen = "dead-node-chosen",
         /// A server that is back with a new incarnation counts as dead since the leader's election.
         DeadSinceTheLeadership = "dead-since-the-leadership",
         /// An agent starts what a leader has ordered that was deposed since.
         DeposedLeaderObeyed = "deposed-leader-obeyed",
+        /// An expelled agent keeps the sessions that it has.
+        ExpelledAgentStays = "expelled-agent-stays",
         /// A start takes the end of its log for synced because it can read it and a sync succeeds.
         FailedSyncForgotten = "failed-sync-forgotten",
         /// A lost execution that turns out to have succeeded counts as an error and as a success.
@@ -77,20 +85,34 @@ faults! {
         GraceForgotten = "grace-forgotten",
         /// A run whose node is away is missed after half a minute, whatever its grace period is.
         HalfAMinuteForANode = "half-a-minute-for-a-node",
+        /// Records of the execution history are kept beyond their age limit.
+        HistoryAgeIgnored = "history-age-ignored",
+        /// The records of a deleted job still count for the size of the execution history.
+        HistoryBytesNotFreed = "history-bytes-not-freed",
+        /// The execution history keeps one record of a job more than its limit allows.
+        HistoryRowTooMany = "history-row-too-many",
+        /// Servers delete different records from a full history if several ended at the same time.
+        HistoryTiesByLocalNumber = "history-ties-by-local-number",
         /// A leader is accused of contradicting entries that its own messages are about to replace.
         JudgedBeforeTheCut = "judged-before-the-cut",
         /// A snapshot that was built late replaces a newer one that was installed meanwhile.
         LateSnapshotReplacesNewer = "late-snapshot-replaces-newer",
+        /// A lost run that turns out to have succeeded does not start its child jobs.
+        LateSuccessStartsNoChild = "late-success-starts-no-child",
         /// A process is started before its journal record is on the disk.
         LaunchBeforeJournal = "launch-before-journal",
         /// A leader that gets its quorum back decides before the end of its own log is applied.
         LeadsBeforeItsOwnTail = "leads-before-its-own-tail",
+        /// Voters wait for the end of the lease although the process of their leader has ended.
+        LeaseAwaitedAfterDeath = "lease-awaited-after-death",
         /// A restarted node reports the end of an execution whose process has outlived it.
         LeftBehindCountsAsOver = "left-behind-counts-as-over",
         /// One run more than a limit allows runs at the same time.
         LimitOffByOne = "limit-off-by-one",
         /// A run whose node died is retried although its job forbids that.
         LostRunAlwaysRetried = "lost-run-always-retried",
+        /// A lost execution with a real result counts twice in the numbers per day.
+        LostStaysInItsDay = "lost-stays-in-its-day",
         /// All late runs start where only the latest one should.
         MisfireLatestRunsAll = "misfire-latest-runs-all",
         /// A run that is seconds late counts as missed, as if its grace period were over.
@@ -99,10 +121,14 @@ faults! {
         MoreLateThanTheMax = "more-late-than-the-max",
         /// The next run of a saved job is calculated in the cluster's time zone, not in the job's.
         NextInAnotherZone = "next-in-another-zone",
+        /// A waiting execution is given up at once if its job has a `node_wait`.
+        NodeWaitCutShort = "node-wait-cut-short",
         /// A notification counts as delivered when it is sent, not when somebody has accepted it.
         NoticeForgottenWhenSent = "notice-forgotten-when-sent",
         /// A notification stamped by clocks that were ahead waits until right ones catch up.
         NoticeWaitsForAWrongClock = "notice-waits-for-a-wrong-clock",
+        /// A change of a notification rule drops its unsent notifications.
+        NoticesDroppedWithAChange = "notices-dropped-with-a-change",
         /// A list of executions shows what the asked server has, however old that is.
         OldListOfExecutions = "old-list-of-executions",
         /// A job that asks for a number of nodes runs on one more.
@@ -113,17 +139,29 @@ faults! {
         PauseIgnoredByTheNextLeader = "pause-ignored-by-the-next-leader",
         /// Without a leader the expired pause of a request stays a deadline, and the node spins.
         PauseStaysADeadline = "pause-stays-a-deadline",
+        /// A pause begins in the future after the clock was set back.
+        PauseStaysAhead = "pause-stays-ahead",
         /// A run that was put off just before the pause of its job starts after the pause.
         PutOffBeforeItsPause = "put-off-before-its-pause",
         /// A new leader answers reads as of what it knows committed, without the first entry of its
         /// term.
         ReadBeforeFirstCommit = "read-before-first-commit",
+        /// A write that one leader has rejected counts as not done, although an earlier one got it.
+        RefusalHidesEarlierAttempt = "refusal-hides-earlier-attempt",
+        /// The delivery result for a deleted notification rule counts for a new rule of its name.
+        ResultForADeletedRule = "result-for-a-deleted-rule",
         /// An agent forgets a result when it has reported it, not when the cluster has stored it.
         ResultForgottenWhenTold = "result-forgotten-when-told",
         /// A lost run is retried on a node that is back and still runs the lost attempt.
         RetryBesideTheLostOne = "retry-beside-the-lost-one",
+        /// A retry without a node gives way although it holds up no other run.
+        RetryGivesWayAtOnce = "retry-gives-way-at-once",
         /// A retry starts the command of a later job with the same name.
         RetryOfALaterJob = "retry-of-a-later-job",
+        /// The pause before a retry gets longer when the clock is set back.
+        RetryWaitsForTheOldClock = "retry-waits-for-the-old-clock",
+        /// A role is deleted although a token has it.
+        RoleInUseDeleted = "role-in-use-deleted",
         /// A node gets secrets that its job may not use.
         SecretForEveryJob = "secret-for-every-job",
         /// A snapshot that was sent is never closed, and its file stays on the disk.

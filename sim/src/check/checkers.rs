@@ -11,12 +11,16 @@ use cronclave::node::io::Event;
 use cronclave::node::request::Request;
 use cronclave::node::{end_in, order_in};
 use cronclave::state::State;
-use cronclave::state::command::Stamped;
+use cronclave::state::command::{ClusterRule, Command, Stamped};
 use cronclave::time::{Mono, Wall};
 
 use super::applied_entry::AppliedEntry;
+use super::clients::access::AccessRules;
 use super::coverage::{Coverage, Situation};
+use super::model::history::Bound;
 use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, OpId, Start};
+use super::runs::clock_changes::ClockChanges;
+use super::runs::retention::Retention;
 use super::setup::Setup;
 use super::violations::{Judge, Verdict, Violation};
 use crate::check::clients::audit_log::AuditLog;
@@ -48,6 +52,7 @@ use crate::check::runs::notifications::Notifications;
 use crate::check::runs::reasons::Reasons;
 use crate::check::runs::started_commands::StartedCommands;
 use crate::check::runs::targets::Targets;
+use crate::words;
 
 /// All checkers. They are shown every event of a simulation, in order.
 #[derive(Debug)]
@@ -79,6 +84,9 @@ pub struct Checkers {
     audit_log: AuditLog,
     notifications: Notifications,
     job_counters: JobCounters,
+    retention: Retention,
+    clock_changes: ClockChanges,
+    access: AccessRules,
     execution_lists: ExecutionLists,
     membership: Membership,
     resource_limits: ResourceLimits,
@@ -115,6 +123,9 @@ impl Checkers {
             audit_log: AuditLog::new(),
             notifications: Notifications::new(),
             job_counters: JobCounters::new(),
+            retention: Retention::new(),
+            clock_changes: ClockChanges::new(),
+            access: AccessRules::new(),
             execution_lists: ExecutionLists::new(),
             membership: Membership::new(),
             resource_limits: ResourceLimits::new(),
@@ -153,6 +164,19 @@ impl Checkers {
             Observation::Taken { notices } => self.notifications.on_taken(notices),
             Observation::Halted { host, reason, is_excused } => {
                 self.halts.on_halt(&mut self.judge, host, reason, is_excused);
+            }
+            Observation::History { host, upto, rows, bytes } => {
+                if self.has_log() && self.commits.has(upto) {
+                    self.retention.on_history(
+                        &mut self.judge,
+                        &self.model.history,
+                        (host, upto),
+                        (rows, bytes),
+                    );
+                }
+            }
+            Observation::Certificate { host, name, issued } => {
+                self.access.on_certificate(host, name, issued)
             }
             Observation::Load { host, load } => {
                 self.resource_limits.on_load(&mut self.judge, host, load, self.setup.bounds);
@@ -215,6 +239,30 @@ impl Checkers {
         self.commits.watermark()
     }
 
+    /// Describes the entry at `index`. If leaders wrote different ones there, it describes all.
+    pub(crate) fn describe_entry(&self, index: LogIndex) -> Option<String> {
+        let describe = |work: &Work| match work {
+            Work::None => "a leader's first entry".to_owned(),
+            Work::Config(config) => format!("voters {:?}", config.halves),
+            Work::Command(bytes) => decode::<Stamped>("log entry", bytes)
+                .map_or_else(|error| error.to_string(), |entry| words::command(&entry.command)),
+            Work::Broken => "unreadable".to_owned(),
+        };
+        match &self.entries.all_at(index).collect::<Vec<_>>()[..] {
+            [] => None,
+            [(_, work)] => Some(describe(work)),
+            all => {
+                let all = all.iter().map(|(term, work)| format!("term {term}: {}", describe(work)));
+                Some(all.collect::<Vec<_>>().join("; "))
+            }
+        }
+    }
+
+    /// Returns the cluster's clock at the last committed entry.
+    pub(crate) fn clock(&self) -> Wall {
+        self.model.last_stamp
+    }
+
     /// Returns the number of terms with a leader.
     pub fn terms_led(&self) -> usize {
         self.election.terms_led()
@@ -235,7 +283,8 @@ impl Checkers {
             self.ledger.on_ending(&mut self.judge, &self.setup, world, ending);
             self.job_rules.on_end(&mut self.judge, &self.model, &self.availability);
             self.notifications.on_end(&mut self.judge);
-            self.execution_lists.look(&mut self.judge, &self.setup, &self.model);
+            self.access.on_end(&mut self.judge, &ending.states);
+            self.execution_lists.look(&mut self.judge, &self.model);
             let durability = &self.durability;
             self.situations.on_end(|op| durability.is_in_log(op));
         }
@@ -293,6 +342,9 @@ impl Checkers {
                 self.audit_log.verdict(judge),
                 self.notifications.verdict(judge),
                 self.job_counters.verdict(judge),
+                self.retention.verdict(judge),
+                self.clock_changes.verdict(judge),
+                self.access.verdict(judge),
                 self.execution_lists.verdict(judge),
             ]);
             verdicts.extend(self.job_rules.verdicts(judge));
@@ -311,7 +363,7 @@ impl Checkers {
     fn on_asked(&mut self, op: OpId, via: usize, request: &Request) {
         let judge = &mut self.judge;
         if self.is_one_log && self.commits.is_whole() {
-            self.execution_lists.look(judge, &self.setup, &self.model);
+            self.execution_lists.look(judge, &self.model);
         }
         self.execution_lists.on_asked(op, request, self.linearizability.told());
         self.linearizability.on_asked(op, request);
@@ -337,6 +389,7 @@ impl Checkers {
         self.ledger.on_start(&mut self.judge, &self.setup, start, model);
         if self.has_log() {
             self.started_commands.on_start(&mut self.judge, &self.model, start);
+            self.access.on_start(&mut self.judge, &self.model.access, start);
             self.job_rules.on_start(&mut self.judge, &self.model, start.execution);
         }
         self.situations.on_start(start);
@@ -352,8 +405,7 @@ impl Checkers {
             for (index, term, body) in &recovered.entries {
                 let mark = Mark { term: *term, hash: hash(body) };
                 if image.at(*index) == Some(mark) {
-                    let (prev, is_done) = (image.before(*index), self.commits.has(*index));
-                    let comparison = self.entries.add(*index, mark, prev, body, is_done);
+                    let comparison = self.entries.add(*index, mark, image.before(*index), body);
                     self.log_matching.on_entry(&mut self.judge, id, *index, mark, comparison);
                 }
             }
@@ -464,8 +516,7 @@ impl Checkers {
         let machine = self.disks.machine_mut(host);
         let prev = machine.written.before(index);
         if self.is_one_log {
-            let is_done = self.commits.has(index);
-            let comparison = self.entries.add(index, mark, prev, body, is_done);
+            let comparison = self.entries.add(index, mark, prev, body);
             self.log_matching.on_entry(&mut self.judge, machine.id, index, mark, comparison);
             if let (Comparison::New, Some(config)) = (comparison, self.entries.config(index, mark))
             {
@@ -528,6 +579,9 @@ impl Checkers {
     fn on_event(&mut self, host: usize, event: &Event) {
         self.halts.on_event(&mut self.judge, &self.setup, host, event);
         self.situations.on_event(event);
+        if let Event::AccessKnown(access) = event {
+            self.access.on_reported(host, access);
+        }
         if let Event::MemberDown { name } = event {
             self.availability.on_unheard(self.judge.at, name);
         }
@@ -586,7 +640,7 @@ impl Checkers {
     /// The entry at `index` has just been committed: applies it to the reference model.
     fn replay(&mut self, index: LogIndex) {
         let Some(mark) = self.commits.at(index) else { return };
-        let work = self.entries.take_committed(index, mark);
+        let work = self.entries.content(index, mark);
         if self.commits.is_whole()
             && let Some(Work::Command(bytes)) = work
             && let Ok(entry) = decode::<Stamped>("log entry", &bytes)
@@ -626,8 +680,37 @@ impl Checkers {
             }
             self.situations.on_steps((&self.model, &self.availability), mark.term, &steps);
             self.steps = steps;
+            self.check_command(index, mark.term, &entry);
         }
         self.durability.on_replayed(&mut self.judge, index);
         self.linearizability.on_replayed(&mut self.judge, index);
+    }
+
+    /// Follows the history after an entry, and runs the checkers of single commands.
+    fn check_command(&mut self, index: LogIndex, term: Term, entry: &Stamped) {
+        let states = self.equal_states.previous().zip(self.equal_states.newest());
+        let Some((before, (state, changes))) = states else { return };
+        let (judge, coverage) = (&mut self.judge, &mut self.situations.coverage);
+        for bound in self.model.history.apply(self.setup.history, index, changes) {
+            coverage.note(match bound {
+                Bound::Rows => Situation::HistoryAtRows,
+                Bound::Bytes => Situation::HistoryAtBytes,
+                Bound::Age => Situation::HistoryAtAge,
+            });
+        }
+        let made = AppliedEntry { index, term, state, changes };
+        if let Command::SetClock { to } = entry.command {
+            let from = entry.stamp.max(before.last_stamp());
+            self.clock_changes.on_set(judge, coverage, (before, state), (from, to));
+        } else if let Command::Access(change) = &entry.command {
+            self.access.on_change(judge, coverage, (&made, change), &self.model.access);
+        } else if let Command::Rule(ClusterRule::Notify { name, rule }) = &entry.command {
+            // A repeated write deletes nothing.
+            let is_deleted = rule.is_none() && state.outlet(name).is_none();
+            self.notifications.on_rule(coverage, before, is_deleted);
+            self.notifications.check_unsent(judge, &made);
+        } else if let Command::Told { .. } = entry.command {
+            self.notifications.check_unsent(judge, &made);
+        }
     }
 }

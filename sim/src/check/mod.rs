@@ -21,6 +21,9 @@
 //! | `what is started` | a process with another command or other secrets than its job has |
 //! | `job counters` | counters and a status of a job that its executions do not add up to |
 //! | `notices` | a notification that is lost, invented or sent too often |
+//! | `retention` | a history that keeps more or less than its limits say |
+//! | `clock changes` | a pause or a retry that does not follow the clock when it is set |
+//! | `access` | wrong tokens or roles; an expelled agent that still gets runs |
 //! | `bounds`, `halts` | a node that uses too much memory or disk, or that halts without a fault |
 //!
 //! | module | contents |
@@ -34,7 +37,7 @@
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
-//! `spins`, `levels` and `workload`.
+//! `spins`, `levels`, `workload`, `failover`, `copies`, `cluster clock` and `failed syncs`.
 
 mod applied_entry;
 mod checkers;

@@ -150,6 +150,26 @@ pub enum Observation<'a> {
         /// Whether a fault of this machine explains it, such as a failed sync or a corrupt disk.
         is_excused: bool,
     },
+    /// The execution history of a server has changed.
+    History {
+        /// The machine.
+        host: usize,
+        /// The last entry that it includes.
+        upto: LogIndex,
+        /// Number of its records.
+        rows: u64,
+        /// Size of its records.
+        bytes: u64,
+    },
+    /// An agent starts with a certificate.
+    Certificate {
+        /// The machine.
+        host: usize,
+        /// The name in the certificate.
+        name: &'a NodeName,
+        /// When it was issued.
+        issued: Wall,
+    },
     /// How much a node holds at the moment. Sampled from time to time.
     Load {
         /// The machine.
@@ -157,6 +177,28 @@ pub enum Observation<'a> {
         /// The amounts.
         load: Load,
     },
+}
+
+impl Observation<'_> {
+    /// Returns the machine on which it happens, unless it is an event of a client or a receiver.
+    pub fn host(&self) -> Option<usize> {
+        match *self {
+            Self::Boot { host, .. }
+            | Self::Written { host, .. }
+            | Self::Synced { host, .. }
+            | Self::Snapshot { host, .. }
+            | Self::Down { host, .. }
+            | Self::Status { host, .. }
+            | Self::Event { host, .. }
+            | Self::Ended { host, .. }
+            | Self::Halted { host, .. }
+            | Self::History { host, .. }
+            | Self::Certificate { host, .. }
+            | Self::Load { host, .. } => Some(host),
+            Self::Started(start) => Some(start.host),
+            Self::Asked { .. } | Self::Answered { .. } | Self::Taken { .. } => None,
+        }
+    }
 }
 
 /// How much a node and its queues hold.

@@ -1,5 +1,7 @@
 //! What the checkers have to know about a run: [`Setup`].
 
+use cronclave::history::retention::Limits;
+
 use std::time::Duration;
 
 use super::observations::Load;
@@ -20,8 +22,8 @@ pub struct Setup {
     pub lease: Duration,
     /// How long a dead server keeps its vote.
     pub grace: Duration,
-    /// The least number of executions of a job that the history keeps.
-    pub executions_per_job: usize,
+    /// The limits of the execution history.
+    pub history: Limits,
     /// Whether synced bytes may become corrupt in this run. Then a log that was cut at a start may
     /// have lost synced entries.
     pub may_rot: bool,
@@ -47,7 +49,7 @@ impl Default for Setup {
             claim_lag: Duration::from_secs(5),
             lease: Duration::from_millis(250),
             grace: Duration::from_secs(86_400),
-            executions_per_job: 1_000,
+            history: Limits::default(),
             may_rot: false,
             may_lose: false,
             forbids_rejections: false,

@@ -16,6 +16,7 @@ use super::{Counts, Event, Sim};
 use crate::check::observations::{Answer, Observation, OpId};
 use crate::plan::{Options, Range};
 use crate::story::What;
+use crate::words;
 
 /// A node has to answer within 2.5 s. A client that has no answer after this time gives up.
 pub(super) const PATIENCE: Duration = Duration::from_secs(3);
@@ -107,6 +108,11 @@ impl Clients {
     /// the minimum rate in etcd's tests). A few writes may all fall into an outage.
     pub(super) fn is_enough(&self) -> bool {
         self.writes < 10 || self.granted >= (self.writes / 50).max(1)
+    }
+
+    /// Returns whether a write waits for its answer.
+    pub(super) fn is_writing(&self) -> bool {
+        self.open.values().any(|open| open.is_write)
     }
 
     /// Returns the number of requests without an answer.
@@ -287,8 +293,9 @@ impl Sim {
 
     /// Returns one of the servers, mostly one that runs.
     pub(super) fn some_server(&mut self) -> usize {
-        let servers: Vec<usize> =
-            (0..self.machines.len()).filter(|&host| self.options.is_server(host)).collect();
+        let is_server =
+            |&host: &usize| self.options.is_server(host) && !self.machines[host].is_copy();
+        let servers: Vec<usize> = (0..self.machines.len()).filter(is_server).collect();
         let is_up = |host: &usize| self.machines[*host].host.is_some();
         let live: Vec<usize> = servers.iter().copied().filter(is_up).collect();
         let of = if live.is_empty() || self.draws.load.chance(20_000) { servers } else { live };
@@ -323,7 +330,7 @@ impl Sim {
 
 fn label(request: &Request) -> String {
     match request {
-        Request::Write(Write::PutJob(spec)) => format!("put {} {}", spec.name, spec.schedule),
+        Request::Write(Write::PutJob(spec)) => format!("put {} {}", spec.name, words::job(spec)),
         Request::Write(Write::DeleteJob(name)) => format!("delete {name}"),
         Request::Write(Write::ToggleJob(name)) => format!("toggle {name}"),
         Request::Write(Write::RunJob(name)) => format!("run {name}"),

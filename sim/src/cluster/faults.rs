@@ -9,6 +9,7 @@ use cronclave::node::io::Input;
 use cronclave::node::request::Request;
 
 use super::clients::Requester;
+use super::log_events::last_entry;
 use super::machine::{host_name, kept};
 use super::running_node::AfterStop;
 use super::{Control, Event, NewIdentity, Sim};
@@ -43,6 +44,7 @@ impl Sim {
         }
         self.note_step(&step.action);
         self.act(&step.action);
+        self.failover.on_action(self.now, &step.action);
     }
 
     /// Returns the machine that a target names.
@@ -64,13 +66,11 @@ impl Sim {
             Action::Ambush(during, keep) => self.ambush = Some((*during, *keep)),
             Action::NoAmbush => self.ambush = None,
             Action::Kill(target) => self.exit(self.target(*target), "it is killed"),
-            Action::Stop(target) => {
-                let host = self.target(*target);
-                if let Some(host) = &mut self.machines[host].host {
-                    host.stops = Some(AfterStop::StayDown);
-                }
-                self.give(host, Input::Shutdown { drain: DRAIN });
-            }
+            Action::KillAndReset(target) => self.kill_and_reset(self.target(*target)),
+            Action::Copy(from, to) => self.start_copy(self.target(*from), self.target(*to)),
+            Action::Expel(target) => self.expel(self.target(*target)),
+            Action::Admin(count) => self.on_admin(*count),
+            Action::Stop(target) => self.stop(self.target(*target)),
             Action::Restart(target) => self.boot(self.target(*target)),
             Action::Config(target, setting) => {
                 let host = self.target(*target);
@@ -128,19 +128,33 @@ impl Sim {
         }
     }
 
+    fn stop(&mut self, host: usize) {
+        if let Some(host) = &mut self.machines[host].host {
+            host.stops = Some(AfterStop::StayDown);
+        }
+        self.give(host, Input::Shutdown { drain: DRAIN });
+    }
+
     /// The power of a machine fails.
     fn crash(&mut self, host: usize, keep: Keep) {
+        let had = self.machines[host].host.as_ref().and_then(|node| node.status().last);
         self.bury(host, "its power fails");
         self.lose_power(host, keep);
         let recovered = self.machines[host].read_disk();
+        self.tell_loss(host, had, recovered.as_ref());
         self.show_disk(host, recovered.as_ref(), Loss::Unsynced);
     }
 
     /// Crashes the server on `host` soon if it is in the state that an `ambush` waits for.
     pub(super) fn spring_ambush(&mut self, host: usize) {
-        if self.ambush.is_some_and(|(during, _)| self.is_during(host, during)) {
+        if let Some((during, _)) = self.ambush
+            && self.is_during(host, during)
+        {
+            // A new leader lives until the others have heard of it and got its first answers.
+            let ways = if during == During::Lead { 3 } else { 0 };
+            let by = Duration::from_micros(self.options.latency.to * ways);
             let life = self.machines[host].life;
-            self.after(Duration::ZERO, Event::Ambush { host, life });
+            self.after(by, Event::Ambush { host, life });
         }
     }
 
@@ -153,6 +167,7 @@ impl Sim {
             During::Truncate => node.writer.has_cut(),
             During::Send => !node.sending.is_empty(),
             During::Receive => node.is_receiving,
+            During::Lead => status.role == Role::Leader && status.leader == Some(node.id),
         }
     }
 
@@ -167,6 +182,9 @@ impl Sim {
         let action = Action::Crash(Target::Host(host), keep);
         self.tell_fault(Some(host), &action);
         self.note_step(&action);
+        if during == During::Lead {
+            self.kill_and_reset(host);
+        }
         self.act(&action);
     }
 
@@ -296,6 +314,7 @@ impl Sim {
             machine.disk.rot(segment, at, 1 << self.draws.crash.number(0..=7));
             machine.disk_faults.is_corrupt = true;
             let recovered = self.machines[host].read_disk();
+            self.tell_loss(host, last_entry(&recovery.recovered), recovered.as_ref());
             // The corrupt data is lost for this check. Others check whether it is missed.
             self.show_disk(host, recovered.as_ref(), Loss::Disk);
         }
@@ -387,6 +406,7 @@ impl Sim {
     }
 
     fn suspend(&mut self, host: usize) {
+        self.node_checks.had_wrong_clock |= self.options.is_server(host);
         let (now, machine) = (self.now, &mut self.machines[host]);
         if machine.host.is_some() && machine.suspended.is_none() {
             machine.is_paused = true;
@@ -408,6 +428,8 @@ impl Sim {
         let now = self.now;
         if clock == Clock::Well {
             self.see_clock_set_right(host);
+        } else if self.options.is_server(host) {
+            self.node_checks.had_wrong_clock = true;
         }
         let machine = &mut self.machines[host];
         match clock {
@@ -449,6 +471,8 @@ impl Sim {
     fn heal(&mut self, hosts: &[usize]) {
         self.ambush = None;
         for &host in hosts {
+            self.delete_copy(host);
+            self.certify(host);
             self.resume(host);
             self.heal_disk(host);
             self.set_clock(host, Clock::Well);

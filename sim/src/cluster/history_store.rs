@@ -15,6 +15,7 @@ use cronclave::time::Mono;
 
 use super::machine::Machine;
 use super::{Event, Sim};
+use crate::check::observations::Observation;
 use crate::plan::Range;
 
 /// Time until waiting changes are applied. It is long, so that many are applied together. Otherwise
@@ -73,10 +74,10 @@ impl Archive {
 
 /// Opens the history on the machine's disk. If it is older than the newest snapshot, it is replaced
 /// by the one in the snapshot, as in production.
-pub(super) fn open(machine: &mut Machine) -> Result<(), HistoryError> {
+pub(super) fn open(machine: &mut Machine, limits: Limits) -> Result<(), HistoryError> {
     // The old store has to close the file first.
     drop(machine.store.take());
-    let mut store = Store::open(machine.history.clone(), Limits::default())?;
+    let mut store = Store::open(machine.history.clone(), limits)?;
     let newest = machine.snapshots.newest().map(|snapshot| snapshot.index());
     if store.upto() < newest {
         replace(&mut store, machine.snapshots.history())?;
@@ -153,8 +154,17 @@ impl Sim {
     ) -> Result<(), HistoryError> {
         let Some((upto, changes)) = work else { return Ok(()) };
         store(&mut self.machines[index]).apply(upto, &changes)?;
+        self.show_history(index);
         self.give(index, Input::HistoryKept { upto });
         Ok(())
+    }
+
+    fn show_history(&mut self, host: usize) {
+        let store = store(&mut self.machines[host]);
+        if let Some(upto) = store.upto() {
+            let (rows, bytes) = (store.rows(), store.bytes());
+            self.see(&Observation::History { host, upto, rows, bytes });
+        }
     }
 
     fn work_off(&mut self, index: usize, task: Task) -> Result<(), HistoryError> {
@@ -172,6 +182,7 @@ impl Sim {
             Task::Replace { id } => {
                 let history = machine.snapshots.history();
                 replace(store(machine), history)?;
+                self.show_history(index);
                 self.installed(index, id);
             }
         }

@@ -58,6 +58,7 @@ impl Writer {
 impl Sim {
     pub(super) fn persist(&mut self, index: usize, write: WriteId, records: Vec<Record>) {
         let records = self.layer.records(records);
+        self.tell_removals(index, &records);
         if self.layer.completes_early() {
             self.give(index, Input::Persisted { write });
         }

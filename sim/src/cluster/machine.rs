@@ -17,7 +17,7 @@ use cronclave::membership::Profile;
 use cronclave::node::config::{NodeConfig, NodeRole};
 use cronclave::node::policy::Policy;
 use cronclave::state::level::Level;
-use cronclave::time::Mono;
+use cronclave::time::{Mono, Wall};
 
 use super::clock::Clock;
 use super::job_processes::Process;
@@ -69,6 +69,12 @@ pub(crate) struct Machine {
     pub(crate) level: Level,
     /// Whether its configuration keeps the cluster at its level.
     pub(crate) holds_level: bool,
+    /// When the certificate of its agent was issued.
+    pub(crate) certified: Wall,
+    /// Whether a client has asked to revoke that certificate.
+    pub(crate) is_expelled: bool,
+    /// The machine's own configuration, while it has a copy of another one's disk.
+    own_config: Option<Box<NodeConfig>>,
     /// How long its executions may continue when it leaves.
     leave_drain: Duration,
 }
@@ -124,6 +130,9 @@ impl Machine {
             has_left: false,
             level: Level(options.level),
             holds_level: false,
+            certified: Wall::EPOCH,
+            is_expelled: false,
+            own_config: None,
             leave_drain: Duration::from_secs(options.leave_drain.into()),
         }
     }
@@ -214,11 +223,34 @@ impl Machine {
         Some(since)
     }
 
+    /// Returns whether the disk is a copy of another machine's.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.own_config.is_some()
+    }
+
+    /// Fills the empty disk with the image of another machine's. The addresses stay.
+    pub(crate) fn take_copy(&mut self, image: Image) {
+        let own = std::mem::replace(&mut self.config, image.config);
+        (self.config.gossip_addr, self.config.peer_addr) = (own.gossip_addr, own.peer_addr);
+        self.own_config = Some(Box::new(own));
+        (self.disk, self.snapshots, self.boots) = (image.disk, image.snapshots, image.boots);
+        self.disk.crash(|unsynced| 0..unsynced);
+        self.snapshots.crash();
+    }
+
+    /// Deletes the copy, so that the machine is an unused spare again.
+    pub(crate) fn delete_copy(&mut self, options: &Options) {
+        let Some(own) = self.own_config.take() else { return };
+        self.config = *own;
+        self.wipe(options, self.config.incarnation.0);
+        self.lost_disks = 0;
+    }
+
     pub(crate) fn take_image(&mut self) {
         self.image = Some(Box::new(self.image()));
     }
 
-    fn image(&self) -> Image {
+    pub(crate) fn image(&self) -> Image {
         Image {
             disk: self.disk.clone(),
             snapshots: self.snapshots.clone(),

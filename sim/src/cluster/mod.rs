@@ -16,21 +16,29 @@
 //! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
+//! | `admin`, `copies` | changes of access and notifications; copies of data directories |
+//! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
+//! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
 //! | `situations` | situations that only the simulated cluster can see |
 //! | `ending` | the end of a run |
 
+mod admin;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
+mod copies;
 mod ending;
 mod expectations;
+mod failover;
 mod faults;
 mod history_store;
 mod job_processes;
+mod log_events;
 mod log_writer;
 mod machine;
 pub(crate) mod network;
+mod node_checks;
 mod observers;
 mod probes;
 mod random_jobs;
@@ -40,7 +48,6 @@ pub(crate) mod sessions;
 mod situations;
 mod snapshots;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronclave::codec::snapshot::History;
@@ -52,7 +59,7 @@ use cronclave::time::Mono;
 use self::bulk_jobs::BulkJobs;
 use self::clients::Clients;
 use self::clock::MONO_BEGIN;
-use self::machine::{Machine, host_name};
+use self::machine::Machine;
 use self::network::Net;
 pub(crate) use self::observers::ClusterChecks;
 pub use self::observers::Detail;
@@ -115,6 +122,10 @@ pub(crate) enum Event {
     Probe(usize),
     /// Pauses of jobs are checked, so that they end in time.
     Pauses,
+    /// The administrator makes the next of this many changes.
+    Admin(u32),
+    /// The time for the election after the death of a leader may be over.
+    Failover,
     /// The load of all nodes is sampled.
     Sample,
     /// The plan is over. It is checked repeatedly whether the cluster has settled.
@@ -148,6 +159,8 @@ impl Event {
             | Self::Patience(_)
             | Self::Probe(_)
             | Self::Pauses
+            | Self::Admin(_)
+            | Self::Failover
             | Self::Sample
             | Self::Settle => None,
         }
@@ -201,6 +214,7 @@ struct Streams {
     run: RandomStream,
     crash: RandomStream,
     load: RandomStream,
+    admin: RandomStream,
 }
 
 impl Streams {
@@ -213,11 +227,13 @@ impl Streams {
             run: named("run"),
             crash: named("crash"),
             load: named("load"),
+            admin: named("admin"),
         }
     }
 
     fn hash(&self) -> u64 {
-        let all = [&self.boot, &self.disk, &self.turn, &self.run, &self.crash, &self.load];
+        let all =
+            [&self.boot, &self.disk, &self.turn, &self.run, &self.crash, &self.load, &self.admin];
         all.iter().fold(0, |hash, draws| hash.rotate_left(9) ^ draws.hash())
     }
 }
@@ -278,14 +294,16 @@ pub(crate) struct Sim {
     /// Number of samples in which the tolerated number of servers was lost, and one more.
     held: [u32; 2],
     situations: Situations,
+    failover: failover::Failover,
+    node_checks: node_checks::NodeChecks,
     detail: Detail,
     story: Story,
     traced: Option<Trace>,
     /// Whether the checkers get observations.
     pub(crate) is_watched: bool,
     serial: u64,
-    /// Ids that nodes had, and the machines on which they ran.
-    ids: BTreeSet<(NodeId, usize)>,
+    /// Ids that nodes had, and the machines on which they ran, oldest first.
+    ids: Vec<(NodeId, usize)>,
     events: u64,
     turns: u64,
     packets: u64,
@@ -321,6 +339,8 @@ impl Sim {
             layer: observers::layer(plan),
             held: [0; 2],
             situations: Situations::default(),
+            failover: failover::Failover::default(),
+            node_checks: node_checks::NodeChecks::default(),
             story: observers::story(plan),
             options,
             steps: plan.steps.clone(),
@@ -339,7 +359,7 @@ impl Sim {
             traced: traced.then(Trace::default),
             is_watched: watched,
             serial: 0,
-            ids: BTreeSet::new(),
+            ids: Vec::new(),
             events: 0,
             turns: 0,
             packets: 0,
@@ -390,11 +410,11 @@ impl Sim {
         self.story
     }
 
-    /// Returns the ids that nodes had, in both formats in which they appear in texts, each with the
-    /// name of its machine.
+    /// Returns the ids that nodes had, in both formats in which they appear in texts, each with its
+    /// name.
     pub(crate) fn names(&self) -> Vec<(String, String)> {
-        let both = |(id, host): &(NodeId, usize)| {
-            let name = host_name(*host);
+        let both = |(id, _): &(NodeId, usize)| {
+            let name = self.name_of(*id);
             [(format!("{id:?}"), name.clone()), (id.to_string(), name)]
         };
         self.ids.iter().flat_map(both).collect()
@@ -455,6 +475,8 @@ impl Sim {
             Event::Patience(op) => self.on_patience(op),
             Event::Probe(probe) => self.on_probe(probe),
             Event::Pauses => self.on_pauses(),
+            Event::Admin(left) => self.on_admin(left),
+            Event::Failover => self.on_failover(),
             Event::Sample => self.on_sample(),
             Event::Settle => self.on_settle(),
         }

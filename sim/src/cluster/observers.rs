@@ -93,6 +93,7 @@ pub(super) fn checkers(plan: &Plan) -> Checkers {
         grace: Duration::from_secs(u64::from(options.grace)),
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
         may_lose: may_lose(plan),
+        history: options.history,
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()
@@ -153,7 +154,7 @@ fn may_lose(plan: &Plan) -> bool {
 impl Sim {
     /// Shows an observation to the checkers.
     pub(super) fn see(&mut self, seen: &Observation<'_>) {
-        if self.is_watched {
+        if self.is_watched && !self.check_copies(seen) {
             self.checkers.observe(self.since_begin(), self.wall(), seen);
         }
     }
@@ -322,6 +323,7 @@ impl Sim {
     pub(super) fn on_sample(&mut self) {
         self.note_lost();
         self.look_around();
+        self.check_cluster_clock();
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];
             let Some(host) = &machine.host else { continue };

@@ -218,8 +218,10 @@ impl Sim {
         (servers..servers + self.options.agents).all(|agent| {
             let machine = &self.machines[agent];
             let cut = |&host: &usize| self.net.is_cut(host, agent) || self.net.is_cut(agent, host);
-            let is_ill =
-                machine.is_paused || machine.disk_faults.is_full || machine.disk_faults.hangs;
+            let is_ill = machine.is_paused
+                || machine.is_expelled
+                || machine.disk_faults.is_full
+                || machine.disk_faults.hangs;
             machine.host.is_some() && !is_ill && !hosts.iter().any(cut)
         })
     }

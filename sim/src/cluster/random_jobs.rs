@@ -37,17 +37,18 @@ const SECRET_EVERY: u64 = 17;
 /// The most retries of a special job.
 const RETRIES_MAX: u64 = 4;
 
-/// Returns the notification rule for all results and all missed runs.
-fn notify() -> Write {
-    let rule = Notify {
+/// Saves the notification rule for all results and all missed runs, with this time between two
+/// messages. Without one, it deletes the rule.
+pub(super) fn notify(gap: Option<Duration>) -> Write {
+    let rule = |gap| Notify {
         on: vec![Occasion::Success, Occasion::Failure, Occasion::Missed],
         jobs: Vec::new(),
         labels: Vec::new(),
         channel: "webhook".to_owned(),
         settings: StringMap::default(),
-        gap: Duration::from_secs(5),
+        gap,
     };
-    Write::Rule(ClusterRule::Notify { name: "all".to_owned(), rule: Some(Arc::new(rule)) })
+    Write::Rule(ClusterRule::Notify { name: "all".to_owned(), rule: gap.map(rule).map(Arc::new) })
 }
 
 /// Sets a secret for all jobs or for some, or deletes it.
@@ -74,7 +75,7 @@ impl Sim {
             return secret(op);
         }
         if op.0 % SECRET_EVERY == 1 && self.has_secrets() && !self.tells_outside() {
-            return notify();
+            return notify(Some(Duration::from_secs(5)));
         }
         let name = self.some_name();
         match self.draws.load.number(0..=9) {

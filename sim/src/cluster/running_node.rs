@@ -24,6 +24,7 @@ use crate::check::coverage::Situation;
 use crate::check::observations::{Answer, NodeProfile, Observation, OpId};
 use crate::plan::Range;
 use crate::story::What;
+use crate::words;
 
 /// Duration of a name lookup.
 const RESOLVE: Range = Range::micros(1_000, 5_000);
@@ -48,6 +49,8 @@ pub(crate) struct RunningNode {
     pub(super) archive: Archive,
     pub(super) tasks: VecDeque<(TaskId, SnapshotTask)>,
     pub(super) is_installing: bool,
+    /// Whether the node has reported a change of the voters in this turn.
+    pub(super) has_new_voters: bool,
     /// Whether a part of a snapshot has arrived that is not installed yet.
     pub(super) is_receiving: bool,
     /// Snapshots that another server is reading.
@@ -139,6 +142,7 @@ impl RunningNode {
             archive: Archive::default(),
             tasks: VecDeque::new(),
             is_installing: false,
+            has_new_voters: false,
             is_receiving: false,
             sending: BTreeSet::new(),
             open: BTreeMap::new(),
@@ -186,9 +190,10 @@ impl Sim {
                 return self.fail_to_boot(host, &damage.to_string());
             }
         };
-        machine.disk.finish();
+        self.repair_log(host, &recovered);
+        let machine = &mut self.machines[host];
         if machine.config.is_server()
-            && let Err(error) = history_store::open(machine)
+            && let Err(error) = history_store::open(machine, self.options.history)
         {
             return self.fail_to_boot(host, &error.to_string());
         }
@@ -199,6 +204,10 @@ impl Sim {
             NodeProfile { name: config.name.clone(), is_server, tags: config.tags.clone() };
         let (boots, now) = (machine.boots, machine.clock.now(self.now));
         self.see(&Observation::Boot { host, id, profile: &profile, recovered: &recovered });
+        if !is_server {
+            let issued = self.machines[host].certified;
+            self.see(&Observation::Certificate { host, name: &profile.name, issued });
+        }
         let seed = self.draws.boot.any();
         let history = self.machines[host].store.as_ref().and_then(Store::upto);
         let mut node = match Node::boot_beside(config, seed, &recovered, history, now) {
@@ -206,8 +215,8 @@ impl Sim {
             Err(error) => return self.fail_to_boot(host, &error.to_string()),
         };
         node.set_policy(self.machines[host].policy());
-        self.ids.insert((id, host));
         self.tell(host, || What::Up { boot: boots });
+        self.note_id(host, id);
         self.machines[host].host = Some(Box::new(RunningNode::new(id, node, self.now)));
         self.hang_links_of(host);
         self.note_mixed(host);
@@ -235,7 +244,7 @@ impl Sim {
         self.control.push(super::Control::Down(host));
         self.tell(host, || What::Down { why: why.to_owned() });
         self.note_broken_off(&dead);
-        self.see_fall(host);
+        self.see_fall(host, dead.shown.role == Some(Role::Leader));
         for op in dead.open.into_values() {
             self.answered(op, &Answer::Lost);
         }
@@ -339,6 +348,7 @@ impl Sim {
             self.spinning(index, next);
         }
         self.send_all(index);
+        self.tell_voters(index);
         self.show_status(index);
         self.spring_ambush(index);
         if is_over {
@@ -384,6 +394,10 @@ impl Sim {
             let text =
                 format!("{name} continues at level {level}, which its version does not know");
             return self.violated("levels", &text);
+        }
+        self.check_level(index, level);
+        if shown.role == Some(Role::Leader) && before.role != shown.role {
+            self.on_elected();
         }
         let Some(host) = &mut self.machines[index].host else { return };
         // Taken out, so that the checkers can borrow it.
@@ -455,8 +469,9 @@ impl Sim {
         for input in &mut inputs {
             if let Input::Connected { identity, .. } = input {
                 // Every node has a certificate.
-                let (name, issued) = (self.machines[from].config.name.clone(), None);
-                let is_server = self.options.is_server(from);
+                let peer = &self.machines[from];
+                let (name, is_server) = (peer.config.name.clone(), peer.config.is_server());
+                let issued = (!is_server).then_some(peer.certified);
                 *identity = Some(Identity { name, is_server, issued });
             }
         }
@@ -497,7 +512,13 @@ impl Sim {
             self.checkers.note(Situation::LevelRaised);
         }
         self.note_told(index, event);
-        self.tell(index, || What::Event(event.to_string()));
+        if let (Told::VotersChanged { .. }, Some(node)) = (event, &mut self.machines[index].host) {
+            node.has_new_voters = true;
+        } else if let Told::JobStored(job) = event {
+            self.tell(index, || What::Event(format!("{event}: {}", words::job(&job.spec))));
+        } else {
+            self.tell(index, || What::Event(event.to_string()));
+        }
     }
 
     fn perform(&mut self, index: usize, output: Output) {
@@ -550,6 +571,7 @@ impl Sim {
             Output::Event(event) => self.hear(index, &event),
             Output::Stopped => self.end(index),
             Output::Reincarnate { reason, cluster, join } => {
+                self.check_data_kept(index, &reason);
                 self.end(index);
                 self.tell(index, || {
                     What::Event(format!("it starts again with an empty disk: {reason}"))
@@ -558,16 +580,18 @@ impl Sim {
                 let life = Box::new(NewIdentity { incarnation, cluster, join });
                 self.after(NEW_IDENTITY_AFTER, Event::NewIdentity { host: index, life });
             }
-            Output::Halt { reason } => {
-                let machine = &self.machines[index];
-                let has_failed = machine.host.as_ref().is_some_and(|host| host.writer.has_failed);
-                let is_too_old = machine.level < Level::KNOWN && reason.starts_with(TOO_OLD);
-                let is_excused = has_failed || machine.disk_faults.is_corrupt || is_too_old;
-                self.see(&Observation::Halted { host: index, reason: &reason, is_excused });
-                self.tell(index, || What::Event(format!("it halts: {reason}")));
-                self.end(index);
-            }
+            Output::Halt { reason } => self.halt(index, &reason),
         }
+    }
+
+    fn halt(&mut self, index: usize, reason: &str) {
+        let machine = &self.machines[index];
+        let has_failed = machine.host.as_ref().is_some_and(|host| host.writer.has_failed);
+        let is_too_old = machine.level < Level::KNOWN && reason.starts_with(TOO_OLD);
+        let is_excused = has_failed || machine.disk_faults.is_corrupt || is_too_old;
+        self.see(&Observation::Halted { host: index, reason, is_excused });
+        self.tell(index, || What::Event(format!("it halts: {reason}")));
+        self.end(index);
     }
 
     fn dial(&mut self, index: usize, dial: cronclave::node::io::DialId, addr: &str) {

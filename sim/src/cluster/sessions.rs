@@ -253,6 +253,11 @@ impl Links {
         ids.into_iter().flat_map(|id| self.end(id, "the connection broke")).collect()
     }
 
+    /// Returns the packets that close all connections, each with its receiver.
+    pub(crate) fn resets(&self) -> Vec<(usize, Packet)> {
+        self.conns.iter().map(|(&id, conn)| (conn.peer, Packet::Reset { conn: id })).collect()
+    }
+
     /// Returns the number of frames that wait to be sent or delivered.
     pub(crate) fn waiting(&self) -> usize {
         let frames = |conn: &Conn| conn.waiting.len() + conn.held.len() + conn.early.len();

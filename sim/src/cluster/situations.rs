@@ -13,6 +13,7 @@ use cronclave::node::request::{Request, Write};
 use cronclave::time::Mono;
 
 use super::Sim;
+use super::clients::PATIENCE;
 use crate::check::coverage::Situation;
 
 /// A node that went down no longer ago than this may still count as alive.
@@ -43,11 +44,20 @@ const EARLY: Duration = Duration::from_millis(200);
 /// Number of writes of one job that counts as many.
 const SAME_JOB: usize = 5;
 
+/// Two leaders that die within this time are lost at once.
+const AT_ONCE: Duration = Duration::from_millis(100);
+
 /// What has to be remembered to detect these situations.
 #[derive(Debug, Default)]
 pub(super) struct Situations {
     /// When each machine's node went down, for machines without a node.
     fell: BTreeMap<usize, Mono>,
+    /// When each machine's node last started.
+    booted: BTreeMap<usize, Mono>,
+    /// When a leader last went down.
+    leader_fell: Option<Mono>,
+    /// When a second leader went down right after the first, if there has been none since.
+    second_fell: Option<Mono>,
     /// The leader at the last check.
     leader: Option<usize>,
     /// Since when there is no leader.
@@ -85,13 +95,30 @@ pub(super) enum Origin {
 
 impl Sim {
     /// A node goes down.
-    pub(super) fn see_fall(&mut self, host: usize) {
+    pub(super) fn see_fall(&mut self, host: usize, was_leader: bool) {
+        if was_leader
+            && let Some(first) = self.situations.leader_fell.replace(self.now)
+            && self.now <= first + AT_ONCE
+            && self.clients.is_writing()
+        {
+            self.situations.second_fell = Some(self.now);
+        }
         self.situations.fell.insert(host, self.now);
     }
 
     /// A node starts.
     pub(super) fn see_boot(&mut self, host: usize) {
         let fell = self.situations.fell.remove(&host);
+        self.situations.booted.insert(host, self.now);
+        let is_upgraded = |other: &usize| {
+            self.machines[*other].level > self.machines[host].level
+                && self.situations.booted.get(other).copied() > fell
+        };
+        let servers = self.options.servers;
+        if host < servers && servers > 1 && (0..servers).filter(is_upgraded).count() == servers - 1
+        {
+            self.checkers.note(Situation::OldServerBack);
+        }
         let was_away = fell.is_some_and(|fell| Some(fell) < self.situations.elected);
         if was_away && !self.options.is_server(host) && self.situations.leaderless.is_none() {
             self.checkers.note(Situation::AgentsAfterLeader);
@@ -208,8 +235,12 @@ impl Sim {
         let (now, leader) = (self.now, self.leader());
         let Some(leader) = leader else {
             self.situations.leaderless.get_or_insert(now);
+            if self.situations.second_fell.take_if(|fell| *fell + PATIENCE <= now).is_some() {
+                self.checkers.note(Situation::TwoLeadersLost);
+            }
             return;
         };
+        self.situations.second_fell = None;
         if let Some(since) = self.situations.leaderless.take() {
             if now.saturating_since(since) >= LEADERLESS {
                 self.checkers.note(Situation::LeaderlessLong);
@@ -248,6 +279,11 @@ impl Sim {
 
     /// There is a new leader.
     fn on_other_leader(&mut self) {
+        if self.situations.off.values().filter(|samples| **samples > 0).count()
+            > self.options.servers
+        {
+            self.checkers.note(Situation::AgentClocksOutnumber);
+        }
         let servers = || (0..self.options.servers).map(|host| &self.machines[host]);
         let is_lost = servers().any(|machine| machine.host.is_none() && !machine.has_left);
         let is_off = servers()

@@ -83,6 +83,9 @@ impl From<Fault> for Detection {
     #[expect(clippy::too_many_lines, reason = "it is a table")]
     fn from(fault: Fault) -> Self {
         match fault {
+            Fault::AbsentServerNotAsked => {
+                by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
+            }
             Fault::CancelledRunRetried => {
                 by(&["cancelled runs"]).plan_with("scenarios/rules_of_runs", 1..=2)
             }
@@ -91,7 +94,11 @@ impl From<Fault> for Detection {
             }
             Fault::ChildOpenedTwice => by(&["chains"]).plan("scenarios/rules_of_runs"),
             Fault::ClocksOfAgentsCount => {
-                by(&["run ledger"]).plan("scenarios/clocks_of_agents_ahead")
+                by(&["run ledger", "cluster clock"]).plan("scenarios/clocks_of_agents_ahead")
+            }
+            Fault::CopyAccepted => by(&["copies"]).plan("scenarios/copy_beside_its_original"),
+            Fault::DeadCopyKeepsItsPlace => {
+                by(&["expectations"]).plan("corpus/original-after-its-copy").seen_in(CRONCLAVE)
             }
             Fault::DeadNodeChosen => by(&["targets"]).plan("scenarios/agent_long_gone"),
             Fault::DeadSinceTheLeadership => by(&["membership"])
@@ -100,8 +107,9 @@ impl From<Fault> for Detection {
             Fault::DeposedLeaderObeyed => {
                 by(&["run ledger"]).plan("scenarios/late_orders_of_a_deposed_leader")
             }
-            Fault::FailedSyncForgotten => by(&["halts"])
-                .plan_with("scenarios/power_cut_after_a_failed_sync", 4..=6)
+            Fault::ExpelledAgentStays => by(&["access"]).plan("scenarios/administrator_at_work"),
+            Fault::FailedSyncForgotten => by(&["failed syncs"])
+                .plan_with("scenarios/power_cut_after_a_failed_sync", 4..=4)
                 .seen_in("PostgreSQL before 11.1, which trusted the second sync"),
             Fault::FoundAgainStaysAnError => by(&["job counters"]),
             Fault::GossipCountsAsQuorum => by(&["progress", "membership"])
@@ -109,22 +117,39 @@ impl From<Fault> for Detection {
                 .seen_in(CRONCLAVE),
             Fault::GraceForgotten => by(&["membership"]),
             Fault::HalfAMinuteForANode => by(&["reasons"]).plan("scenarios/nodes_away_for_minutes"),
+            Fault::HistoryAgeIgnored => by(&["retention"]).plan("scenarios/history_at_its_limits"),
+            Fault::HistoryBytesNotFreed => {
+                by(&["retention"]).plan("scenarios/history_at_its_limits")
+            }
+            Fault::HistoryRowTooMany => by(&["retention"]).plan("scenarios/history_at_its_limits"),
+            Fault::HistoryTiesByLocalNumber => by(&["retention", "lists of executions"])
+                .plan_with("scenarios/history_at_its_limits", 1..=2)
+                .seen_in(CRONCLAVE),
             Fault::JudgedBeforeTheCut => by(&["halts"])
                 .plan_with("corpus/replaced-tail-accuses-its-leader", 3..=4)
                 .seen_in(CRONCLAVE),
             Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
                 .plan_with("corpus/started-again-behind-a-late-snapshot", 1..=2)
                 .seen_in(CRONCLAVE),
+            Fault::LateSuccessStartsNoChild => {
+                by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
+            }
             Fault::LaunchBeforeJournal => by(&["run ledger"]),
             Fault::LeadsBeforeItsOwnTail => by(&["run ledger"])
                 .plan_with("scenarios/quorum_back_to_its_leader", 5..=6)
                 .seen_in(CRONCLAVE),
+            Fault::LeaseAwaitedAfterDeath => {
+                by(&["failover"]).plan("scenarios/two_leaders_die_at_once")
+            }
             Fault::LeftBehindCountsAsOver => {
                 by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
             }
             Fault::LimitOffByOne => by(&["limits"]).plan("scenarios/rules_of_runs"),
             Fault::LostRunAlwaysRetried => {
                 by(&["lost runs"]).plan_with("scenarios/nodes_away_for_minutes", 3..=4)
+            }
+            Fault::LostStaysInItsDay => {
+                by(&["job counters"]).plan("scenarios/lost_runs_end_after_all")
             }
             Fault::MisfireLatestRunsAll => {
                 by(&["reasons"]).plan_with("scenarios/rules_through_outages", 5..=10)
@@ -136,11 +161,15 @@ impl From<Fault> for Detection {
                 .plan_with("scenarios/late_runs_after_an_outage", 8..=10)
                 .seen_in(CRONCLAVE),
             Fault::NextInAnotherZone => by(&["next instants"]),
+            Fault::NodeWaitCutShort => by(&["reasons"]).plan("scenarios/lost_runs_end_after_all"),
             // Only one seed in three has notifications.
-            Fault::NoticeForgottenWhenSent => by(&["settles"]).drawn(3..=60),
+            Fault::NoticeForgottenWhenSent => by(&["notices"]).drawn(3..=60),
             Fault::NoticeWaitsForAWrongClock => by(&["settles"])
                 .plan_with("corpus/notice-of-clocks-that-were-ahead", 1..=5)
                 .seen_in(CRONCLAVE),
+            Fault::NoticesDroppedWithAChange => {
+                by(&["notices"]).plan("scenarios/administrator_at_work")
+            }
             Fault::OldListOfExecutions => {
                 by(&["lists of executions"]).plan("scenarios/one_job_of_many_clients")
             }
@@ -152,19 +181,35 @@ impl From<Fault> for Detection {
                 by(&["pauses"]).plan_with("scenarios/rules_through_outages", 11..=12)
             }
             Fault::PauseStaysADeadline => by(&["spins"]).seen_in(CRONCLAVE),
+            Fault::PauseStaysAhead => {
+                by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
+            }
             Fault::PutOffBeforeItsPause => by(&["pauses"])
                 .plan_with("scenarios/pauses_while_an_agent_restarts", 19..=22)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")
                 .seen_in("etcd #7331, RedisRaft PR 22, raft-rs 8c95a3f"),
+            Fault::RefusalHidesEarlierAttempt => {
+                by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
+            }
+            Fault::ResultForADeletedRule => {
+                by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
+            }
             Fault::ResultForgottenWhenTold => by(&["run ledger", "settles"]),
             Fault::RetryBesideTheLostOne => {
                 by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
             }
+            Fault::RetryGivesWayAtOnce => {
+                by(&["reasons"]).plan("scenarios/lost_runs_end_after_all")
+            }
             Fault::RetryOfALaterJob => {
                 by(&["what is started"]).plan("scenarios/one_job_of_many_clients")
             }
+            Fault::RetryWaitsForTheOldClock => {
+                by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
+            }
+            Fault::RoleInUseDeleted => by(&["access"]).plan("scenarios/administrator_at_work"),
             // Only one seed in three has secrets.
             Fault::SecretForEveryJob => by(&["what is started"]).drawn(3..=60),
             Fault::SnapshotStaysOpen => by(&["settles"]),

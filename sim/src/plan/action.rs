@@ -99,6 +99,8 @@ pub enum During {
     Send,
     /// Receiving a snapshot.
     Receive,
+    /// Beginning to lead. The other nodes learn at once that its sessions have ended.
+    Lead,
 }
 
 /// One step of a plan.
@@ -116,6 +118,17 @@ pub enum Action {
     NoAmbush,
     /// Kills the node. Its processes continue, and the operating system still writes its data.
     Kill(Target),
+    /// The same, and the other nodes learn at once that its sessions have ended. After a
+    /// [`Action::Kill`] these packets are lost.
+    KillAndReset(Target),
+    /// Starts a node on the second machine, a spare, with a copy of the first one's disk. The copy
+    /// is deleted when the spare is healed.
+    Copy(Target, Target),
+    /// Revokes the certificate of an agent. It gets a new one when it is healed.
+    Expel(Target),
+    /// An administrator makes this many changes of tokens, roles and the notification rule, about
+    /// two a second.
+    Admin(u32),
     /// Asks the node to stop. It hands over leadership first.
     Stop(Target),
     /// Starts a node that is down.
@@ -193,7 +206,8 @@ impl Action {
             self,
             Self::Mark | Self::NoAmbush | Self::Image(_) | Self::Config(..) | Self::Expect(_)
         );
-        let is_load = matches!(self, Self::Rest(_) | Self::Tick(_) | Self::Burst(..));
+        let is_load =
+            matches!(self, Self::Rest(_) | Self::Tick(_) | Self::Burst(..) | Self::Admin(_));
         !is_ask && !is_load
     }
 
@@ -205,6 +219,7 @@ impl Action {
             | Self::Rest(_)
             | Self::Tick(_)
             | Self::Burst(..)
+            | Self::Admin(_)
             | Self::Restart(_)
             | Self::Config(..)
             | Self::Mend(..)
@@ -220,6 +235,9 @@ impl Action {
             Self::Crash(..)
             | Self::Ambush(..)
             | Self::Kill(_)
+            | Self::KillAndReset(_)
+            | Self::Copy(..)
+            | Self::Expel(_)
             | Self::Stop(_)
             | Self::Wipe(_)
             | Self::SetBack(_)

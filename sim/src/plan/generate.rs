@@ -4,6 +4,7 @@ mod disk_faults;
 mod incidents;
 mod link_faults;
 mod machine_faults;
+mod operations;
 
 use std::time::Duration;
 
@@ -103,7 +104,7 @@ const KINDS: [Kind; 30] = [
     Kind::Agent,
 ];
 
-/// Returns the plan of a seed: options, for one seed in three an incident that users have met, and
+/// Returns the plan of a seed: options, for every other seed an incident that users have met, and
 /// faults. Then a quorum is healed and has to work while the rest stays broken, and finally
 /// everything is healed.
 pub fn generate(seed: u64) -> Plan {
@@ -118,6 +119,9 @@ pub fn generate(seed: u64) -> Plan {
         draft.night();
     }
     draft.pass_leadership(seed);
+    draft.limit_history(seed);
+    draft.administer(seed);
+    draft.reset_sessions(seed);
     draft.heal();
     draft.end_in_silence(seed);
     draft.into_plan()

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cronclave::history::retention::Limits;
 use cronclave::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -107,6 +108,8 @@ pub struct Options {
     pub leave_drain: u32,
     /// The setting `bootstrap-expect` of the founders; 0 for their number.
     pub bootstrap_expect: usize,
+    /// Limits of the execution history.
+    pub history: Limits,
     /// Name of the planted fault, if there is one.
     pub mutant: Option<String>,
 }
@@ -148,6 +151,7 @@ impl Default for Options {
             crowd: 0,
             leave_drain: 0,
             bootstrap_expect: 0,
+            history: Limits::default(),
             mutant: None,
         }
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use cronclave::history::retention::Limits;
 use cronclave::state::level::Level;
 
 use super::{
@@ -99,6 +100,7 @@ impl fmt::Display for During {
             Self::Truncate => "truncate",
             Self::Send => "send",
             Self::Receive => "receive",
+            Self::Lead => "lead",
         })
     }
 }
@@ -107,9 +109,9 @@ impl FromStr for During {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let all = [Self::Write, Self::Joint, Self::Truncate, Self::Send, Self::Receive];
+        let all = [Self::Write, Self::Joint, Self::Truncate, Self::Send, Self::Receive, Self::Lead];
         let found = all.into_iter().find(|during| during.to_string() == text);
-        found.ok_or_else(|| format!("{text:?}: write, joint, truncate, send or receive"))
+        found.ok_or_else(|| format!("{text:?}: write, joint, truncate, send, receive or lead"))
     }
 }
 
@@ -121,6 +123,10 @@ impl fmt::Display for Action {
             Self::Ambush(during, keep) => write!(f, "ambush {during} {keep}"),
             Self::NoAmbush => f.write_str("ambush none"),
             Self::Kill(target) => write!(f, "kill {target}"),
+            Self::KillAndReset(target) => write!(f, "kill {target} reset"),
+            Self::Copy(from, to) => write!(f, "copy {from} {to}"),
+            Self::Expel(target) => write!(f, "expel {target}"),
+            Self::Admin(count) => write!(f, "admin {count}"),
             Self::Stop(target) => write!(f, "stop {target}"),
             Self::Restart(target) => write!(f, "restart {target}"),
             Self::Config(target, setting) => write!(f, "config {target} {setting}"),
@@ -278,6 +284,10 @@ impl FromStr for Action {
             ["ambush", "none"] => Self::NoAmbush,
             ["ambush", during, keep] => Self::Ambush(during.parse()?, keep.parse()?),
             ["kill", host] => Self::Kill(target(host)?),
+            ["kill", host, "reset"] => Self::KillAndReset(target(host)?),
+            ["copy", from, to] => Self::Copy(target(from)?, target(to)?),
+            ["expel", host] => Self::Expel(target(host)?),
+            ["admin", count] => Self::Admin(number(count)?),
             ["stop", host] => Self::Stop(target(host)?),
             ["restart", host] => Self::Restart(target(host)?),
             ["config", host, what] => Self::Config(target(host)?, what.parse()?),
@@ -359,6 +369,19 @@ impl FromStr for Setting {
             )),
         }
     }
+}
+
+fn history(text: &str) -> Result<Limits, String> {
+    let mut limits = Limits::default();
+    for word in text.split_whitespace() {
+        match word.split_once('=') {
+            Some(("rows", rows)) => limits.rows_per_job = number(rows)?,
+            Some(("bytes", bytes)) => limits.bytes = number(bytes)?,
+            Some(("age", secs)) => limits.age = Duration::from_secs(number(secs)?),
+            _ => return Err(format!("{word:?}: rows=N, bytes=N or age=SECONDS")),
+        }
+    }
+    Ok(limits)
 }
 
 fn disk(text: &str) -> Result<Disk, String> {
@@ -452,6 +475,10 @@ impl Options {
             ("bootstrap-expect", &self.bootstrap_expect),
         ];
         let pairs = pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_string()));
+        let Limits { rows_per_job, bytes, age } = self.history;
+        let history = format!("rows={rows_per_job} bytes={bytes} age={}", age.as_secs());
+        let is_set = self.history != Limits::default();
+        let pairs = pairs.chain(is_set.then(|| ("history".to_owned(), history)));
         pairs.chain(self.mutant.iter().map(|name| ("mutant".to_owned(), name.clone()))).collect()
     }
 
@@ -494,6 +521,7 @@ impl Options {
             "crowd" => self.crowd = number(value).map_err(told)?,
             "leave-drain" => self.leave_drain = number(value).map_err(told)?,
             "bootstrap-expect" => self.bootstrap_expect = number(value).map_err(told)?,
+            "history" => self.history = history(value).map_err(told)?,
             "mutant" => self.mutant = Some(value.to_owned()),
             _ => return Err(format!("{name:?} is not a known option")),
         }
@@ -548,6 +576,11 @@ impl Plan {
             if let Some(target) = step.action.targets().iter().find(|target| !known(target)) {
                 return Err(format!("{step}: there is no machine {target}"));
             }
+            let spares = options.servers + options.agents;
+            let is_spare = |target| matches!(target, Target::Host(host) if host >= spares);
+            if matches!(step.action, Action::Copy(_, to) if !is_spare(to)) {
+                return Err(format!("{step}: a copy needs the machine of a spare"));
+            }
         }
         Ok(())
     }
@@ -563,9 +596,12 @@ impl Action {
             | Self::Loss(_)
             | Self::Rest(_)
             | Self::Tick(_)
+            | Self::Admin(_)
             | Self::HealAll => Vec::new(),
             Self::Crash(target, _)
             | Self::Kill(target)
+            | Self::KillAndReset(target)
+            | Self::Expel(target)
             | Self::Stop(target)
             | Self::Restart(target)
             | Self::Config(target, _)
@@ -588,6 +624,7 @@ impl Action {
             | Self::Lead(target) => vec![*target],
             Self::Cut(a, b)
             | Self::Mend(a, b)
+            | Self::Copy(a, b)
             | Self::Lag(a, b, _)
             | Self::Hang(a, b)
             | Self::Break(a, b) => vec![*a, *b],

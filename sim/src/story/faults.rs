@@ -133,6 +133,8 @@ fn is_lasting(action: &Action) -> bool {
         | Action::Lag(..)
         | Action::Hang(..)
         | Action::Pause(_)
+        | Action::Expel(_)
+        | Action::Copy(..)
         | Action::Suspend(_) => true,
         _ => false,
     }

@@ -22,13 +22,18 @@
 //! `o` the receiver of the message; `!` affected by the fault.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use cronclave::consensus::Role;
+use cronclave::time::Mono;
 
 use super::machine_status::{MachineStatus, Server, StatusBoard};
 use super::reports::Reports;
-use super::sentences::{index, is_start, sentence};
+use super::sentences::{index, is_start, name, sentence};
 use super::{Moment, Story, What, faults};
+
+/// Beginning of events about entries that leave the log of one server.
+pub(crate) const OWN_LOG: &str = "its log";
 
 /// Width of the time: up to 99,999 s with microseconds.
 const TIME_LEN: usize = 12;
@@ -42,6 +47,9 @@ const COLUMN_LEN_MAX: usize = 10;
 
 /// Width of the log indexes: three of up to six digits.
 const INDEXES_LEN: usize = 20;
+
+/// Machines that report the same within this time share a line of the short log.
+const FOLDED_WITHIN: Duration = Duration::from_millis(250);
 
 /// Writes the short log, line by line. It only remembers the status of the machines, so it can be
 /// used during a run.
@@ -86,6 +94,8 @@ impl Log {
     pub fn short_line(&mut self, moment: &Moment) -> Option<String> {
         self.board.see(moment);
         let is_left_out = match (moment.host, &moment.what) {
+            // What happens to one server's log is no news about the cluster.
+            (_, What::Event(text)) if text.starts_with(OWN_LOG) => false,
             (Some(host), What::Event(text)) => self.reports.is_repeated(host, text),
             (_, what) => what.is_detail(),
         };
@@ -131,6 +141,42 @@ impl Log {
     fn cell(&self, text: &str) -> String {
         format!(" {text:^0$}", self.column_len)
     }
+}
+
+/// Returns the lines of the short log, each with its time. If several machines say the same at
+/// about the same time, the line of the first one names the others.
+pub fn short_lines(story: &Story) -> Vec<(Mono, String)> {
+    struct Line {
+        at: Mono,
+        text: String,
+        said: String,
+        hosts: Vec<usize>,
+    }
+    let mut log = Log::new(&story.hosts);
+    let mut lines: Vec<Line> = Vec::new();
+    for moment in &story.moments {
+        let Some(text) = log.short_line(moment) else { continue };
+        let (at, said) = (moment.at, sentence(&story.hosts, moment));
+        if let (Some(host), What::Stands { .. } | What::Up { .. } | What::Event(_)) =
+            (moment.host, &moment.what)
+        {
+            // The lines of one machine keep their order.
+            let is_near =
+                |line: &&mut Line| at <= line.at + FOLDED_WITHIN && !line.hosts.contains(&host);
+            let mut near = lines.iter_mut().rev().take_while(is_near);
+            if let Some(first) = near.find(|line| line.said == said) {
+                first.hosts.push(host);
+                continue;
+            }
+        }
+        lines.push(Line { at, text, said, hosts: moment.host.into_iter().collect() });
+    }
+    let finish = |Line { at, text, hosts, .. }| {
+        let others: Vec<String> =
+            hosts.iter().skip(1).map(|host| name(&story.hosts, *host)).collect();
+        (at, if others.is_empty() { text } else { format!("{text} (also {})", others.join(", ")) })
+    };
+    lines.into_iter().map(finish).collect()
 }
 
 /// Returns the whole log of a story with its header. Each line ends with a line break.

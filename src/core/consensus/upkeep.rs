@@ -367,7 +367,7 @@ impl<M: Machine> Engine<M> {
         self.heard = None;
         let voters = self.status.voters.iter().copied().filter(|voter| *voter != peer);
         let voters: Vec<NodeId> = voters.collect();
-        if !voters.contains(&me) {
+        if !voters.contains(&me) || is_planted(Fault::LeaseAwaitedAfterDeath) {
             return;
         }
         self.host.spawn(async move {

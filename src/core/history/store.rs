@@ -14,7 +14,7 @@
 //! the newest one, the records that ended first are deleted, of any job. One change deletes as many
 //! records as make up for what it added, and at most [`DROPS_MAX`] more. So a lowered limit is
 //! reached over many changes, and none of them takes long. While no execution ends, nothing is
-//! deleted.
+//! deleted. Of records that ended at the same time, the one that was created first goes first.
 //!
 //! **Invariants**
 //! - Records and the index of the last applied entry change in one transaction. After a crash the

@@ -51,7 +51,7 @@ const ANYONE: NodeId = NodeId(0);
 pub struct Gossiper {
     /// Node id.
     pub id: NodeId,
-    /// The node's current boot.
+    /// The node's current boot, or that of a dead copy whose place it has taken back.
     pub boot: Boot,
     /// Number of times that the node was declared dead since this boot and came back.
     pub generation: u32,
@@ -79,6 +79,11 @@ impl Gossiper {
     pub(super) fn canonical(mut self) -> Self {
         self.gossip = SocketAddr::new(self.gossip.ip(), self.gossip.port());
         self
+    }
+
+    /// Returns whether this is a later boot of the same node at another address.
+    pub(super) fn displaces(&self, other: &Self) -> bool {
+        self.id == other.id && self.boot > other.boot && self.gossip != other.gossip
     }
 
     fn is_possible(&self) -> bool {

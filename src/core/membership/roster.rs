@@ -24,6 +24,7 @@ use rand::rngs::StdRng;
 use super::gossip::{self, DatagramError, GossipCodec, Gossiper, Holdings, Profile};
 use super::join::Joins;
 use crate::id::{ClusterId, NodeId};
+use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Maximum number of nodes in the roster. Datagrams that would exceed it are dropped.
@@ -39,6 +40,14 @@ const REFUSED_SENDERS_MAX: usize = 256;
 
 /// Time for which a sender of dropped datagrams is not reported again.
 const REFUSED_QUIET: Duration = Duration::from_secs(60);
+
+/// Time for which a copy of a node has to be dead before the original gets its place back. A live
+/// copy objects to the report of its death sooner.
+const COPY_DEAD_FOR: Duration = Duration::from_secs(3);
+
+/// Least time between two answers to nodes that a copy has displaced. foca answers that they are
+/// dead, to which they object at once, so the two would exchange datagrams without a pause.
+const DISPLACED_QUIET: Duration = Duration::from_secs(1);
 
 /// Number of gossip rounds that announce the departure of this node, and the time between them.
 const LEAVE_ROUNDS: u32 = 3;
@@ -158,6 +167,8 @@ pub struct Roster {
     alive: BTreeMap<NodeId, Gossiper>,
     version: u64,
     dead_since: BTreeMap<NodeId, Mono>,
+    /// Until when datagrams of nodes that a copy has displaced are dropped.
+    displaced_quiet: Mono,
     effects: VecDeque<RosterEffect>,
     refused: BTreeMap<SocketAddr, Mono>,
     /// Nodes of other clusters, by the address from which they send.
@@ -193,6 +204,7 @@ impl Roster {
             alive: BTreeMap::new(),
             version: 0,
             dead_since: BTreeMap::new(),
+            displaced_quiet: now,
             effects: VecDeque::new(),
             refused: BTreeMap::new(),
             strangers: BTreeMap::new(),
@@ -436,12 +448,58 @@ impl Roster {
             self.check_no_newcomer(message)?;
         }
         let is_to_me = header.dst.id == self.me().id;
+        if let Some(copy) = self.copy_of(&header.src) {
+            if self.now < self.displaced_quiet {
+                return Ok(());
+            }
+            self.displaced_quiet = self.now + DISPLACED_QUIET;
+            self.report_dead_copy(header.src, copy);
+        }
+        if is_to_me {
+            self.succeed_copy(header.dst);
+        }
         self.try_drive(|foca, out| foca.handle_data(message, out)).map_err(|e| malformed(&e))?;
         self.joins.on_heard(from);
         if self.cluster.or(self.leaning).is_none() && header.src.server && is_to_me {
             self.leaning = theirs;
         }
         Ok(())
+    }
+
+    /// Returns a later boot of `sender` at another address, alive or dead. Since the sender still
+    /// runs, that is a copy of its data directory.
+    fn copy_of(&self, sender: &Gossiper) -> Option<Gossiper> {
+        let mut all = self.foca.iter_membership_state().map(foca::Member::id);
+        let known = self.alive.get(&sender.id).or_else(|| all.find(|it| it.id == sender.id));
+        known.filter(|known| known.displaces(sender)).copied()
+    }
+
+    /// Informs `sender` if its copy `dst` has died, because foca ignores the original for as long
+    /// as it remembers the copy. The report is an announcement to the copy, sent to the address of
+    /// the original.
+    fn report_dead_copy(&mut self, sender: Gossiper, dst: Gossiper) {
+        let is_recent = self.dead_since(sender.id).is_some_and(|at| self.now < at + COPY_DEAD_FOR);
+        if self.alive.contains_key(&sender.id) || is_recent || self.effects.len() >= EFFECTS_MAX {
+            return;
+        }
+
+        let src = *self.me();
+        let header =
+            foca::Header { src, src_incarnation: 0, dst, message: foca::Message::Announce };
+        let (mut codec, mut message) = (GossipCodec { me: src.id }, Vec::new());
+        if codec.encode_header(&header, &mut message).is_ok() {
+            let bytes = gossip::wrap(self.cluster, &message);
+            self.effects.push_back(RosterEffect::Datagram { to: sender.gossip, bytes });
+        }
+    }
+
+    /// If a datagram was addressed to a dead copy of this node, continues as its next generation.
+    fn succeed_copy(&mut self, copy: Gossiper) {
+        if copy.displaces(self.me()) && !is_planted(Fault::DeadCopyKeepsItsPlace) {
+            let generation = copy.generation.saturating_add(1);
+            let me = Gossiper { boot: copy.boot, generation, ..*self.me() };
+            self.drive(|foca, out| foca.change_identity(me, out));
+        }
     }
 
     /// Checks that a full roster can accept `message`, which it can only if it knows all nodes in

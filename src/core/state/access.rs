@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::jobs::access::{Access, AccessChange, Role, TOKENS_MAX};
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
 
@@ -34,7 +35,9 @@ impl State {
             }
             AccessChange::DropRole { name } => {
                 access.roles.get(name).ok_or(Reject::RuleNotFound)?;
-                if access.tokens.values().any(|token| token.role == *name) {
+                if access.tokens.values().any(|token| token.role == *name)
+                    && !is_planted(Fault::RoleInUseDeleted)
+                {
                     return Err(Reject::RoleInUse);
                 }
             }

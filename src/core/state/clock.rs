@@ -17,6 +17,7 @@ use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::served_times::Served;
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::{TICK, Wall};
 
@@ -26,7 +27,9 @@ impl State {
         let from = turn.stamp;
         self.last_stamp = to;
         self.move_open(from, to);
-        self.pauses.put_back(to);
+        if !is_planted(Fault::PauseStaysAhead) {
+            self.pauses.put_back(to);
+        }
         let is_ahead = |job: &&Arc<Job>| job.cursor > to;
         let ahead: Vec<Arc<Job>> = self.jobs.values().filter(is_ahead).cloned().collect();
         for job in ahead {
@@ -55,7 +58,9 @@ impl State {
         for id in ids {
             if let Some(row) = self.open.get_mut(&id) {
                 let row = Arc::make_mut(row);
-                row.not_before = moved(row.not_before, from, to);
+                if row.attempt == 1 || !is_planted(Fault::RetryWaitsForTheOldClock) {
+                    row.not_before = moved(row.not_before, from, to);
+                }
                 row.started_at = row.started_at.map(|at| moved(at, from, to));
             }
         }

@@ -12,6 +12,7 @@ use crate::jobs::execution::{Execution, Marks, Outcome};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::notifications::{Notice, Notify, Occasion};
 use crate::jobs::run_status::JobStatus;
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::outlet::{Outlet, REASON_LEN_MAX};
@@ -46,6 +47,9 @@ impl State {
             outlet.rule = Arc::clone(rule);
             // The new rule may have another address.
             outlet.trouble = None;
+            if is_planted(Fault::NoticesDroppedWithAChange) {
+                outlet.waiting.clear();
+            }
             return Ok(());
         }
         if self.outlets.len() >= RULES_MAX {

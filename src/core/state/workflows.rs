@@ -237,6 +237,7 @@ impl State {
             let Some(job) = self.jobs.get(&child).cloned() else { continue };
             let rules = job.spec.rules();
             if rules.run_on == RunOn::Success
+                && !is_planted(Fault::LateSuccessStartsNoChild)
                 && self.met(&child, parent, Some(group.id)) == rules.parents.len()
             {
                 self.met.remove(&child);

@@ -8,7 +8,8 @@ use std::time::Duration;
 use cronclave_sim::plan::{Plan, generate};
 use cronclave_sim::run::{Class, Detail, Look, Report, World};
 use cronclave_sim::shrink::{self, Limits, run_safely};
-use cronclave_sim::story::{Moment, REPLAY, log::Log, page};
+use cronclave_sim::story::log::{self, Log};
+use cronclave_sim::story::{REPLAY, page};
 
 use crate::{LogLength, Show, refuse};
 
@@ -81,8 +82,11 @@ fn tell(mut report: Report, show: &Show, replay: &str) -> u8 {
     report.story.options.push((REPLAY.to_owned(), replay.to_owned()));
     match show.log {
         LogLength::None => {}
-        LogLength::Short => print_log(&report, |log, moment| log.short_line(moment)),
-        LogLength::Full => print_log(&report, |log, moment| Some(log.line(moment))),
+        LogLength::Short => {
+            println!("{}", Log::new(&report.story.hosts).header());
+            log::short_lines(&report.story).iter().for_each(|(_, line)| println!("{line}"));
+        }
+        LogLength::Full => print!("{}", log::render(&report.story)),
     }
     if let Some(path) = &show.html
         && let Err(error) = fs::write(path, page::render(&report.story))
@@ -101,18 +105,13 @@ fn tell(mut report: Report, show: &Show, replay: &str) -> u8 {
     for (checker, count) in &report.comparisons {
         println!("{count:>10} comparisons by {checker}");
     }
+    for (situation, count) in report.coverage.counts().filter(|(_, count)| *count > 0) {
+        println!("{count:>10} times: {}", situation.as_str());
+    }
     for found in &report.violations {
         println!("violated {}: {} (at {:.6} s)", found.checker, found.text, found.at.as_secs_f64());
     }
     report.violation().map_or(0, |found| Class::of(&found.checker).exit_code())
-}
-
-fn print_log(report: &Report, line: fn(&mut Log, &Moment) -> Option<String>) {
-    let mut log = Log::new(&report.story.hosts);
-    println!("{}", log.header());
-    for line in report.story.moments.iter().filter_map(|moment| line(&mut log, moment)) {
-        println!("{line}");
-    }
 }
 
 pub(crate) fn shrink(

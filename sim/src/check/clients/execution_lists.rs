@@ -6,7 +6,6 @@
 //!
 //! **Left out on purpose**
 //! - The order by start or end, and the output of processes.
-//! - Lists of jobs with more executions than the history keeps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +19,6 @@ use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::observations::{Answer, OpId};
-use crate::check::setup::Setup;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -103,11 +101,11 @@ impl ExecutionLists {
 
     /// Checks the answers that were given before now. Everything that their servers had applied
     /// then is known by now.
-    pub(crate) fn look(&mut self, judge: &mut Judge, setup: &Setup, model: &Model) {
+    pub(crate) fn look(&mut self, judge: &mut Judge, model: &Model) {
         let now = judge.at;
         let old: Vec<_> = self.answered.extract_if(.., |(at, ..)| *at < now).collect();
         for (_, op, question, shown) in old {
-            let Some(is_true) = self.is_true(setup, model, &question, &shown) else { continue };
+            let Some(is_true) = self.is_true(model, &question, &shown) else { continue };
             self.count.check(judge, is_true, || {
                 let Question { job, select, floor } = &question;
                 let rows: Vec<&ExpectedExecution> =
@@ -124,19 +122,14 @@ impl ExecutionLists {
 
     /// Returns whether the list was like this after some entry; `None` if this checker cannot
     /// decide.
-    fn is_true(
-        &self,
-        setup: &Setup,
-        model: &Model,
-        question: &Question,
-        shown: &Shown,
-    ) -> Option<bool> {
+    fn is_true(&self, model: &Model, question: &Question, shown: &Shown) -> Option<bool> {
         let Question { job, floor, .. } = question;
         let lives = self.lives.get(job).map_or(&[][..], Vec::as_slice);
         let mut changes: BTreeSet<LogIndex> = lives.iter().map(|(index, _)| *index).collect();
         for row in model.executions.named(job) {
             changes.extend(row.past.iter().map(|(index, _)| *index));
             changes.extend(row.forgotten_by);
+            changes.extend(model.history.deletions_of(row.id).iter().map(|(by, _)| *by));
         }
         let mut at = vec![*floor];
         at.extend(changes.into_iter().filter(|index| index > floor));
@@ -148,13 +141,12 @@ impl ExecutionLists {
             Shown::Rows(page) => page,
             Shown::NoSuchJob => return Some(at.into_iter().any(|at| created(at).is_none())),
         };
-        if model.executions.named(job).count() > setup.executions_per_job {
-            return None;
-        }
+
         for index in at.into_iter().rev() {
             let Some(created) = created(index) else { continue };
             let there = |row: &&ExpectedExecution| {
-                let is_kept = row.forgotten_by.is_none_or(|by| index < by);
+                let is_kept = row.forgotten_by.is_none_or(|by| index < by)
+                    && !model.history.is_deleted(row.id, index);
                 row.job_created == created && row.outcome_at(index).is_some() && is_kept
             };
             let rows: Vec<&ExpectedExecution> = model.executions.named(job).filter(there).collect();

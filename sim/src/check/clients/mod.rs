@@ -5,9 +5,11 @@
 //! | `durability` | acknowledged writes are never lost |
 //! | `linearizability` | reads show the latest state |
 //! | `execution_lists` | lists of executions |
+//! | `access` | tokens, roles and expelled agents |
 //! | `audit_log` | records of what clients have changed |
 //! | `liveness` | servers answer, or do not, as a plan expects |
 
+pub(crate) mod access;
 pub(crate) mod audit_log;
 pub(crate) mod durability;
 pub(crate) mod execution_lists;

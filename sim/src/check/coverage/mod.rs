@@ -198,6 +198,52 @@ situations! {
     PauseAcrossLeaders = "pause over a change of leader",
     /// An execution failed on one node and was retried on another.
     RetriedElsewhere = "retry on another node",
+    /// A record was deleted from the history because its job had too many.
+    HistoryAtRows = "history at its limit of records",
+    /// A record was deleted because the history was too large.
+    HistoryAtBytes = "history at its limit of bytes",
+    /// A record was deleted from the history because it was too old.
+    HistoryAtAge = "history at its limit of age",
+    /// A first attempt was given up while it waited.
+    WaitGivenUp = "waiting run given up",
+    /// A retry was given up, because it had waited for too long.
+    RetryGivenUp = "waiting retry given up",
+    /// A retry without a node was given up, because it held up another run.
+    RetryGaveWay = "retry gave way to another run",
+    /// Two leaders died within 0.1 s during writes, and there was none for longer than clients
+    /// wait. Reported by the cluster.
+    TwoLeadersLost = "two leaders lost at once, then none",
+    /// A server started with an older version than all others, which were restarted while it was
+    /// down. Reported by the start of the node.
+    OldServerBack = "old version back after the others were upgraded",
+    /// A node on a copy of a data directory was rejected. Reported by the cluster.
+    CopyRejected = "copy rejected beside its original",
+    /// The cluster's clock was set back to a time before the start of a pause in force.
+    ClockBackInPause = "clock set back during a pause",
+    /// The cluster's clock was set back while a retry waited for its time or for its turn.
+    ClockBackBeforeRetry = "clock set back while a retry waits",
+    /// A new leader was elected while the agents with wrong clocks outnumbered the servers.
+    /// Reported by the cluster.
+    AgentClocksOutnumber = "more agents with wrong clocks than servers",
+    /// A lost execution succeeded after all, and that started a child job.
+    ChildAfterLateSuccess = "child started by a lost run that succeeded",
+    /// Executions ended on a second day of the cluster's clock.
+    EndsOnTwoDays = "executions ended on two days",
+    /// An agent was expelled.
+    AgentExpelled = "agent expelled",
+    /// A token was revoked.
+    TokenRevoked = "token revoked",
+    /// A role was changed while a token had it.
+    RoleInUseChanged = "role of a token changed",
+    /// A notification rule was changed while it had unsent notifications.
+    RuleChangedWithNotices = "notification rule changed while notices wait",
+    /// A notification rule was deleted while it had unsent notifications.
+    RuleDeletedWithNotices = "notification rule deleted while notices wait",
+    /// The process of a leader died in a healthy cluster with a fast network and fast disks, and
+    /// the time until the next leader was measured. Reported by the cluster.
+    FailoverTimed = "dead leader replaced on a local network",
+    /// A node read records at its start that a failed sync had not written. Reported by the start.
+    DroppedPagesRead = "start read what a failed sync had dropped",
 }
 
 /// Counts of all situations.

@@ -22,6 +22,8 @@ pub(crate) struct RuleSituations {
     chained: BTreeMap<ExecutionId, Term>,
     /// Pauses, each with the term in which it began.
     paused: BTreeMap<Scope, Term>,
+    /// Number of days on which executions have ended.
+    days: usize,
 }
 
 impl RuleSituations {
@@ -33,6 +35,17 @@ impl RuleSituations {
         term: Term,
         steps: &[Step],
     ) {
+        let is_correction = |step: &Step| matches!(step, Step::Closed { is_corrected: true, .. });
+        let is_child = |step: &Step| {
+            let Step::Opened(id) = step else { return false };
+            model.executions.get(*id).is_some_and(|row| row.trigger == Trigger::Parent)
+        };
+        if steps.iter().any(is_correction) && steps.iter().any(is_child) {
+            coverage.note(Situation::ChildAfterLateSuccess);
+        }
+        if std::mem::replace(&mut self.days, model.days.len()) == 1 && self.days > 1 {
+            coverage.note(Situation::EndsOnTwoDays);
+        }
         for step in steps {
             match step {
                 Step::Opened(id) => self.on_opened(coverage, model, term, *id),
@@ -58,7 +71,14 @@ impl RuleSituations {
                 Step::Defined { job, revision: None } => {
                     self.paused.remove(&Scope::Job(job.clone()));
                 }
-                Step::RuleEffect(RuleEffect::Secret(_) | RuleEffect::GivenUp(_))
+                Step::RuleEffect(RuleEffect::GivenUp(given)) => {
+                    coverage.note(match given.row.attempt {
+                        0 | 1 => Situation::WaitGivenUp,
+                        _ if given.reason.contains("gave way") => Situation::RetryGaveWay,
+                        _ => Situation::RetryGivenUp,
+                    })
+                }
+                Step::RuleEffect(RuleEffect::Secret(_))
                 | Step::Write { .. }
                 | Step::Defined { .. }
                 | Step::Timed { .. }

@@ -20,6 +20,7 @@ impl Model {
     /// Applies the command at `index`, and appends its effects to `steps`.
     pub(crate) fn apply(&mut self, index: LogIndex, entry: &Stamped, steps: &mut Vec<Step>) {
         self.last_stamp = self.last_stamp.max(entry.stamp);
+        self.ended_runs.clear();
         let known = entry.id.map_or(WriteResult::Done, |id| self.writes.look(id));
         let mut context = EntryContext { index, stamp: self.last_stamp, slot: 0, steps };
         let is_done = match known {
@@ -93,9 +94,9 @@ impl Model {
                 job.map(|job| job.counts.forget()).is_some()
             }
             Command::Count { name, counts } => self.count(name, *counts),
-            // Clients of the simulation never change access tokens. Notifications are compared by a
-            // checker of their own.
-            Command::Access(_) | Command::Told { .. } => true,
+            Command::Access(change) => self.access.change(context.index, change),
+            // Notifications are compared by a checker of their own.
+            Command::Told { .. } => true,
             Command::Raise { level, .. } => {
                 if *level >= Level::CLOCK && self.level < Level::CLOCK {
                     self.take_all_for_served();

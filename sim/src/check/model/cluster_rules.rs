@@ -33,8 +33,8 @@ pub(crate) struct ClusterRules {
     pub(crate) calendars: BTreeMap<String, Arc<Calendar>>,
     pub(crate) secrets: BTreeMap<String, Arc<Secret>>,
     pub(super) misfire: Misfire,
-    /// The previous misfire policy of the cluster, and when it was replaced.
-    pub(super) misfire_before: Option<(Misfire, Wall)>,
+    /// The earlier misfire policies of the cluster, each with the time at which it was replaced.
+    pub(super) misfire_before: Vec<(Misfire, Wall)>,
     /// The latest time to which the clock was set back.
     put_back_to: Option<Wall>,
     /// When the entry that is being applied was committed.
@@ -164,12 +164,16 @@ impl ClusterRules {
         lateness_by(self.misfire, spec)
     }
 
-    /// Returns the misfire policy before the last change, if that was so recent that the claim with
-    /// this `stamp` may have been calculated before.
-    pub(crate) fn lateness_before(&self, spec: &JobSpec, stamp: Wall) -> Option<Lateness> {
-        let (before, changed) = self.misfire_before?;
-        let is_recent = stamp.saturating_since(changed) <= UNDER_WAY_MAX;
-        is_recent.then(|| lateness_by(before, spec))
+    /// Returns the policies that were replaced so recently that the entry with this `stamp` may
+    /// have been calculated by them. Several changes may have been on their way into the log.
+    fn recent_misfires(&self, stamp: Wall) -> impl Iterator<Item = Misfire> {
+        let is_recent = move |at: Wall| at <= stamp && stamp <= at + UNDER_WAY_MAX;
+        self.misfire_before.iter().rev().take_while(move |it| is_recent(it.1)).map(|it| it.0)
+    }
+
+    /// Returns the misfire policies of this job by the recent ones of the cluster.
+    pub(crate) fn lateness_before(&self, spec: &JobSpec, stamp: Wall) -> Vec<Lateness> {
+        self.recent_misfires(stamp).map(|before| lateness_by(before, spec)).collect()
     }
 
     /// Returns how long a waiting run may wait, by the present policy or the one before a recent
@@ -178,9 +182,7 @@ impl ClusterRules {
     pub(crate) fn patience(&self, spec: &JobSpec, stamp: Wall) -> Duration {
         let own = spec.rules().misfire.grace;
         let by = |cluster: Misfire| own.or(cluster.grace).unwrap_or(MISFIRE_GRACE);
-        let before = self.misfire_before;
-        let before = before.filter(|(_, at)| stamp.saturating_since(*at) <= UNDER_WAY_MAX);
-        before.map_or(by(self.misfire), |(before, _)| by(before).min(by(self.misfire)))
+        self.recent_misfires(stamp).map(by).fold(by(self.misfire), Duration::min)
     }
 
     /// Returns whether the clock was ever set back.

@@ -13,13 +13,16 @@
 //! | `apply` | applies an entry |
 //! | `claims`, `run_lifecycle`, `dependencies` | starts and ends of runs, and workflows |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
+//! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
 //! | `schedule` | when a job is due |
 
+pub(crate) mod access;
 mod apply;
 mod claims;
 pub(crate) mod cluster_rules;
 mod dependencies;
 pub(crate) mod executions;
+pub(crate) mod history;
 pub(crate) mod job;
 mod job_times;
 mod rule_commands;

@@ -47,7 +47,7 @@ impl Model {
             }
             ClusterRule::Misfire(misfire) => {
                 let before = std::mem::replace(&mut self.rules.misfire, *misfire);
-                self.rules.misfire_before = Some((before, context.stamp));
+                self.rules.misfire_before.push((before, context.stamp));
             }
             // Notifications follow from the results of runs: see `notifications`.
             ClusterRule::Notify { .. } => {}

@@ -1,7 +1,10 @@
 //! Counters of runs and executions in the reference model: [`RunCounts`], [`Ends`] and [`Group`].
 
+use std::collections::BTreeMap;
+
 use cronclave::jobs::execution::Outcome;
 use cronclave::state::command::Counts;
+use cronclave::state::run_counts::Day;
 use cronclave::time::Wall;
 
 /// Number of ended executions that had a node, by result. It never decreases.
@@ -64,6 +67,31 @@ impl RunCounts {
     /// Resets the counters, because the history was deleted. The totals stay.
     pub(crate) fn forget(&mut self) {
         *self = Self { ends: self.ends, ..Self::default() };
+    }
+}
+
+/// Numbers of executions that succeeded and that did not, by the day of their end in UTC.
+#[derive(Debug, Default)]
+pub(crate) struct Days(BTreeMap<i64, (u64, u64)>);
+
+impl Days {
+    /// Counts an execution. `lost_at` is the time at which it was counted as lost, if it was.
+    pub(crate) fn on_end(&mut self, outcome: Outcome, at: Wall, lost_at: Option<Wall>) {
+        let day = |at: Wall| at.as_secs().div_euclid(86_400);
+        if let Some((_, failed)) = lost_at.and_then(|at| self.0.get_mut(&day(at))) {
+            *failed = failed.saturating_sub(1);
+        }
+        let (succeeded, failed) = self.0.entry(day(at)).or_default();
+        *(if outcome == Outcome::Succeeded { succeeded } else { failed }) += 1;
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the days, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Day> {
+        self.0.iter().map(|(&number, &(succeeded, failed))| Day { number, succeeded, failed })
     }
 }
 

@@ -155,6 +155,8 @@ impl Model {
         let Some(row) = self.executions.waiting(placement.execution).cloned() else { return };
         let Some(spec) = self.job_of(&row).map(|job| Arc::clone(&job.spec)) else { return };
         let Some((_, others)) = placement.targets.split_first() else {
+            let before =
+                row.cause.filter(|_| row.attempt > 1).and_then(|id| self.executions.get(id));
             let given_up = GivenUp {
                 grace: self.rules.patience(&spec, context.stamp),
                 is_limited: self.rules.is_limited(&spec),
@@ -163,6 +165,8 @@ impl Model {
                 reason: placement.reason.clone(),
                 stamp: context.stamp,
                 is_unclear: self.rules.was_put_back(),
+                lost_on: before.filter(|_| row.lost_first.is_some()).and_then(|before| before.node),
+                next: self.job_of(&row).and_then(|job| job.next),
             };
             context.steps.push(Step::RuleEffect(RuleEffect::GivenUp(Box::new(given_up))));
             return self.give_up(context, &row, &placement.reason);
@@ -269,6 +273,9 @@ impl Model {
             return;
         };
         job.counts.on_end(result.outcome, context.stamp, false);
+        if self.level >= Level::RULES {
+            self.days.on_end(result.outcome, context.stamp, None);
+        }
         self.count_end(&row.job, result.outcome);
         let Some(job) = self.jobs.get_mut(&row.job) else { return };
         let is_lost = result.outcome == Outcome::Lost;
@@ -294,6 +301,7 @@ impl Model {
         counts_as: Outcome,
     ) {
         let Some(group) = self.leave_group(row.group, counts_as) else { return };
+        self.ended_runs.insert(row.id, group);
         if let Some(job) = self.jobs.get_mut(&row.job) {
             job.last_group = Some((row.group, group));
         }
@@ -323,6 +331,9 @@ impl Model {
         context.steps.push(Step::Closed { id: row.id, has_row: true, is_corrected: true });
         let Some(job) = self.jobs.get_mut(&row.job) else { return };
         job.counts.on_end(result.outcome, context.stamp, true);
+        if self.level >= Level::RULES {
+            self.days.on_end(result.outcome, context.stamp, row.finished_at);
+        }
         self.count_end(&row.job, result.outcome);
         let is_news = result.outcome == Outcome::Succeeded && !row.is_spare;
         if is_news {

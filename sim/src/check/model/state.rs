@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::id::JobName;
+use cronclave::id::{ExecutionId, JobName};
 use cronclave::state::level::Level;
 use cronclave::time::Wall;
 
+use super::access::ExpectedAccess;
 use super::cluster_rules::ClusterRules;
 use super::executions::ExpectedExecutions;
+use super::history::KeptRecords;
 use super::job::Job;
-use super::run_counts::Ends;
+use super::run_counts::{Days, Ends, Group};
 use super::write_dedup::WriteDedup;
 
 /// The state of the reference model. See the [module](self).
@@ -26,6 +28,11 @@ pub(crate) struct Model {
     pub(crate) met: BTreeMap<JobName, BTreeSet<JobName>>,
     /// Number of executions that have ended, from the level on at which clusters count them.
     pub(crate) ends: Ends,
+    pub(crate) days: Days,
+    /// The runs that the last entry has ended, each under the execution that ended it.
+    pub(crate) ended_runs: BTreeMap<ExecutionId, Group>,
+    pub(crate) access: ExpectedAccess,
+    pub(crate) history: KeptRecords,
     pub(crate) level: Level,
     pub(super) writes: WriteDedup,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{CommandId, ExecutionId, JobName, LogIndex, Revision};
+use cronclave::id::{CommandId, ExecutionId, JobName, LogIndex, NodeId, Revision};
 use cronclave::jobs::execution::{Outcome, Target};
 use cronclave::jobs::job::JobSpec;
 use cronclave::jobs::late_times::Span;
@@ -156,8 +156,8 @@ pub(crate) struct Decision {
     pub(crate) was_nearly_in_pause: bool,
     /// The misfire policy of the job.
     pub(crate) lateness: Lateness,
-    /// The policy until a moment ago, by which the claim may have been calculated.
-    pub(crate) lateness_before: Option<Lateness>,
+    /// The policies until a moment ago, by which the claim may have been calculated.
+    pub(crate) lateness_before: Vec<Lateness>,
     /// Whether the cluster's level supports late runs.
     pub(crate) knows_late: bool,
 }
@@ -186,4 +186,8 @@ pub(crate) struct GivenUp {
     pub(crate) is_limited: bool,
     /// Whether the clock was set back, so that the length of the wait is unknown.
     pub(crate) is_unclear: bool,
+    /// The node of the previous attempt, if that may have been lost.
+    pub(crate) lost_on: Option<NodeId>,
+    /// The next scheduled time of its job.
+    pub(crate) next: Option<Wall>,
 }

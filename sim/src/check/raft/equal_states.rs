@@ -105,6 +105,11 @@ impl EqualStates {
         Some((self.recent.back()?, &self.changes))
     }
 
+    /// Returns the product's state before the last entry.
+    pub(crate) fn previous(&self) -> Option<&State> {
+        self.recent.iter().nth_back(1)
+    }
+
     fn compare_job(
         &mut self,
         judge: &mut Judge,

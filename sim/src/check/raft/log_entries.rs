@@ -17,13 +17,16 @@ pub(crate) struct Mark {
 
 impl fmt::Debug for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x} of term {}", self.hash, self.term)
+        write!(f, "the one of term {}", self.term)
     }
 }
 
 /// Formats an entry with its index.
 pub(crate) fn say_entry(entry: Option<(LogIndex, Mark)>) -> String {
-    entry.map_or_else(|| "nothing".to_owned(), |(at, mark)| format!("entry {at} ({mark:?})"))
+    entry.map_or_else(
+        || "nothing".to_owned(),
+        |(at, mark)| format!("entry {at} of term {}", mark.term),
+    )
 }
 
 /// The entry before another one.
@@ -62,7 +65,7 @@ impl Config {
 /// The content of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Work {
-    /// Nothing that has to be applied, or a command that was applied already.
+    /// Nothing that has to be applied.
     None,
     /// A command for the state machine.
     Command(Bytes),
@@ -100,15 +103,13 @@ pub(crate) struct LogEntries {
 }
 
 impl LogEntries {
-    /// Adds an entry of a log, and compares it. `is_done` says whether the entry was applied, so
-    /// that its command is no longer needed.
+    /// Adds an entry of a log, and compares it.
     pub(crate) fn add(
         &mut self,
         index: LogIndex,
         mark: Mark,
         prev: Prev,
         body: &[u8],
-        is_done: bool,
     ) -> Comparison {
         let at = usize::try_from(index.0).expect("a simulated log fits into memory");
         if self.slots.len() <= at {
@@ -118,7 +119,6 @@ impl LogEntries {
         let Some(known) = slot.iter_mut().find(|known| known.mark.term == mark.term) else {
             let work = match Content::read(body) {
                 Ok(Content::Blank) => Work::None,
-                Ok(Content::Command(_)) if is_done => Work::None,
                 Ok(Content::Command(bytes)) => Work::Command(bytes),
                 Ok(Content::Membership { halves, learners }) => {
                     Work::Config(Arc::new(Config { halves, learners }))
@@ -164,22 +164,15 @@ impl LogEntries {
         })
     }
 
-    /// Returns the content of a committed entry, and its command only once; `None` if the entry was
-    /// never seen.
-    pub(crate) fn take_committed(&mut self, index: LogIndex, mark: Mark) -> Option<Work> {
-        let slot = self.slots.get_mut(usize::try_from(index.0).ok()?)?;
-        let mut found = None;
-        for known in slot {
-            let work = match &known.work {
-                Work::Config(config) => Work::Config(Arc::clone(config)),
-                Work::Broken => Work::Broken,
-                Work::None | Work::Command(_) => std::mem::replace(&mut known.work, Work::None),
-            };
-            if known.mark == mark {
-                found = Some(work);
-            }
-        }
-        found
+    /// Returns the content of an entry; `None` if it was never seen.
+    pub(crate) fn content(&self, index: LogIndex, mark: Mark) -> Option<Work> {
+        self.find(index, mark).map(|known| known.work.clone())
+    }
+
+    /// Returns term and content of all entries that were ever written with this index.
+    pub(crate) fn all_at(&self, index: LogIndex) -> impl Iterator<Item = (Term, &Work)> {
+        let slot = usize::try_from(index.0).ok().and_then(|at| self.slots.get(at));
+        slot.into_iter().flatten().map(|known| (known.mark.term, &known.work))
     }
 }
 
@@ -213,7 +206,7 @@ mod tests {
         let mut entries = LogEntries::default();
         let body = Content::Command(Bytes::from_static(b"x")).write(ONE, Term(1)).unwrap();
         let mark = mark(1, &body);
-        let mut add = |mark, prev| entries.add(ONE, mark, prev, &body, false);
+        let mut add = |mark, prev| entries.add(ONE, mark, prev, &body);
         assert_eq!(add(mark, Prev::Unknown), Comparison::New);
         assert_eq!(add(mark, Prev::Term(Term(1))), Comparison::Same);
         assert_eq!(add(mark, Prev::Unknown), Comparison::Same);
@@ -221,8 +214,8 @@ mod tests {
         assert_eq!(add(mark, Prev::Term(Term(2))), Comparison::OtherPrev(before));
         assert_eq!(add(Mark { hash: 7, ..mark }, before), Comparison::OtherBody);
         assert_eq!(add(Mark { term: Term(2), hash: 7 }, before), Comparison::New);
-        assert!(matches!(entries.take_committed(ONE, mark), Some(Work::Command(_))));
-        assert!(matches!(entries.take_committed(ONE, mark), Some(Work::None)));
+        assert!(matches!(entries.content(ONE, mark), Some(Work::Command(_))));
+        assert_eq!(entries.all_at(ONE).count(), 2);
     }
 
     #[test]

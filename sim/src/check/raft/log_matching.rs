@@ -99,7 +99,7 @@ mod tests {
                 let term = Term(*term);
                 let mark =
                     Mark { term, hash: crate::check::raft::log_entries::hash(body.as_bytes()) };
-                let comparison = entries.add(index, mark, prev, body.as_bytes(), false);
+                let comparison = entries.add(index, mark, prev, body.as_bytes());
                 matching.on_entry(&mut judge, Some(NodeId(1)), index, mark, comparison);
                 prev = Prev::Term(term);
             }
@@ -147,8 +147,8 @@ mod tests {
             [
                 "at 0.000000: 0000000000000001 purges up to entry 7 of term 2, but its own is of \
                  term 1",
-                "at 0.000000: the log of 0000000000000001 ends with entry 8 (0000000000000000 \
-                 of term 1), which was cut off before",
+                "at 0.000000: the log of 0000000000000001 ends with entry 8 of term 1, \
+                 which was cut off before",
             ]
         );
     }

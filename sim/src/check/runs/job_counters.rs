@@ -89,6 +89,11 @@ impl JobCounters {
         self.count.check(judge, theirs == ours, || {
             format!("the cluster counts {theirs:?}, but the log has {ours:?}")
         });
+        self.count.check(judge, state.tally().days().copied().eq(model.days.iter()), || {
+            let theirs: Vec<_> = state.tally().days().collect();
+            let ours: Vec<_> = model.days.iter().collect();
+            format!("the numbers per day are {theirs:?}, but the log has {ours:?}")
+        });
         let (Some(shown), Some(job)) = (state.job(name), model.jobs.get(name)) else { return };
         let (theirs, ours) = ((RunCounts::of(shown), shown.status), (job.counts, status_of(job)));
         self.count.check(judge, theirs == ours, || {

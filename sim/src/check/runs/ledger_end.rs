@@ -39,7 +39,7 @@ impl Ledger {
         self.check_ends(judge, (model, availability), ending);
         self.check_rows(judge, (model, availability), ending);
         for (host, (upto, rows)) in &ending.histories {
-            self.check_history(judge, setup, model, *host, (*upto, rows));
+            self.check_history(judge, model, *host, (*upto, rows));
         }
     }
 
@@ -205,12 +205,10 @@ impl Ledger {
         }
     }
 
-    /// The history of a server has the executions that follow from the log, at least the newest of
-    /// each job.
+    /// The history of a server has the executions that follow from the log, within its limits.
     fn check_history(
         &mut self,
         judge: &mut Judge,
-        setup: &Setup,
         model: &Model,
         host: usize,
         (upto, rows): (Option<LogIndex>, &[Arc<Execution>]),
@@ -231,14 +229,15 @@ impl Ledger {
             jobs.entry(&row.job).or_default().push(row);
         }
         for rows in jobs.values() {
-            let mut spare = rows.len().saturating_sub(setup.executions_per_job);
             for row in rows {
                 let found = shown.remove(&row.id);
-                let fits = match found {
-                    Some(found) => row.is_shown_by(found),
-                    None => spare > 0,
-                };
-                spare = spare.saturating_sub(usize::from(found.is_none()));
+                if model.history.is_deleted(row.id, upto.unwrap_or_default()) {
+                    self.count.check(judge, found.is_none(), || {
+                        format!("n{} keeps {found:?} beyond the limits of the history", host + 1)
+                    });
+                    continue;
+                }
+                let fits = found.is_some_and(|found| row.is_shown_by(found));
                 self.count.check(judge, fits, || {
                     format!("n{} shows {found:?}, but the log says {row:?}", host + 1)
                 });

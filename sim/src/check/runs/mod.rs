@@ -10,8 +10,11 @@
 //! | `started_commands` | the command and the secrets of a process |
 //! | `job_counters` | counters and status of a job |
 //! | `notifications` | notifications about runs |
+//! | `retention` | the limits of the execution history |
+//! | `clock_changes` | pauses and retries when the clock is set |
 //! | `decision_context` | which nodes a leader knew when it decided about a run |
 
+pub(crate) mod clock_changes;
 pub(crate) mod decision_context;
 pub(crate) mod job_counters;
 pub(crate) mod job_rules;
@@ -20,6 +23,7 @@ pub(crate) mod ledger_end;
 pub(crate) mod next_run_times;
 pub(crate) mod notifications;
 pub(crate) mod reasons;
+pub(crate) mod retention;
 pub(crate) mod started_commands;
 pub(crate) mod targets;
 #[cfg(test)]

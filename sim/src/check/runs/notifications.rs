@@ -2,7 +2,8 @@
 //!
 //! The simulated cluster has one notification rule, for all results and all missed runs. Each of
 //! these notifications has to be sent. None may be invented, and none may be repeated, except by a
-//! new leader that cannot know that it arrived.
+//! new leader that cannot know that it arrived, or after a change of the rule. Unsent notifications
+//! outlive a change of the rule, and are deleted with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +12,10 @@ use cronclave::history::change::Change;
 use cronclave::id::{ExecutionId, JobName};
 use cronclave::jobs::execution::Outcome;
 use cronclave::jobs::notifications::{Notice, Occasion};
+use cronclave::state::State;
 
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::violations::{Count, Judge, Verdict};
@@ -33,6 +36,12 @@ pub(crate) struct Notifications {
     last: BTreeSet<ExecutionId>,
     /// How often a server has become the leader.
     leaders: usize,
+    /// How often the rule was changed.
+    changes: usize,
+    /// Notifications that were deleted with their rule. They may have been on their way.
+    deleted: BTreeSet<Key>,
+    /// Notifications that were not sent at the last check.
+    unsent: BTreeSet<Key>,
 }
 
 impl Notifications {
@@ -44,6 +53,9 @@ impl Notifications {
             over: BTreeMap::new(),
             last: BTreeSet::new(),
             leaders: 0,
+            changes: 0,
+            deleted: BTreeSet::new(),
+            unsent: BTreeSet::new(),
         }
     }
 
@@ -51,18 +63,18 @@ impl Notifications {
     pub(crate) fn on_entry(&mut self, applied: &AppliedEntry<'_>, model: &Model, steps: &[Step]) {
         let is_on = applied.state.outlets().next().is_some();
         for step in steps {
-            let Step::Closed { id, has_row: true, .. } = step else { continue };
+            let Step::Closed { id, has_row: true, is_corrected } = step else { continue };
             let Some(row) = model.executions.get(*id) else { continue };
             let Some(job) = model.jobs.get(&row.job) else {
                 self.last.insert(*id);
                 continue;
             };
-            let Some((group, ends)) = job.last_group.filter(|(group, _)| *group == row.group)
-            else {
-                continue;
-            };
-            let now = (group, ends.succeeded > 0 && ends.failed == 0);
-            // An execution that is retried does not end its run.
+            let corrected =
+                job.last_group.filter(|(group, _)| *is_corrected && *group == row.group);
+            let ended = model.ended_runs.get(id).copied();
+            let Some(ends) = ended.or(corrected.map(|(_, ends)| ends)) else { continue };
+            let now = (row.group, ends.succeeded > 0 && ends.failed == 0);
+            // A corrected result is only news if it changes the result of the run.
             if self.over.insert(row.job.clone(), now) == Some(now)
                 || row.outcome == Outcome::Cancelled
             {
@@ -71,6 +83,7 @@ impl Notifications {
             let occasion = if now.1 { Occasion::Success } else { Occasion::Failure };
             if is_on {
                 self.due.insert((*id, occasion), row.job.clone());
+                self.unsent.insert((*id, occasion));
             }
         }
         for change in applied.changes.iter().filter(|_| is_on) {
@@ -79,8 +92,35 @@ impl Notifications {
                 && model.jobs.contains_key(&row.job)
             {
                 self.due.insert((row.id, Occasion::Missed), row.job.clone());
+                self.unsent.insert((row.id, Occasion::Missed));
             }
         }
+    }
+
+    /// The rule was saved or deleted.
+    pub(crate) fn on_rule(&mut self, coverage: &mut Coverage, before: &State, is_deleted: bool) {
+        if before.outlets().any(|(_, outlet)| !outlet.waiting.is_empty()) {
+            self.changes += 1;
+            coverage.note(match is_deleted {
+                true => Situation::RuleDeletedWithNotices,
+                false => Situation::RuleChangedWithNotices,
+            });
+        }
+        if is_deleted {
+            self.due.retain(|key, _| !self.unsent.contains(key));
+            self.deleted.append(&mut self.unsent);
+        }
+    }
+
+    /// Checks that the cluster still has every notification that the receiver has not accepted.
+    pub(crate) fn check_unsent(&mut self, judge: &mut Judge, applied: &AppliedEntry<'_>) {
+        self.unsent.retain(|key| !self.taken.contains_key(key));
+        let waiting = applied.state.outlets().flat_map(|(_, outlet)| &outlet.waiting);
+        let waiting: BTreeSet<Key> = waiting.map(|it| (it.execution, it.occasion)).collect();
+        let lost = self.unsent.difference(&waiting).next();
+        self.count.check(judge, lost.is_none(), || {
+            format!("entry {} drops the notification {lost:?}, which was not sent", applied.index)
+        });
     }
 
     /// A server becomes the leader. It knows only from the log what was sent.
@@ -112,11 +152,13 @@ impl Notifications {
             });
         }
         for (key, (job, count)) in &self.taken {
-            let is_known = self.due.contains_key(key) || self.last.contains(&key.0);
+            let is_known = self.due.contains_key(key)
+                || self.last.contains(&key.0)
+                || self.deleted.contains(key);
             self.count.check(judge, is_known, || {
                 format!("the notification {key:?} of {job} was invented")
             });
-            self.count.check(judge, *count <= self.leaders.max(1), || {
+            self.count.check(judge, *count <= self.leaders.max(1) + self.changes, || {
                 format!(
                     "the notification {key:?} of {job} was sent {count} times by {} leaders",
                     self.leaders

@@ -7,12 +7,15 @@
 //! run is given up. The history states the reason as text, so this text is compared with the times
 //! and rules in the log, and with the nodes that were available.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cronclave::id::JobName;
 use cronclave::jobs::execution::Trigger;
 use cronclave::jobs::job::Concurrency;
 use cronclave::jobs::options::CatchUp;
 use cronclave::state::claim::Plan;
+use cronclave::time::Wall;
 
 use super::decision_context::DecisionContext;
 use super::targets::Wants;
@@ -23,12 +26,17 @@ use crate::check::violations::{Count, Judge, Verdict};
 /// new leader. On later levels it waits as long as it may be late, or as its job says.
 const TARGET_WAIT: Duration = Duration::from_secs(30);
 
+/// A retry gives way to the next run of its job at most this long before or after that is due.
+const NEXT_RUN_NEAR: Duration = Duration::from_secs(3);
+
 /// The most ranges of late times that a job can have.
 const RANGES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Reasons {
     count: Count,
+    /// Time stamp of the last decision about a scheduled time of each job.
+    decided: BTreeMap<JobName, Wall>,
 }
 
 /// The reason why a scheduled time did not run, recognised by its text.
@@ -70,7 +78,7 @@ impl Cause {
 
 impl Reasons {
     pub(crate) fn new() -> Self {
-        Self { count: Count::new("reasons") }
+        Self { count: Count::new("reasons"), decided: BTreeMap::new() }
     }
 
     pub(crate) fn on_decision(
@@ -82,9 +90,9 @@ impl Reasons {
         if decision.claim.trigger != Trigger::Schedule {
             return;
         }
+        self.decided.insert(decision.spec.name.clone(), decision.stamp);
         let wrong = wrong_in(context, decision).filter(|_| {
-            let before = decision.lateness_before;
-            before.is_none_or(|lateness| {
+            decision.lateness_before.iter().all(|&lateness| {
                 let decision = Decision { lateness, ..decision.clone() };
                 wrong_in(context, &decision).is_some()
             })
@@ -106,7 +114,11 @@ impl Reasons {
         context: &DecisionContext<'_>,
         given: &GivenUp,
     ) {
-        let wrong = wrong_in_giving_up(context, given);
+        // The claim for the next run may have come into the log first.
+        let was_due =
+            self.decided.get(&given.row.job).is_some_and(|at| *at + NEXT_RUN_NEAR >= given.stamp);
+        let is_due = was_due || given.next.is_some_and(|next| next <= given.stamp + NEXT_RUN_NEAR);
+        let wrong = wrong_in_giving_up(context, given, is_due);
         self.count.check(judge, wrong.is_none(), || {
             let GivenUp { row, reason, stamp, .. } = given;
             let why = wrong.unwrap_or_default();
@@ -119,28 +131,44 @@ impl Reasons {
     }
 }
 
-fn wrong_in_giving_up(context: &DecisionContext<'_>, given: &GivenUp) -> Option<&'static str> {
+/// `is_due` says that the next run of the job is due about now.
+fn wrong_in_giving_up(
+    context: &DecisionContext<'_>,
+    given: &GivenUp,
+    is_due: bool,
+) -> Option<&'static str> {
     let GivenUp { row, spec, reason, stamp, .. } = given;
     let waited = stamp.saturating_since(row.not_before.max(row.due));
-    let is_early = |least: Duration| waited < least && !given.is_unclear;
-    if reason.contains("misfire grace") {
-        return is_early(given.grace).then_some("it is still within its grace period");
+    let is_early = |wait: Duration| waited < truly(wait) && !given.is_unclear;
+    let is_past_grace = reason.contains("misfire grace");
+    // Only the grace period also ends a wait for a limit, a pause or an earlier run.
+    if (!is_past_grace || reason.contains("no node")) && has_node(context, given) {
+        return Some("a node matches");
+    }
+    if is_past_grace {
+        return (waited < given.grace).then_some("it is still within its grace period");
     }
     if reason.contains("node_wait") {
         let Some(wait) = spec.rules().node_wait else { return Some("its job has no node_wait") };
-        let wants = Wants::of(spec).filter(|_| context.is_clear() && row.wants.is_none());
-        let is_met = wants.is_some_and(|wants| !wants.surely_met(context).is_empty());
-        return match is_early(truly(wait)) {
-            true => Some("it has not waited that long"),
-            false => is_met.then_some("a node matches"),
-        };
+        return is_early(wait).then_some("it has not waited that long");
     }
     // A retry gives way to the next runs of its job if these have other nodes, and to runs that
     // wait for the same limit.
     let holds_up_own = row.wants.is_some() && spec.concurrency != Concurrency::Allow;
     let gives_way = row.attempt > 1 && (holds_up_own || given.is_limited);
-    let is_said = reason.contains("gave way");
-    (!is_said || !gives_way).then_some("this is no valid reason to give it up")
+    if !reason.contains("gave way") || !gives_way {
+        return Some("this is no valid reason to give it up");
+    }
+    let is_urgent = holds_up_own && is_due;
+    (!is_urgent && is_early(TARGET_WAIT)).then_some("it gives way before it has to")
+}
+
+/// Returns whether the leader knew a node for a waiting execution. The node of a lost attempt does
+/// not count, because it gets time to report what it still runs.
+fn has_node(context: &DecisionContext<'_>, given: &GivenUp) -> bool {
+    let Some(wants) = Wants::of(&given.spec).filter(|_| context.is_clear()) else { return false };
+    let may_move = given.row.wants.is_none() || wants.most.is_some();
+    may_move && wants.surely_met(context).into_iter().any(|id| Some(id) != given.lost_on)
 }
 
 /// Returns the least part of a wait that must have passed by the true time. The leader's clock may
@@ -222,7 +250,6 @@ fn has_waited(context: &DecisionContext<'_>, decision: &Decision) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use cronclave::id::{NodeId, NodeName, Revision, Term};
@@ -254,7 +281,7 @@ mod tests {
             was_in_pause: false,
             was_nearly_in_pause: false,
             lateness: Lateness::default(),
-            lateness_before: None,
+            lateness_before: Vec::new(),
             knows_late: true,
         }
     }

@@ -18,6 +18,7 @@ use cronclave::jobs::wildcard::matches;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
 use crate::check::observations::Start;
+use crate::check::raft::log_entries::hash;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -42,7 +43,10 @@ struct Defined {
 
 fn hash_of(executor: &str, config: &BTreeMap<String, String>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (executor, config).hash(&mut hasher);
+    executor.hash(&mut hasher);
+    for (key, value) in config {
+        (key, hash(value.as_bytes())).hash(&mut hasher);
+    }
     hasher.finish()
 }
 

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
+use cronclave::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::{CORE_HEALS, Draft, FOUNDED, NIGHT_REST, NIGHT_TICK, WATCHED};
-use crate::plan::{Action, Clock, Disk, Expect, Keep, Options, Place, Range, Target, Way};
+use crate::plan::{
+    Action, Clock, Disk, During, Expect, Keep, Options, Place, Range, Setting, Target, Way,
+};
 
 /// Pause of clients while a leader has to have many writes in progress, in microseconds.
 const BUSY_REST: Range = Range::micros(1_000, 5_000);
@@ -49,11 +52,24 @@ pub(super) enum Incident {
     QuorumBack,
     /// A server with a slow disk installs a snapshot while it builds an older one.
     LateSnapshot,
+    /// Two leaders die one right after the other during writes, and the quorum with them.
+    TwoLeaders,
+    /// The other servers are upgraded while one is down, which returns with the old version.
+    OldServer,
+    /// A copy of a data directory starts beside the original.
+    CopiedDisk,
+    /// All clocks are set back, also over midnight, while jobs are paused and retries wait.
+    ClocksBack,
+    /// There are more agents than servers, all with wrong clocks, and the leader changes.
+    ManyAgents,
+    /// Agents are cut off while they run jobs with retries and child jobs.
+    AgentsAway,
+    /// The process of the leader dies in a healthy cluster, several times.
+    LeaderDies,
 }
 
-/// The number of seeds in a thousand that begin with each incident. About two thirds begin with
-/// none.
-const SHARES: [(Incident, u32); 13] = [
+/// The number of seeds in a thousand that begin with each incident.
+const SHARES: [(Incident, u32); 20] = [
     (Incident::Leave, 60),
     (Incident::AgentClocks, 30),
     (Incident::LostAndOff, 35),
@@ -67,6 +83,13 @@ const SHARES: [(Incident, u32); 13] = [
     (Incident::Suspended, 25),
     (Incident::QuorumBack, 25),
     (Incident::LateSnapshot, 25),
+    (Incident::TwoLeaders, 35),
+    (Incident::OldServer, 35),
+    (Incident::CopiedDisk, 35),
+    (Incident::ClocksBack, 35),
+    (Incident::ManyAgents, 35),
+    (Incident::AgentsAway, 60),
+    (Incident::LeaderDies, 35),
 ];
 
 impl Incident {
@@ -105,6 +128,29 @@ impl Incident {
                 (options.bootstrap_expect, options.spares) = (FOUNDERS, 0);
             }
             Self::DeafLeader => (options.jobs, options.clients) = (3, 4),
+            Self::TwoLeaders | Self::LeaderDies => {
+                let Options { latency, sync, .. } = Options::default();
+                (options.latency, options.sync, options.raft_multiplier) = (latency, sync, 1);
+                (options.loss, options.tail) = (0, 0);
+            }
+            Self::OldServer => {
+                (options.level, options.spares, options.grace) = (Level::KNOWN.0 - 1, 0, 86_400)
+            }
+            // If the original loses a session, the copy may rightly take its place.
+            Self::CopiedDisk => (options.spares, options.loss, options.tail) = (1, 0, 0),
+            Self::ClocksBack => {
+                (options.rules, options.fails, options.clients) = (30, 90, 4);
+                (options.variety, options.jobs, options.period, options.reads) = (60, 20, 1, 10);
+                options.run = Range::micros(5_000, 100_000);
+                options.rest = Options::default().rest;
+            }
+            Self::ManyAgents => (options.servers, options.agents) = (3, 4 + 2 * options.agents),
+            Self::AgentsAway => {
+                (options.rules, options.variety, options.lost_after) = (90, 30, 3);
+                (options.agents, options.clients, options.jobs) = (options.agents.max(1), 3, 12);
+                (options.rest, options.reads) = (Options::default().rest, 10);
+                options.run = Range::micros(500_000, 8_000_000);
+            }
             Self::CutLog => options.servers = 5,
             Self::QuorumBack => {
                 (options.clients, options.jobs, options.reads) = (6, 3, 0);
@@ -140,6 +186,13 @@ impl Draft {
             Incident::Suspended => self.suspended(),
             Incident::QuorumBack => self.quorum_back(),
             Incident::LateSnapshot => self.late_snapshot(),
+            Incident::TwoLeaders => self.two_leaders(),
+            Incident::OldServer => self.old_server(),
+            Incident::CopiedDisk => self.copied_disk(),
+            Incident::ClocksBack => self.clocks_back(),
+            Incident::ManyAgents => self.many_agents(),
+            Incident::AgentsAway => self.agents_away(),
+            Incident::LeaderDies => self.leader_dies(),
         }
     }
 
@@ -424,6 +477,122 @@ impl Draft {
             self.wait(1_000, 3_000);
             self.act(Action::HealAll);
             self.wait(2_000, 4_000);
+        }
+        self.work(self.servers());
+    }
+
+    /// So many followers are down that the second leader takes the quorum with it.
+    fn two_leaders(&mut self) {
+        let (rest, servers) = (self.options.rest, self.options.servers);
+        for _ in 0..self.rng.random_range(2..=3) {
+            self.act(Action::Mark);
+            for place in 1..self.tolerated() {
+                self.act(Action::Kill(Target::After(servers - place)));
+            }
+            self.act(Action::Rest(BUSY_REST));
+            self.wait(100, 300);
+            self.act(Action::Burst(Target::After(1), 20));
+            self.act(Action::Burst(Target::After(2), 20));
+            self.wait(2, 10);
+            self.act(Action::KillAndReset(Target::After(0)));
+            let during = if self.rng.random_ratio(1, 4) { During::Write } else { During::Lead };
+            self.act(Action::Ambush(during, Keep::All));
+            self.act(Action::Rest(rest));
+            self.wait(4_000, 6_000);
+            self.act(Action::HealAll);
+            self.wait(2_000, 4_000);
+        }
+        self.work(self.servers());
+    }
+
+    fn leader_dies(&mut self) {
+        for _ in 0..self.rng.random_range(2..=4) {
+            self.act(Action::Mark);
+            self.act(Action::KillAndReset(Target::After(0)));
+            self.wait(1_000, 2_000);
+            self.act(Action::Restart(Target::After(0)));
+            self.wait(3_500, 5_000);
+        }
+        self.work(self.servers());
+    }
+
+    /// The cluster has to keep its level until the last server is upgraded, too.
+    fn old_server(&mut self) {
+        let old = Target::Host(self.server());
+        self.act(Action::Kill(old));
+        for machine in self.servers().chain(self.agents()).filter(|machine| *machine != old) {
+            self.upgrade(machine);
+        }
+        self.wait(2_000, 8_000);
+        self.act(Action::Restart(old));
+        self.work(self.servers());
+        self.upgrade(old);
+    }
+
+    fn upgrade(&mut self, machine: Target) {
+        self.act(Action::Stop(machine));
+        self.wait(1_200, 2_500);
+        self.act(Action::Config(machine, Setting::Level(Level::KNOWN.0)));
+        self.act(Action::Restart(machine));
+        self.wait(100, 2_000);
+    }
+
+    fn copied_disk(&mut self) {
+        let spare = self.options.servers + self.options.agents;
+        let original = Target::Host(self.rng.random_range(0..spare));
+        self.wait(1_000, 3_000);
+        self.act(Action::Copy(original, Target::Host(spare)));
+        self.work(self.servers());
+        self.act(Action::HealAll);
+    }
+
+    /// A run begins two hours after midnight.
+    fn clocks_back(&mut self) {
+        self.wait(5_000, 12_000);
+        let since_begin = i64::try_from(self.at.as_millis()).expect("a plan is short");
+        let by = match self.rng.random_range(0..3) {
+            0 => self.rng.random_range(5_000..=60_000),
+            _ => 2 * HOUR + since_begin + self.rng.random_range(10_000..=20_000),
+        };
+        for machine in self.servers().chain(self.agents()) {
+            self.act(Action::Clock(machine, Clock::Jump(-by)));
+        }
+        self.wait(0, 10_000);
+        self.work(self.servers());
+        self.act(Action::HealAll);
+        self.recover();
+    }
+
+    fn many_agents(&mut self) {
+        let by = self.rng.random_range(90_000..=HOUR);
+        let by = if self.rng.random_ratio(1, 2) { by } else { -by };
+        for agent in self.agents() {
+            self.act(Action::Clock(agent, Clock::Jump(by)));
+        }
+        self.wait(2_000, 8_000);
+        self.act(Action::Mark);
+        self.act(Action::Kill(Target::After(0)));
+        self.wait(2_000, 4_000);
+        self.act(Action::Restart(Target::After(0)));
+        self.work(self.servers());
+        self.act(Action::HealAll);
+    }
+
+    /// Clients pause meanwhile, so that the jobs of the lost executions stay as they are.
+    fn agents_away(&mut self) {
+        let rest = self.options.rest;
+        for _ in 0..2 {
+            self.wait(5_000, 9_000);
+            self.act(Action::Rest(NIGHT_REST));
+            self.wait(2_000, 6_000);
+            let count = self.rng.random_range(1..=3);
+            for agent in self.agents().take(count) {
+                self.act(Action::Isolate(agent, Way::Both));
+            }
+            self.wait(10_000, 45_000);
+            self.act(Action::HealAll);
+            self.wait(3_000, 6_000);
+            self.act(Action::Rest(rest));
         }
         self.work(self.servers());
     }

@@ -179,7 +179,7 @@ impl Leader {
         let left = (ready + grace).saturating_since(now.wall);
         wake_at(step, now.mono + left + Duration::from_millis(1));
         if let Some(wait) = job.spec.rules().node_wait {
-            if now.mono >= since + wait {
+            if now.mono >= since + wait || is_planted(Fault::NodeWaitCutShort) {
                 return give_up(waited(wait, "node_wait", &no_node(job, row, nodes)));
             }
             wake_at(step, since + wait);
@@ -207,6 +207,9 @@ impl Leader {
     ) -> Option<Mono> {
         if row.attempt < 2 {
             return None;
+        }
+        if is_planted(Fault::RetryGivesWayAtOnce) {
+            return Some(since);
         }
         let is_alone = job.spec.concurrency != Concurrency::Allow && node_of_lost(row).is_some();
         let holds_up_own = is_alone && state.open_of(job).any(|other| other.group > row.group);

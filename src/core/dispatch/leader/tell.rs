@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{Leader, Step, wake_at};
 use crate::jobs::notifications::{Notice, Notify};
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::outlet::Outlet;
 use crate::time::{Mono, Now};
@@ -38,6 +39,21 @@ pub(super) struct Flight {
     /// Number of failed attempts of the rule before this one.
     tries: u32,
     until: Mono,
+    /// The last notice in the message.
+    last: Option<Arc<Notice>>,
+    /// Whether the delivery result has arrived.
+    has_result: bool,
+}
+
+impl Flight {
+    /// Returns whether the rule was deleted since the message was sent. A new rule of the same name
+    /// numbers its notices from 0 again.
+    fn is_orphan(&self, outlet: Option<&Arc<Outlet>>) -> bool {
+        let Some(outlet) = outlet else { return true };
+        let place = self.upto.checked_sub(outlet.begin.saturating_add(1));
+        let place = place.and_then(|place| usize::try_from(place).ok());
+        place.is_some_and(|place| outlet.waiting.get(place) != self.last.as_ref())
+    }
 }
 
 fn tries(outlet: &Outlet) -> u32 {
@@ -45,13 +61,33 @@ fn tries(outlet: &Outlet) -> u32 {
 }
 
 impl Leader {
+    /// Handles the delivery result for the notices of `rule` before the number `upto`. Returns
+    /// whether it belongs into the log: it does not if the rule was deleted meanwhile.
+    pub(crate) fn on_told(&mut self, state: &State, rule: &str, upto: u64) -> bool {
+        let is_current = match self.telling.get_mut(rule).filter(|flight| flight.upto == upto) {
+            Some(flight) => {
+                flight.has_result = true;
+                !flight.is_orphan(state.outlet(rule))
+            }
+            // The message has been sent again, or will be.
+            None => false,
+        };
+        is_current || is_planted(Fault::ResultForADeletedRule)
+    }
+
     /// Sends the notices that wait, one message of each rule at a time. The next message of a rule
     /// follows when the log contains the delivery result.
     pub(super) fn tell_waiting(&mut self, now: Now, state: &State, step: &mut Step) {
         self.telling.retain(|name, flight| {
             let is_on =
                 |outlet: &Arc<Outlet>| outlet.begin < flight.upto && tries(outlet) == flight.tries;
-            now.mono < flight.until && state.outlet(name).is_some_and(is_on)
+            let outlet = state.outlet(name);
+            // The result for a deleted rule is awaited, so that it is not taken for a later one.
+            let is_open = match flight.is_orphan(outlet) {
+                true => !flight.has_result,
+                false => outlet.is_some_and(is_on),
+            };
+            now.mono < flight.until && is_open
         });
         for (name, outlet) in state.outlets() {
             if let Some(flight) = self.telling.get(name) {
@@ -66,7 +102,13 @@ impl Leader {
             let notices: Vec<Arc<Notice>> =
                 outlet.waiting.iter().take(outlet.batch(NOTICES_MAX)).cloned().collect();
             let upto = outlet.begin + notices.len() as u64;
-            let flight = Flight { upto, tries: tries(outlet), until: now.mono + PATIENCE };
+            let flight = Flight {
+                upto,
+                tries: tries(outlet),
+                until: now.mono + PATIENCE,
+                last: notices.last().cloned(),
+                has_result: false,
+            };
             self.telling.insert(name.clone(), flight);
             step.tellings.push(Telling {
                 name: name.clone(),

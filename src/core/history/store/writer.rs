@@ -1,6 +1,8 @@
 //! Applies changes to the tables of the history store, and deletes records over the limits:
 //! [`Writer`].
 
+use std::cmp::Reverse;
+
 use redb::{ReadableTable, Table, WriteTransaction};
 
 use super::audit_log::Deeds;
@@ -14,6 +16,7 @@ use crate::history::change::Change;
 use crate::history::retention::Limits;
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
+use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The most records that one change deletes, besides those that make up for what it adds.
@@ -29,6 +32,8 @@ pub(super) struct Writer<'t> {
     outputs: Table<'t, RowKey, &'static [u8]>,
     ends: Table<'t, EndKey, ()>,
     deeds: Deeds<'t>,
+    /// The records with the earliest end, the next one to delete last; empty until it is needed.
+    oldest: Vec<EndKey>,
 }
 
 impl<'t> Writer<'t> {
@@ -47,6 +52,7 @@ impl<'t> Writer<'t> {
             outputs: txn.open_table(OUTPUTS)?,
             ends: txn.open_table(ENDS)?,
             deeds: Deeds::open(txn)?,
+            oldest: Vec::new(),
         })
     }
 
@@ -90,6 +96,9 @@ impl<'t> Writer<'t> {
             self.outputs.insert(key, row.output.as_bytes())?;
         }
         self.ends.insert(end_key(row, key), ())?;
+        if self.oldest.last().is_some_and(|oldest| end_of(row).as_micros() <= oldest.0) {
+            self.oldest.clear();
+        }
         let weight = weight(row, row.output.len());
         job.rows += 1;
         job.bytes += weight;
@@ -108,7 +117,8 @@ impl<'t> Writer<'t> {
         let making_up = weight(added, added.output.len()).div_ceil(ROW_OVERHEAD);
         let mut drops = DROPS_MAX + making_up;
         if let Some(job) = self.job(&added.job)? {
-            let excess = job.rows.saturating_sub(self.limits.rows_per_job).min(drops);
+            let rows = job.rows - u64::from(is_planted(Fault::HistoryRowTooMany));
+            let excess = rows.saturating_sub(self.limits.rows_per_job).min(drops);
             drops -= excess;
             for _ in 0..excess {
                 let oldest = self.rows.range(keys_of(job))?.next().transpose()?;
@@ -118,14 +128,35 @@ impl<'t> Writer<'t> {
         }
         while drops > 0 {
             let Some(first) = self.ends.first()?.map(|(key, _)| key.value()) else { break };
-            let aged = Wall::from_micros(first.0) < end_of(added) - self.limits.age;
+            let aged = Wall::from_micros(first.0) < end_of(added) - self.limits.age
+                && !is_planted(Fault::HistoryAgeIgnored);
             if !aged && self.meta.bytes <= self.limits.bytes {
                 break;
             }
+            let first = self.created_first(first)?;
             self.drop_row((first.1, first.2, first.3))?;
             drops -= 1;
         }
         Ok(())
+    }
+
+    /// Returns the record that was created first of those that ended together with `first`, the
+    /// first key in `ends`. That table sorts them by the numbers of their jobs, which differ
+    /// between servers.
+    fn created_first(&mut self, first: EndKey) -> Result<EndKey, HistoryError> {
+        if is_planted(Fault::HistoryTiesByLocalNumber) {
+            return Ok(first);
+        }
+        while let Some(key) = self.oldest.pop() {
+            if self.ends.get(key)?.is_some() {
+                return Ok(key);
+            }
+        }
+        for item in self.ends.range(first..=(first.0, u64::MAX, u64::MAX, u32::MAX))? {
+            self.oldest.push(item?.0.value());
+        }
+        self.oldest.sort_unstable_by_key(|&(_, _, claim, slot)| Reverse((claim, slot)));
+        Ok(self.oldest.pop().unwrap_or(first))
     }
 
     /// Deletes all records of a job. They are next to each other, so this is fast even for
@@ -141,7 +172,9 @@ impl<'t> Writer<'t> {
         self.outputs.retain_in(keys_of(job), |_, _| false)?;
         self.jobs.remove(name.as_str())?;
         self.meta.rows = self.meta.rows.saturating_sub(job.rows);
-        self.meta.bytes = self.meta.bytes.saturating_sub(job.bytes);
+        if !is_planted(Fault::HistoryBytesNotFreed) {
+            self.meta.bytes = self.meta.bytes.saturating_sub(job.bytes);
+        }
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use crate::history::audit_entry::Author;
 use crate::history::query::Select;
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, RequestId};
 use crate::node::request::{OPEN_MAX, REQUEST_TIMEOUT, RequestError, Write};
+use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Pause before a request is tried again that the leader could not accept yet.
@@ -76,7 +77,7 @@ impl Open {
 
     /// The present attempt has changed nothing. The effect of earlier attempts remains unknown.
     pub(super) fn undo_attempt(&mut self) {
-        self.exposed = self.was_exposed;
+        self.exposed = self.was_exposed && !is_planted(Fault::RefusalHidesEarlierAttempt);
     }
 }
 

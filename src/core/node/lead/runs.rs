@@ -66,6 +66,12 @@ impl Lead {
     pub(super) fn dispatch(&mut self, context: &Context<'_>, wall: Wall) {
         let told = self.leading.as_mut().map(|leading| std::mem::take(&mut leading.told));
         for command in told.into_iter().flatten() {
+            if let Command::Told { rule, upto, .. } = &command
+                && let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading
+                && !leader.on_told(context.state, rule, *upto)
+            {
+                continue;
+            }
             self.propose_own(wall, command, Own::Told);
         }
         let state = context.state;

@@ -34,6 +34,7 @@ use crate::jobs::access::Access;
 use crate::node::io::{DialId, Identity, Output};
 use crate::node::replica::{Admitted, Known};
 use crate::node::storage::{Met, remember};
+use crate::planted::{Fault, is_planted};
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
 
@@ -222,7 +223,7 @@ impl Links {
     pub(super) fn expel(&mut self, now: Mono, access: Arc<Access>) -> Vec<LinkEvent> {
         let before = std::mem::replace(&mut self.access, access);
         // Most changes concern tokens only, and there may be thousands of sessions.
-        if before.expelled.ptr_eq(&self.access.expelled) {
+        if before.expelled.ptr_eq(&self.access.expelled) || is_planted(Fault::ExpelledAgentStays) {
             return Vec::new();
         }
         let sessions = self.sessions.iter();
@@ -599,7 +600,7 @@ impl Links {
                 && peer.hello.nonce != hello.nonce
                 && peer.hello.peer_addr != hello.peer_addr
         });
-        twin.map(|peer| {
+        twin.filter(|_| !is_planted(Fault::CopyAccepted)).map(|peer| {
             let at = &peer.hello.peer_addr;
             format!("{} runs at {at}: this is a copy of its data directory", hello.name)
         })

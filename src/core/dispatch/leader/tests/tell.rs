@@ -72,3 +72,19 @@ fn a_message_that_is_refused_or_forgotten_is_sent_again_also_by_the_next_leader(
     bench.told(1, "");
     assert_eq!(bench.tells(), Some(1), "the second one");
 }
+
+#[test]
+fn the_result_for_a_deleted_rule_does_not_count_for_a_new_one_of_its_name() {
+    let mut bench = Bench::new(&[("alpha", &[])]);
+    bench.put("@manually", &[]);
+    bench.notify(Duration::ZERO);
+    bench.fail(1);
+    assert_eq!(bench.tells(), Some(1));
+    bench.apply(Command::Rule(ClusterRule::Notify { name: "ops".to_owned(), rule: None }));
+    bench.notify(Duration::ZERO);
+    bench.fail(1);
+    assert_eq!(bench.tells(), None, "the two results could not be told apart");
+    assert!(!bench.leader.on_told(&bench.state, "ops", 1));
+    assert_eq!(bench.tells(), Some(1));
+    assert!(bench.leader.on_told(&bench.state, "ops", 1));
+}

@@ -50,9 +50,7 @@ impl Model {
     }
 
     fn of_all(&self, limits: Limits) -> Option<(JobName, ExecutionId)> {
-        // If two executions end at the same time, the store deletes by job number. In these tests
-        // all end at different times.
-        let first = self.rows.values().min_by_key(|row| row.finished_at)?;
+        let first = self.rows.values().min_by_key(|row| (row.finished_at, row.id))?;
         let bytes: u64 = self.rows.values().map(|row| weight(row, row.output.len())).sum();
         let aged = first.finished_at? < self.newest? - limits.age;
         (aged || bytes > limits.bytes).then(|| (first.job.clone(), first.id))

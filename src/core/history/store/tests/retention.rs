@@ -138,3 +138,21 @@ fn a_new_job_of_an_old_name_finds_none_of_its_rows() {
     apply(&mut store, 3, put(new.clone()));
     assert_eq!(all(&store), [new]);
 }
+
+#[test]
+fn of_records_with_the_same_end_every_server_deletes_the_one_that_was_created_first() {
+    let limits = Limits { bytes: 4 * ROW_OVERHEAD, ..WIDE };
+    let ended = |name, claim| {
+        put(Execution { finished_at: Some(Wall::from_secs(1)), ..row(name, claim, "") })
+    };
+    let (mut one, mut other) = (empty(limits), empty(limits));
+    for (at, (name, claim)) in (1..).zip([("c", 3), ("b", 1), ("a", 5)]) {
+        apply(&mut one, at, ended(name, claim));
+    }
+    replace(&mut other, 3, &blocks(&one)).unwrap();
+    let changes = [(LogIndex(4), ended("d", 6)), (LogIndex(4), ended("e", 2))];
+    for store in [&mut one, &mut other] {
+        store.apply(LogIndex(4), &changes).unwrap();
+        assert_eq!(claims(store), [5, 3, 6]);
+    }
+}

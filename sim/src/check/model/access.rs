@@ -1,0 +1,75 @@
+//! Tokens, roles and expelled agents in the reference model: [`ExpectedAccess`].
+
+use std::collections::BTreeMap;
+
+use cronclave::id::{LogIndex, NodeName};
+use cronclave::jobs::access::{Access, AccessChange, Role, Token};
+use cronclave::time::Wall;
+
+/// The roles that every cluster has.
+const BUILT_IN: [&str; 4] = ["viewer", "operator", "editor", "admin"];
+
+/// Tokens, roles and expelled agents, as the log defines them.
+#[derive(Debug, Default)]
+pub(crate) struct ExpectedAccess {
+    tokens: BTreeMap<String, Token>,
+    roles: BTreeMap<String, Role>,
+    /// The entries that expelled each agent, with the time up to which its certificates are void.
+    expelled: BTreeMap<NodeName, Vec<(LogIndex, Wall)>>,
+    /// The last entry whose change was accepted.
+    pub(crate) changed_by: Option<LogIndex>,
+}
+
+impl ExpectedAccess {
+    /// Applies a change. Returns false if it is not allowed.
+    pub(super) fn change(&mut self, index: LogIndex, change: &AccessChange) -> bool {
+        let is_done = match change {
+            AccessChange::Grant { name, token } => {
+                let has_role =
+                    BUILT_IN.contains(&token.role.as_str()) || self.roles.contains_key(&token.role);
+                self.tokens.extend(has_role.then(|| (name.clone(), token.clone())));
+                has_role
+            }
+            AccessChange::Revoke { name } => self.tokens.remove(name).is_some(),
+            AccessChange::SetRole { name, role } => {
+                self.roles.insert(name.clone(), role.clone());
+                true
+            }
+            AccessChange::DropRole { name } => {
+                !self.is_in_use(name) && self.roles.remove(name).is_some()
+            }
+            AccessChange::Used { name, at } => {
+                let token = self.tokens.get_mut(name);
+                token.map(|token| token.used = token.used.max(Some(*at))).is_some()
+            }
+            AccessChange::Expel { node, at } => {
+                self.expelled.entry(node.clone()).or_default().push((index, *at));
+                true
+            }
+        };
+        self.changed_by = is_done.then_some(index).or(self.changed_by);
+        is_done
+    }
+
+    /// Returns whether a token has this role.
+    pub(crate) fn is_in_use(&self, role: &str) -> bool {
+        self.tokens.values().any(|token| token.role == role)
+    }
+
+    /// Returns the first entry that made a certificate void which this agent got at `issued`.
+    pub(crate) fn expelled_by(&self, node: &NodeName, issued: Wall) -> Option<LogIndex> {
+        self.expelled.get(node)?.iter().find(|(_, until)| issued <= *until).map(|(by, _)| *by)
+    }
+
+    /// Returns whether the product has the same tokens, roles and expelled agents.
+    pub(crate) fn is_shown_by(&self, shown: &Access) -> bool {
+        let expelled = self
+            .expelled
+            .iter()
+            .filter_map(|(node, all)| Some((node, all.iter().map(|(_, until)| until).max()?)));
+        shown.tokens.iter().eq(&self.tokens)
+            && shown.roles.iter().eq(&self.roles)
+            && shown.expelled.iter().eq(expelled)
+            && (shown.is_closed || self.tokens.is_empty())
+    }
+}

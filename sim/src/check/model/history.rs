@@ -1,0 +1,129 @@
+//! Retention of the execution history in the reference model: [`KeptRecords`].
+//!
+//! It gets the records that the log adds, and decides by the documented limits which of them are
+//! deleted, and by which entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cronclave::history::change::Change;
+use cronclave::history::retention::Limits;
+use cronclave::id::{ExecutionId, JobName, LogIndex};
+use cronclave::jobs::execution::Execution;
+use cronclave::time::Wall;
+
+/// Size of a record besides its texts, in bytes.
+const OVERHEAD: u64 = 512;
+
+/// The most records that one new record deletes, besides those that make room for it.
+const DELETED_MAX: u64 = 64;
+
+/// The limit because of which a record is deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bound {
+    Rows,
+    Bytes,
+    Age,
+}
+
+/// The records that every server has to have. See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct KeptRecords {
+    /// The end of each record, by job.
+    by_job: BTreeMap<JobName, BTreeMap<ExecutionId, Wall>>,
+    /// Job and size of each record, by its end.
+    by_end: BTreeMap<(Wall, ExecutionId), (JobName, u64)>,
+    bytes: u64,
+    /// Number and size of the records after each entry that changed them.
+    sizes: BTreeMap<LogIndex, (u64, u64)>,
+    /// The entries that deleted a record (true), or brought it back with a corrected result.
+    deletions: BTreeMap<ExecutionId, Vec<(LogIndex, bool)>>,
+}
+
+impl KeptRecords {
+    /// Applies the changes of an entry. Returns the reason for each record that it deletes.
+    pub(crate) fn apply(
+        &mut self,
+        limits: Limits,
+        index: LogIndex,
+        changes: &[Change],
+    ) -> Vec<Bound> {
+        let mut reached = Vec::new();
+        for change in changes {
+            match change {
+                Change::Put(row) => self.put(limits, index, row, &mut reached),
+                Change::Forget(job) => {
+                    let ids: BTreeSet<_> = self
+                        .by_job
+                        .get(job)
+                        .into_iter()
+                        .flat_map(BTreeMap::keys)
+                        .copied()
+                        .collect();
+                    ids.into_iter().for_each(|id| self.remove(job, id));
+                }
+                Change::Did(_) => continue,
+            }
+            self.sizes.insert(index, (self.by_end.len() as u64, self.bytes));
+        }
+        reached
+    }
+
+    fn put(&mut self, limits: Limits, index: LogIndex, row: &Execution, reached: &mut Vec<Bound>) {
+        self.remove(&row.job, row.id);
+        let node = row.node.as_ref().map_or(0, |node| node.name.as_str().len());
+        let size =
+            OVERHEAD + (row.output.len() + row.reason.len() + row.job.as_str().len() + node) as u64;
+        let end = row.finished_at.unwrap_or(row.claimed_at);
+        self.by_job.entry(row.job.clone()).or_default().insert(row.id, end);
+        self.by_end.insert((end, row.id), (row.job.clone(), size));
+        self.bytes += size;
+        if let Some(deletions) = self.deletions.get_mut(&row.id) {
+            deletions.push((index, false));
+        }
+        for _ in 0..DELETED_MAX + size.div_ceil(OVERHEAD) {
+            let Some((job, id, bound)) = self.excess(limits, &row.job, end) else { break };
+            self.remove(&job, id);
+            self.deletions.entry(id).or_default().push((index, true));
+            reached.push(bound);
+        }
+    }
+
+    /// Returns the next record to delete after an execution of `job` has ended at `now`.
+    fn excess(
+        &self,
+        limits: Limits,
+        job: &JobName,
+        now: Wall,
+    ) -> Option<(JobName, ExecutionId, Bound)> {
+        let own = self.by_job.get(job)?;
+        if own.len() as u64 > limits.rows_per_job {
+            return Some((job.clone(), *own.keys().next()?, Bound::Rows));
+        }
+        let ((end, id), (job, _)) = self.by_end.first_key_value()?;
+        let is_old = now.saturating_since(*end) > limits.age;
+        let bound = if is_old { Bound::Age } else { Bound::Bytes };
+        (is_old || self.bytes > limits.bytes).then(|| (job.clone(), *id, bound))
+    }
+
+    fn remove(&mut self, job: &JobName, id: ExecutionId) {
+        let end = self.by_job.get_mut(job).and_then(|own| own.remove(&id));
+        if let Some((_, size)) = end.and_then(|end| self.by_end.remove(&(end, id))) {
+            self.bytes -= size;
+        }
+    }
+
+    /// Returns number and size of the records after the entry at `index`.
+    pub(crate) fn size_at(&self, index: LogIndex) -> (u64, u64) {
+        self.sizes.range(..=index).next_back().map_or((0, 0), |(_, size)| *size)
+    }
+
+    /// Returns whether a limit has deleted this record, as of the entry at `index`.
+    pub(crate) fn is_deleted(&self, id: ExecutionId, index: LogIndex) -> bool {
+        self.deletions_of(id).iter().rfind(|(by, _)| *by <= index).is_some_and(|(_, is_so)| *is_so)
+    }
+
+    /// Returns the entries that deleted this record (true) or brought it back.
+    pub(crate) fn deletions_of(&self, id: ExecutionId) -> &[(LogIndex, bool)] {
+        self.deletions.get(&id).map_or(&[], Vec::as_slice)
+    }
+}

@@ -1,0 +1,62 @@
+//! Generates what operators do beside the faults of a plan. Each part has a random stream of its
+//! own, so everything else in the seed stays the same.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::{Draft, FOUNDED, WATCHED};
+use crate::plan::{Action, Step, Target};
+
+impl Draft {
+    /// Each limit of the execution history is so low in one seed in four that it is reached.
+    pub(super) fn limit_history(&mut self, seed: u64) {
+        let rng = &mut StdRng::seed_from_u64(seed ^ 0x6869_7374_6f72_7921);
+        let limits = &mut self.options.history;
+        if rng.random_ratio(1, 4) {
+            limits.rows_per_job = rng.random_range(1..=20);
+        }
+        if rng.random_ratio(1, 4) {
+            limits.bytes = rng.random_range(4_000..=40_000);
+        }
+        if rng.random_ratio(1, 4) {
+            limits.age = Duration::from_secs(rng.random_range(2..=30));
+        }
+    }
+
+    /// In one seed in four, an administrator changes tokens, roles and the notification rule, and
+    /// expels an agent for a while.
+    pub(super) fn administer(&mut self, seed: u64) {
+        let rng = &mut StdRng::seed_from_u64(seed ^ 0x6164_6d69_6e2e_2e2e);
+        if !rng.random_ratio(1, 4) {
+            return;
+        }
+        self.push(FOUNDED, Action::Admin(rng.random_range(30..=120)));
+        if self.options.agents == 0 {
+            return;
+        }
+        let agent = Target::Host(self.options.servers + rng.random_range(0..self.options.agents));
+        // An expectation counts on the agents.
+        let is_watched = |step: &&Step| matches!(step.action, Action::Expect(_));
+        let watched = self.steps.iter().filter(is_watched).map(|step| step.at + WATCHED).max();
+        let at = watched.unwrap_or(FOUNDED) + Duration::from_millis(rng.random_range(1..=8_000));
+        self.push(at, Action::Expel(agent));
+        self.push(
+            at + Duration::from_millis(rng.random_range(2_000..=8_000)),
+            Action::Heal(vec![agent]),
+        );
+    }
+
+    /// The other nodes notice every other kill at once.
+    pub(super) fn reset_sessions(&mut self, seed: u64) {
+        let rng = &mut StdRng::seed_from_u64(seed ^ 0x7265_7365_742e_2e2e);
+        for step in &mut self.steps {
+            if let Action::Kill(target) = step.action
+                && rng.random_ratio(1, 2)
+            {
+                step.action = Action::KillAndReset(target);
+            }
+        }
+    }
+}
