@@ -202,6 +202,7 @@ impl Shrinker {
             |options, _| options.stock = options.crowd,
             |options, _| options.variety = 0,
             |options, _| options.rules = 0,
+            |options, quiet| options.history = quiet.history,
             |options, quiet| options.leave_drain = quiet.leave_drain,
             |options, quiet| options.snapshot_kb = quiet.snapshot_kb,
             |options, quiet| options.segment_kb = quiet.segment_kb,
