@@ -37,6 +37,7 @@ mod program_protocol;
 mod secrets;
 mod server_calls;
 mod sinks;
+mod supplementary_groups;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

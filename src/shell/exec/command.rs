@@ -1,19 +1,19 @@
 //! Starts a process from a job's settings: [`ShellCommand`].
 
-use std::ffi::OsStr;
+use std::ffi::{CString, OsStr};
 use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 
 use nix::errno::Errno;
-use nix::unistd::{Gid, Group, Uid, User};
+use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use rustix::process::Pid;
 use tokio::process::{Child, Command};
 
 use super::environment::{self, AGENT, hide_settings};
 use super::orphans::{self, Awaited};
 use super::secrets::{Known, VARIABLE};
-use super::{Allowed, Task, program_protocol};
+use super::{Allowed, Task, program_protocol, supplementary_groups};
 use crate::executors::secret_refs;
 use crate::executors::{Account, Executor, ProgramSettings, Quoted, SettingsError, ShellSettings};
 use crate::shell::process_limits::Inherited;
@@ -167,7 +167,12 @@ impl ShellCommand {
         if let Some(directory) = &settings.directory {
             command.current_dir(directory);
         }
-        let (child, awaited) = orphans::start(&mut command)?;
+        let (child, awaited) = match identity {
+            Some(Identity { group, groups, .. }) => {
+                supplementary_groups::start(&mut command, group.as_raw(), groups)?
+            }
+            None => orphans::start(&mut command)?,
+        };
         let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         if let Some(id) = id {
             limits.give(id);
@@ -198,11 +203,13 @@ fn fill(settings: &mut ShellSettings, secrets: &Known) -> Vec<(String, String)> 
     variables
 }
 
-/// User and group of a process.
+/// User and groups of a process.
 #[derive(Clone, Debug)]
 struct Identity {
     user: User,
     group: Gid,
+    /// All groups of which the user is a member.
+    groups: Vec<u32>,
 }
 
 impl Identity {
@@ -222,7 +229,9 @@ impl Identity {
             None => user.gid,
             Some(group) => look_up_group(account, group)?,
         };
-        Ok(Self { user, group })
+        let name = CString::new(user.name.as_str()).map_err(|error| failed(&error))?;
+        let groups = getgrouplist(&name, group).map_err(|errno| failed(&errno))?;
+        Ok(Self { user, group, groups: groups.into_iter().map(Gid::as_raw).collect() })
     }
 
     /// Returns the variables that name the user: a job of another account must not look for its

@@ -11,9 +11,6 @@
 //!   it.
 //! - A group is signalled only while its leader is not reaped, or while it still has members, so
 //!   its ID cannot belong to another group by then.
-//!
-//! **Left out on purpose**
-//! - Supplementary groups of another account: the process gets none.
 
 use std::borrow::Cow;
 use std::future::{Future, pending};

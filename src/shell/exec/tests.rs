@@ -33,6 +33,19 @@ async fn output_and_exit_code_are_reported() {
 }
 
 #[tokio::test]
+async fn a_process_of_another_account_has_its_groups_and_the_agent_keeps_its_own() {
+    let own = || run_shell("grep -E '^(Uid|Gid|Groups|CapEff):' /proc/self/status", &[]);
+    let before = own().await.output;
+    let command = "echo $(grep -E '^(Gid|Groups|CapEff):' /proc/self/status)";
+    let result = run_shell(command, &[("su", "nobody:7")]).await;
+    match nix::unistd::Uid::effective().is_root() {
+        true => assert_eq!(result.output, "Gid: 7 7 7 7 Groups: 7 CapEff: 0000000000000000\n"),
+        false => assert!(result.reason.contains("Operation not permitted"), "{result:?}"),
+    }
+    assert_eq!(own().await.output, before);
+}
+
+#[tokio::test]
 async fn success_has_no_reason() {
     let result = run_one(&[("command", "echo 'a  b'")]).await;
     assert_eq!(result.outcome, Outcome::Succeeded);
