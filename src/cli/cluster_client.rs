@@ -80,6 +80,12 @@ impl Asking {
         Self { token: Some(token.to_owned()), ..self.clone() }
     }
 
+    /// Returns a copy that asks the server which `choose` returns for the default servers, unless
+    /// `--addr` is set.
+    pub(super) fn or_server(&self, choose: impl FnOnce(&[String]) -> String) -> Self {
+        Self { addr: self.addr.clone().or_else(|| Some(choose(&self.servers()))), ..self.clone() }
+    }
+
     fn servers(&self) -> Vec<String> {
         let said = self.addr.clone().or_else(|| std::env::var(VARIABLE).ok());
         let said = said.unwrap_or_else(|| LOCAL.to_owned());

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
 use crate::cli::say;
+use crate::jobs::exit_status;
 use crate::schedule::parse_go_duration;
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition;
@@ -285,7 +286,11 @@ fn logs(
         let path = ["v1", "jobs", job, "executions", &id, "output"];
         return asking.follow(&path, &[("follow", "true")]);
     }
-    asking.show(&row, || text(&row, "output"));
+    let code = row["exit_code"].as_i64().and_then(|code| i32::try_from(code).ok());
+    asking.show(&row, || match exit_status::strip(&text(&row, "output"), code) {
+        "" => text(&row, "reason"),
+        output => output.to_owned(),
+    });
     if row["output_truncated"] == true {
         say("\n");
         crate::cli::complain("cronclave: only the end of the output is stored\n");

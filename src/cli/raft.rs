@@ -14,6 +14,7 @@ use crate::cli::cluster_client::{self, table, text};
 use crate::cli::{confirm, leave, say};
 use crate::id::{ClusterId, LogIndex, NodeId, NodeName};
 use crate::node::rescue::{NodeSurvey, Position};
+use crate::shell::config::HTTP_PORT;
 use crate::shell::disk::{self, Offline, RecoverPlan, ToolError};
 use crate::shell::exit::ExitError;
 
@@ -30,7 +31,7 @@ pub(crate) enum RaftCommand {
     #[command(alias = "remove-peer")]
     Remove(RemoveArgs),
     /// List the servers that take part in Raft; sent to any running server
-    ListPeers(cluster_client::Asking),
+    ListPeers(Server),
     /// Make another server the leader; sent to any running server
     Transfer {
         /// Name of the new leader (default: the most suitable other server)
@@ -58,7 +59,43 @@ pub(crate) struct RemoveArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    server: Server,
+}
+
+/// The flags for the server to ask, in commands that Dkron has too.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Server {
+    /// The server to ask, as in Dkron. Without --addr, its host is asked at the address that
+    /// $CRONCLAVE_ADDR has for it, or else at port 8080
+    #[arg(long, value_name = "HOST:PORT", hide_short_help = true)]
+    rpc_addr: Option<String>,
+    #[command(flatten)]
     asking: cluster_client::Asking,
+}
+
+impl Server {
+    fn asking(&self) -> cluster_client::Asking {
+        match &self.rpc_addr {
+            Some(addr) => self.asking.or_server(|known| http_addr(addr, known)),
+            None => self.asking.clone(),
+        }
+    }
+}
+
+/// Returns the HTTP address of the server with this RPC address, if possible one of the `known`.
+fn http_addr(rpc_addr: &str, known: &[String]) -> String {
+    let host = |addr: &str| {
+        let addr = addr.split_once("://").map_or(addr, |(_, rest)| rest).trim();
+        reqwest::Url::parse(&format!("http://{addr}")).ok()?.host_str().map(str::to_owned)
+    };
+    // A port alone, and a template such as `{{ GetPrivateIP }}:6868`, mean this machine.
+    let is_local = rpc_addr.starts_with(':') || rpc_addr.contains("{{");
+    let Some(wanted) = host(if is_local { "127.0.0.1" } else { rpc_addr }) else {
+        // The client names what is wrong with the address.
+        return rpc_addr.to_owned();
+    };
+    let same = known.iter().find(|addr| host(addr).as_ref() == Some(&wanted));
+    same.cloned().unwrap_or_else(|| format!("http://{wanted}:{HTTP_PORT}"))
 }
 
 /// The arguments of `cronclave raft show`.
@@ -90,7 +127,7 @@ pub(crate) struct RecoverArgs {
 pub(crate) fn run(command: &RaftCommand) -> Result<(), ExitError> {
     match command {
         RaftCommand::Remove(args) => remove(args),
-        RaftCommand::ListPeers(asking) => list_peers(asking),
+        RaftCommand::ListPeers(server) => list_peers(&server.asking()),
         RaftCommand::Transfer { to, asking } => transfer(to.as_deref(), asking),
         RaftCommand::Show(args) => show(args),
         RaftCommand::Recover(args) => recover(args),
@@ -101,9 +138,10 @@ fn remove(args: &RemoveArgs) -> Result<(), ExitError> {
     let query: &[(&str, &str)] = if args.force { &[("force", "true")] } else { &[] };
     let member = args.member.as_ref().or(args.peer_id.as_ref()).map_or("", String::as_str);
     let path = ["v1", "members", member, "remove"];
-    let answer = args.asking.call(&Method::POST, &path, query, None, leave::ANSWER_TIMEOUT)?;
+    let asking = args.server.asking();
+    let answer = asking.call(&Method::POST, &path, query, None, leave::ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
-    args.asking.show(&answer, || format!("{answer}\n"));
+    asking.show(&answer, || format!("{answer}\n"));
     Ok(())
 }
 
@@ -287,4 +325,23 @@ fn warning(plan: &RecoverPlan) -> String {
         plan.cluster
     );
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_rpc_address_names_the_host_to_ask() {
+        let known = ["https://a:8443".to_owned(), "b:9000".to_owned()];
+        for (rpc_addr, asked) in [
+            ("A:6868", "https://a:8443"),
+            ("b", "b:9000"),
+            ("10.0.0.3:6868", "http://10.0.0.3:8080"),
+            ("[fd00::1]:6868", "http://[fd00::1]:8080"),
+            ("{{ GetPrivateIP }}:6868", "http://127.0.0.1:8080"),
+        ] {
+            assert_eq!(http_addr(rpc_addr, &known), asked);
+        }
+    }
 }

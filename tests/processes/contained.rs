@@ -40,7 +40,7 @@ fn what_jobs_leave_behind_is_waited_for() {
     );
     for _ in 0..3 {
         let run = cluster.post(0, "/v1/jobs/behind/run", "").expect("the server answers");
-        assert_eq!(run.status, 202, "{run:?}");
+        assert_eq!(run.status, 200, "{run:?}");
     }
     wait("three orphans", || (lines(&file).len() == 3).then_some(()));
     let agent = children(cluster.pid(0))[0];

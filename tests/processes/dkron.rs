@@ -89,3 +89,25 @@ fn clients_of_dkron_are_told_what_they_know() {
     }
     assert!(wrong.is_empty(), "{} of {count}:\n{}", wrong.len(), wrong.concat());
 }
+
+#[test]
+fn a_failed_run_is_reported_as_in_dkron() {
+    let cluster = Cluster::start_with(1, 0, &["--enable-prometheus"]);
+    let get = |path: &str| cluster.get(0, path).expect("the server answers");
+    let config = json!({ "command": "echo out; exit 3", "shell": "true" });
+    let mut job = json!({ "name": "a", "schedule": "@manually", "executor": "shell" });
+    job["executor_config"] = config;
+    cluster.put_job(0, &job);
+    let ran = cluster.post(0, "/v1/jobs/a/run?wait=60s", "").expect("the server answers");
+    assert_eq!(ran.json()["executions"][0]["output"], "exit status 3\nout\n");
+    let execution = ran.header("location").expect("the run has one execution");
+    assert_eq!(get(&format!("{execution}/output")).text, "out\n");
+    // Midnight may have passed since the run.
+    let days = get("/v1/stats?days=2").json();
+    let mut failed = [0, 1].map(|day| days["stats"][day]["failed_count"].as_u64());
+    failed.sort_unstable();
+    assert_eq!(failed, [Some(0), Some(1)]);
+    let vars = get("/debug/vars").json();
+    assert_eq!(vars["cmdline"][1], "agent");
+    assert!(vars["memstats"]["Alloc"].as_u64() > Some(1 << 20), "{vars}");
+}

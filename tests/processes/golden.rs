@@ -161,7 +161,7 @@ fn the_newest_format_has_its_data() {
     }
     let runs = |job: &str, count: usize| {
         let path = format!("/v1/jobs/{job}/run");
-        assert_eq!(cluster.post(node, &path, "").expect("it answers").status, 202);
+        assert_eq!(cluster.post(node, &path, "").expect("it answers").status, 200);
         wait("the run to end", || {
             let rows = cluster.rows(node, job)?;
             (rows.len() == count && rows.iter().all(crate::cluster::Row::has_ended)).then_some(())

@@ -109,7 +109,7 @@ fn jobs_do_not_see_the_settings_of_their_agent() {
         });
         cluster.put_job(0, &job);
         let run = cluster.post(0, &format!("/v1/jobs/{name}/run"), "");
-        assert_eq!(run.expect("the server answers").status, 202);
+        assert_eq!(run.expect("the server answers").status, 200);
     }
     let count = |wanted: &str| lines(&file).iter().filter(|line| line.contains(wanted)).count();
     wait("both runs", || (count("CRONCLAVE_ATTEMPT=1") == 2).then_some(()));

@@ -21,6 +21,12 @@ use crate::cluster::{Cluster, wait};
 /// Objects whose keys are the user's own.
 const OPEN_ENDED: [&str; 5] = ["tags", "Tags", "metadata", "executor_config", "processors"];
 
+/// Wrong results of releases, each with its correction: Dkron answers 200, and its clients need it.
+const CORRECTED: [(&str, &str); 2] = [
+    ("route POST /v1/jobs/:job 202", "route POST /v1/jobs/:job 200"),
+    ("route POST /v1/jobs/:job/run 202", "route POST /v1/jobs/:job/run 200"),
+];
+
 /// The commit of the latest release.
 const RELEASE: &str = "2c699db";
 
@@ -164,7 +170,10 @@ fn api(binary: &Path, offers: &mut BTreeSet<String>) {
 fn assert_offers(offers: &BTreeSet<String>, release: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}.txt"));
     let released = fs::read_to_string(path).expect("it is part of the sources");
-    let gone: Vec<&str> = released.lines().filter(|line| !offers.contains(*line)).collect();
+    let lines = released.lines().map(|line| {
+        CORRECTED.iter().find(|(wrong, _)| *wrong == line).map_or(line, |(_, right)| right)
+    });
+    let gone: Vec<&str> = lines.filter(|line| !offers.contains(*line)).collect();
     assert!(gone.is_empty(), "no longer offered: {gone:#?}");
     assert!(released.lines().count() > 100);
 }

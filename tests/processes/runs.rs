@@ -24,7 +24,7 @@ pub(crate) fn run(cluster: &Cluster, node: usize, job: &str) -> String {
     // The leader may not have heard of the agent yet.
     let accepted = wait("the run to be accepted", || {
         let answer = cluster.post(node, &format!("/v1/jobs/{job}/run"), "")?;
-        (answer.status == 202).then_some(answer)
+        (answer.status == 200).then_some(answer)
     });
     accepted.header("location").expect("it names the execution").to_owned()
 }

@@ -30,7 +30,7 @@ fn run_until_told(cluster: &Cluster, server: usize) -> (PathBuf, PathBuf) {
         }),
     );
     let run = cluster.post(server, "/v1/jobs/slow/run", "").expect("the server answers");
-    assert_eq!(run.status, 202, "{run:?}");
+    assert_eq!(run.status, 200, "{run:?}");
     // No tags: every node runs it.
     wait("three runs", || (lines(&file).len() == 3).then_some(()));
     (file, go)
@@ -96,7 +96,7 @@ fn a_second_signal_ends_what_a_stopping_server_waits_for() {
         }),
     );
     let run = cluster.post(0, "/v1/jobs/long/run", "").expect("the server answers");
-    assert_eq!(run.status, 202, "{run:?}");
+    assert_eq!(run.status, 200, "{run:?}");
     wait("the run", || (!lines(&file).is_empty()).then_some(()));
     cluster.signal(0, Signal::SIGTERM);
     wait("the stop to begin", || {
@@ -137,7 +137,7 @@ fn executions_past_the_drain_timeout_are_ended_and_recorded() {
     cluster.spawn(0);
     wait("a leader", || cluster.agreed_leader(1));
     let run = cluster.post(0, "/v1/jobs/long/run", "").expect("the server answers");
-    assert_eq!(run.status, 202, "{run:?}");
+    assert_eq!(run.status, 200, "{run:?}");
     wait("the run", || (!lines(&file).is_empty()).then_some(()));
     cluster.signal(0, Signal::SIGTERM);
     assert_eq!(cluster.wait_exit(0).code(), Some(0));

@@ -17,6 +17,7 @@ pub mod access;
 pub mod calendars;
 pub mod execution;
 pub mod execution_totals;
+pub mod exit_status;
 pub mod job;
 pub mod json;
 pub mod late_times;

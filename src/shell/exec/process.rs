@@ -43,6 +43,7 @@ use super::{Allowed, Task, cancelled, failed, succeeded};
 use crate::executors::{Executor, ShellSettings};
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, RunResult};
+use crate::jobs::exit_status;
 use crate::shell::process_limits::Inherited;
 
 /// How long the output of an ended process may stay open before it is abandoned.
@@ -118,7 +119,12 @@ pub(super) async fn carry_out(
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
             let program = (task.executor == Executor::Exec).then(ProgramOutput::default);
             let output = Written { execution, live, program: Arc::new(Mutex::new(program)) };
-            tokio::join!(on_start, supervise(machine, started, settings, output, killed)).1
+            let supervised = supervise(machine, started, settings, output, killed);
+            let ((), mut result) = tokio::join!(on_start, supervised);
+            if task.executor == Executor::Shell {
+                exit_status::add(&mut result);
+            }
+            result
         }
         Err(reason) => failed(reason),
     }

@@ -28,7 +28,7 @@ async fn output_and_exit_code_are_reported() {
     assert_eq!(result.outcome, Outcome::Failed);
     assert_eq!(result.reason, "exit code 3");
     assert_eq!(result.exit_code, Some(3));
-    assert_eq!(result.output, "out\nerr\nout again\n");
+    assert_eq!(result.output, "exit status 3\nout\nerr\nout again\n");
     assert!(!result.output_truncated);
 }
 

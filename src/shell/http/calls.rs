@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use super::openapi::{Call, Param, Shape};
 use super::{
-    Api, Backend, audit, backup, cluster, events, executions, health, job_list, jobs, openapi,
-    output,
+    Api, Backend, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs,
+    openapi, output,
 };
 use super::{metrics, notifications, restore, rules, runs, schedules, secrets, tokens};
 use crate::jobs::access::Rank;
@@ -141,7 +141,7 @@ fn of_cluster<B: Backend>() -> Vec<Call<B>> {
             .asks(READY)
             .gives::<health::Health>()
             .also(Method::OPTIONS, health::show::<B>),
-        get("/debug/vars", cluster::vars::<B>, "Get the internal counters of this server")
+        get("/debug/vars", debug_vars::show::<B>, "Get the internal counters of this server")
             .gives::<Value>(),
         get("/metrics", metrics::show::<B>, "Get the metrics of this server and the cluster")
             .streams(Shape::Metrics),
@@ -305,12 +305,12 @@ fn of_runs<B: Backend>() -> Vec<Call<B>> {
         post("/v1/jobs/{job}", runs::run::<B>, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
-            .gives::<runs::Ended>()
+            .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         post("/v1/jobs/{job}/run", runs::run::<B>, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
-            .gives::<runs::Ended>()
+            .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         get("/v1/busy", executions::busy::<B>, "List active executions")
             .asks(&[STALE, INDEX, WAIT])

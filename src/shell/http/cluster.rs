@@ -24,14 +24,10 @@ use crate::node::request::{
 use crate::schedule::{TZ_VERSION, parse_zone};
 use crate::state::command::Role;
 use crate::state::command_result::{Applied, Reject};
+use crate::state::run_counts::Day;
 
 /// The protocol version in the fields in which Dkron's clients expect that of Serf.
 const GOSSIP_PROTOCOL: u8 = 1;
-
-/// `GET /debug/vars`: the counters of this server since its start, in the format of Go programs.
-pub(super) async fn vars<B: Backend>(asked: Asked<B>) -> Response {
-    asked.answer(StatusCode::OK, &*asked.api.config.counters)
-}
 
 /// `GET /v1`: the state of this node.
 pub(super) async fn root<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
@@ -187,7 +183,7 @@ struct DayView {
     failed_count: u64,
 }
 
-/// Statistics by day, oldest first. Days on which no execution ended are left out.
+/// Statistics by day, oldest first. The last day is today.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Stats")]
 pub(super) struct StatsView {
@@ -204,8 +200,10 @@ pub(super) async fn stats<B: Backend>(asked: Asked<B>) -> Result<Response, ApiEr
         Some(days) => return Err(invalid("days", &days.to_string(), "a number from 1 to 365")),
     };
     let view = asked.view(Asked::<B>::deadline()).await?;
-    let first = view.state.last_stamp().as_secs() - i64::try_from(days).unwrap_or(0) * 86_400;
-    let recent = view.state.tally().days().filter(|day| day.start().as_secs() > first);
+    let today = now().as_secs().div_euclid(86_400);
+    let counted: BTreeMap<_, _> = view.state.tally().days().map(|day| (day.number, *day)).collect();
+    let recent = (today + 1 - i64::try_from(days).unwrap_or(0)..=today)
+        .map(|number| counted.get(&number).copied().unwrap_or(Day { number, ..Day::default() }));
     let stats = recent.map(|day| DayView {
         date: day.start().to_string(),
         success_count: day.succeeded,

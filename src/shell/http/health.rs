@@ -1,6 +1,7 @@
 //! `GET /health`: whether this node is alive and ready, and the problems of the cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -16,11 +17,17 @@ use crate::id::NodeName;
 use crate::node::problems::{Known, Problem, Severity, Voters, find};
 use crate::node::request::{Member, NodeStatus, RequestError};
 
+/// How long a check of liveness waits for the state of the node. Probes usually allow a second.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(250);
+
 /// Health of a node.
 #[derive(JsonSchema, Serialize)]
 pub(super) struct Health {
     /// `healthy`, or `degraded` if there is a problem.
     status: &'static str,
+    /// Whether this server is the leader. Missing on agents, and while the server is too busy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leader: Option<bool>,
     /// Warning if the servers have formed several clusters instead of one, with `?ready`.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
@@ -69,12 +76,18 @@ struct Part {
 /// is known, and while the node is stopping, although it answers calls until its executions have
 /// ended. `?verbose` adds the state of each part.
 pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let mut health =
-        Health { status: "healthy", warning: None, parts: BTreeMap::new(), problems: None };
+    let mut health = Health {
+        status: "healthy",
+        leader: None,
+        warning: None,
+        parts: BTreeMap::new(),
+        problems: None,
+    };
     let (asks_ready, asks_parts) = (asked.params.flag("ready"), asked.params.flag("verbose"));
     if asks_ready || asks_parts {
         let until = Asked::<B>::deadline();
         let status = status(&asked, until).await?;
+        health.leader = status.server.then_some(status.is_leader);
         if asks_ready && status.is_stopping {
             return Err(RequestError::Stopping.into());
         }
@@ -100,6 +113,8 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
             health.problems = Some(shown);
         }
         health.warning = status.divided.filter(|_| asks_ready);
+    } else if let Ok(status) = status(&asked, Instant::now() + LEADER_TIMEOUT).await {
+        health.leader = status.server.then_some(status.is_leader);
     }
     Ok(asked.answer(StatusCode::OK, &health))
 }

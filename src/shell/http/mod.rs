@@ -33,6 +33,7 @@ mod backup;
 mod calls;
 mod changes;
 mod cluster;
+mod debug_vars;
 mod error;
 mod events;
 mod executions;

@@ -38,7 +38,8 @@ const ROWS_MAX: u64 = 1_000;
 /// `POST /v1/jobs/:job` and `/v1/jobs/:job/run`: runs the job now. `Location` is the URL of the
 /// execution, or of the list if there are several. The body can contain an `executor_config` for
 /// this run only. The answer does not wait for the end of the run, except with a parameter such as
-/// `?wait=30s`: then it contains the executions, if they end in time.
+/// `?wait=30s`: then it contains the executions, if they end in time, and has the status 202 if
+/// they do not.
 pub(super) async fn run<B: Backend>(
     path: Result<Path<String>, PathRejection>,
     asked: Asked<B>,
@@ -78,11 +79,13 @@ pub(super) async fn run<B: Backend>(
         };
         if let Some(rows) = ended {
             let ended = Ended::new(&rows?);
-            let answer = asked.answer(StatusCode::OK, &ended);
+            let answer = asked.answer(StatusCode::OK, &Answer::Ended(ended));
             return Ok(([(header::LOCATION, location)], answer).into_response());
         }
     }
-    let answer = asked.answer(StatusCode::ACCEPTED, &job);
+    // Clients of Dkron accept only 200.
+    let status = if patience.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
+    let answer = asked.answer(status, &Answer::Started(Box::new(job)));
     Ok(([(header::LOCATION, location)], answer).into_response())
 }
 
@@ -178,6 +181,17 @@ async fn wait_for_end<B: Backend>(
         let page = asked.executions(Asked::<B>::deadline(), job, select).await?;
         return Ok(page.rows.into_iter().rev().filter(|row| row.group == first).collect());
     }
+}
+
+/// The answer to a call that runs a job.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "RunAnswer")]
+#[serde(untagged)]
+pub(super) enum Answer<'a> {
+    /// The job, if the call has not waited for the end of the run.
+    Started(Box<JobView<'a>>),
+    /// The result, if the call has waited for it.
+    Ended(Ended),
 }
 
 /// The result of a run.

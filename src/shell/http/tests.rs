@@ -239,7 +239,7 @@ impl Bench {
     /// Runs a job and reports its start.
     async fn started(&self, name: &str) -> ExecutionId {
         let answer = self.call(Method::POST, &format!("/v1/jobs/{name}/run")).await;
-        assert_eq!(answer.status, StatusCode::ACCEPTED, "{}", answer.text);
+        assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
         let (_, id) = answer.header("location").rsplit_once('/').unwrap();
         let execution = id.parse().unwrap();
         let at = self.fake.lock().stamp();
@@ -436,7 +436,7 @@ async fn a_run_is_accepted_at_once_and_names_its_execution() {
     bench.put("a", json!({})).await;
     for path in ["/v1/jobs/a", "/v1/jobs/a/run"] {
         let run = bench.call(Method::POST, path).await;
-        assert_eq!((run.status, &run.json()["name"]), (StatusCode::ACCEPTED, &json!("a")));
+        assert_eq!((run.status, &run.json()["name"]), (StatusCode::OK, &json!("a")));
         let row = bench.get(run.header("location")).await;
         assert_eq!(row.status, StatusCode::OK);
         assert_eq!(row.json()["job_name"], "a");

@@ -15,6 +15,7 @@ use crate::dispatch::output::{Answer, Part, Patience, Position, Question, Stage}
 use crate::history::query::Select;
 use crate::id::NodeId;
 use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::exit_status;
 use crate::node::request::{Consistency, Reply, Request, RequestError};
 
 /// Time limit for a node that does not answer. Then the answer to the reader is aborted.
@@ -253,7 +254,7 @@ impl<B: Backend> Reader<B> {
         if row.outcome == Outcome::Lost && self.was_open {
             return Some(self.broken(row.reason.clone()));
         }
-        let text = row.output.as_bytes();
+        let text = exit_status::strip(&row.output, row.exit_code).as_bytes();
         let from = match self.at {
             Position::End => text.len(),
             Position::Byte(at) if !row.output_truncated => {

@@ -9,6 +9,7 @@ use super::formatting::{Moment, Run, link, now};
 use super::{Frame, Look, newest, page};
 use crate::history::query::Select;
 use crate::id::{ExecutionId, JobName};
+use crate::jobs::exit_status;
 use crate::node::request::{Consistency, Reply, Request};
 use crate::shell::http::error::ApiError;
 use crate::shell::http::{Asked, Backend, mismatch};
@@ -64,7 +65,7 @@ pub(super) async fn show<B: Backend>(
         run: Run::new(&row, now),
         started: row.started_at.map(Moment),
         ended: row.finished_at.map(Moment),
-        output: row.output.to_string(),
+        output: exit_status::strip(&row.output, row.exit_code).to_owned(),
         is_cut: row.output_truncated,
         others,
     })

@@ -174,7 +174,7 @@ async fn what_was_done_is_told_with_its_author_and_can_be_put_back() {
     other["schedule"] = json!("@hourly");
     assert_eq!(server.by("web", Method::POST, "/v1/jobs", Some(other.clone())).await, 403);
     assert_eq!(server.by("admin", Method::POST, "/v1/jobs", Some(other)).await, 201);
-    assert_eq!(server.by("operator", Method::POST, "/v1/jobs/a/run", None).await, 202);
+    assert_eq!(server.by("operator", Method::POST, "/v1/jobs/a/run", None).await, 200);
     assert_eq!(server.by("editor", Method::DELETE, "/v1/jobs/a", None).await, 200);
     let (_, versions) = server.call(Method::GET, "/v1/jobs/a/versions", editor, None).await;
     let told: Vec<_> =
@@ -205,8 +205,8 @@ async fn a_run_has_settings_of_its_own_if_an_editor_says_so() {
         server.by(role, Method::POST, "/v1/jobs/a/run", Some(body))
     };
     assert_eq!(run("operator", body.clone()).await, 403);
-    assert_eq!(run("editor", body).await, 202);
-    assert_eq!(run("operator", job("a")["none"].clone()).await, 202);
+    assert_eq!(run("editor", body).await, 200);
+    assert_eq!(run("operator", job("a")["none"].clone()).await, 200);
     let (_, rows) =
         server.call(Method::GET, "/v1/jobs/a/executions", &server.tokens["viewer"], None).await;
     assert_eq!(rows[1]["executor_config"], json!({ "env": "DAY=1" }));

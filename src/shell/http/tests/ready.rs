@@ -11,7 +11,8 @@ async fn without_a_leader_the_process_lives_and_is_not_ready() {
     assert_eq!(bench.get("/health?ready").await.json()["warning"], "apart");
     bench.fake.feel(Mood::Leaderless);
     let health = bench.get("/health").await;
-    assert_eq!((health.status, health.json()), (StatusCode::OK, json!({"status": "healthy"})));
+    let alive = json!({"status": "healthy", "leader": false});
+    assert_eq!((health.status, health.json()), (StatusCode::OK, alive));
     let missing = "no leader: 3 servers, know 1";
     bench.get("/health?ready").await.assert_error(503, "no_leader", missing);
     bench.get("/v1/leader").await.assert_error(503, "no_leader", missing);

@@ -84,7 +84,7 @@ async fn a_run_that_a_rule_forbids_says_so_and_force_starts_it() {
     refused.assert_error(409, "skipped", &text);
     let row = bench.get(refused.header("location")).await.json();
     assert_eq!((&row["outcome"], &row["trigger"]), (&json!("skipped"), &json!("manual")));
-    assert_eq!(bench.call(Method::POST, &run("?force")).await.status, StatusCode::ACCEPTED);
+    assert_eq!(bench.call(Method::POST, &run("?force")).await.status, StatusCode::OK);
 }
 
 #[tokio::test]
