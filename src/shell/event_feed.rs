@@ -13,6 +13,7 @@ use tokio::sync::broadcast;
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::execution::Outcome;
 use crate::node::io::Event;
+use crate::shell::dkron_metrics::DKRON;
 use crate::time::Wall;
 
 /// Number of events that a listener may be behind.
@@ -108,6 +109,7 @@ impl Feed {
 
     /// Publishes an event to all listeners.
     pub fn publish(&self, event: Event) {
+        DKRON.observe(&event);
         let mut kept = self.kept();
         kept.last += 1;
         let told = Arc::new(FeedEvent { number: kept.last, event, upto: AtomicU64::new(0) });

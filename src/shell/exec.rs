@@ -44,7 +44,7 @@ use std::collections::btree_map::Entry;
 use std::future::pending;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -76,6 +76,7 @@ use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, RunResult};
 use crate::node::io::Reader;
 use crate::shell::counters::RUNS;
+use crate::shell::dkron_metrics::DKRON;
 use crate::shell::outbound::Clients;
 use crate::shell::process_limits::Inherited;
 
@@ -447,11 +448,13 @@ async fn run(
 ) {
     let execution = spec.execution;
     let leaves_notes = spec.executor.parse().is_ok_and(Kind::outlives_agent);
+    let begun = Instant::now();
     let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, starting, killed));
     let result = match carried.await {
         Ok(result) => result,
         Err(error) => shared.end_after(execution, error).await,
     };
+    DKRON.time("agent_agent_run", begun.elapsed());
     if leaves_notes {
         shared.forget(execution).await;
     }

@@ -48,6 +48,7 @@ pub mod config;
 pub mod counters;
 pub mod discovery;
 pub mod disk;
+mod dkron_metrics;
 pub mod event_feed;
 pub mod exec;
 pub mod exit;

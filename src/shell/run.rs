@@ -29,6 +29,7 @@ use crate::shell::aws::AwsConfig;
 use crate::shell::client::{Client, QUEUE_LEN_MAX};
 use crate::shell::config::{AgentConfig, Mode};
 use crate::shell::disk::{DataDir, DataDirError, Disk, DiskEvent, LogFiles, recover_by_peers_file};
+use crate::shell::dkron_metrics::DKRON;
 use crate::shell::event_feed::Feed;
 use crate::shell::exec::{self, Engine, ExecEvent, Executor, OutputFiles, Secrets, Terms};
 use crate::shell::exit::ExitError;
@@ -187,6 +188,9 @@ async fn live(
 fn report_to_others(config: &AgentConfig, observed: Observed, workers: &Handle) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     let TelemetryConfig { has_dkron_names, statsd, traces, .. } = &config.services.telemetry;
+    if *has_dkron_names {
+        DKRON.enable();
+    }
     tasks.spawn_on(systemd::report(observed.clone()), workers);
     if !statsd.is_empty() {
         let sent = statsd::push(observed.clone(), statsd.clone(), *has_dkron_names);

@@ -110,4 +110,16 @@ fn a_failed_run_is_reported_as_in_dkron() {
     let vars = get("/debug/vars").json();
     assert_eq!(vars["cmdline"][1], "agent");
     assert!(vars["memstats"]["Alloc"].as_u64() > Some(1 << 20), "{vars}");
+    let metrics = get("/metrics").text;
+    for line in [
+        "dkron_scheduler_start 1",
+        "dkron_scheduler_job_add{job=\"a\"} 1",
+        "dkron_grpc_set_job_count 1",
+        "dkron_grpc_execution_done_count 1",
+        "dkron_grpc_agent_agent_run_count 1",
+        "dkron_job_exit_code{job_name=\"a\"} 3",
+        "dkron_job_execution_done_count{exit_code=\"3\",job_name=\"a\"} 1",
+    ] {
+        assert!(metrics.lines().any(|found| found == line), "no {line} in {metrics}");
+    }
 }

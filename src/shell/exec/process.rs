@@ -44,6 +44,7 @@ use crate::executors::{Executor, ShellSettings};
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, RunResult};
 use crate::jobs::exit_status;
+use crate::shell::dkron_metrics::DKRON;
 use crate::shell::process_limits::Inherited;
 
 /// How long the output of an ended process may stay open before it is abandoned.
@@ -119,8 +120,11 @@ pub(super) async fn carry_out(
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
             let program = (task.executor == Executor::Exec).then(ProgramOutput::default);
             let output = Written { execution, live, program: Arc::new(Mutex::new(program)) };
+            let mut measured = DKRON.command(&task.spec.job, leader_of(&started.child).as_raw());
             let supervised = supervise(machine, started, settings, output, killed);
             let ((), mut result) = tokio::join!(on_start, supervised);
+            measured.exit_code = result.exit_code;
+            drop(measured);
             if task.executor == Executor::Shell {
                 exit_status::add(&mut result);
             }
@@ -215,8 +219,7 @@ async fn supervise(
     let mut reader = tokio::spawn(read_output(output, written.clone(), outputs));
     let Written { execution, live, program } = written;
     let writer = child.stdin.take().map(|stdin| tokio::spawn(write_payload(stdin, payload)));
-    let leader = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
-    let leader = leader.expect("a child that was not waited for has its id");
+    let leader = leader_of(&child);
     let limits = Limits { memory: settings.memory_max, processors: settings.processors_max };
     let group = Group { leader, cgroup: machine.cgroups.move_soon(leader.as_raw(), limits) };
     let ended = async {
@@ -259,6 +262,11 @@ async fn supervise(
         result = program.judge(result);
     }
     RunResult { output: text.text, output_truncated: text.truncated, ..result }
+}
+
+fn leader_of(child: &Child) -> Pid {
+    let leader = child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw);
+    leader.expect("a child that was not waited for has its id")
 }
 
 /// Reason why a process is ended.

@@ -1,6 +1,7 @@
 //! Calls for executions: those of a job, a single one, and those that run now.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
@@ -17,6 +18,7 @@ use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::view::{ExecutionView, JobView};
 use crate::node::request::Write;
+use crate::shell::dkron_metrics::DKRON;
 use crate::state::command_result::{Applied, Reject};
 
 /// Maximum number of executions in one answer. `X-Total-Count` has the number of all.
@@ -111,7 +113,10 @@ pub(super) async fn cancel<B: Backend>(
 /// `GET /v1/busy`: the running executions of the whole cluster, longest first.
 pub(super) async fn busy<B: Backend>(mut asked: Asked<B>) -> Result<Response, ApiError> {
     asked.change(None).await?;
+    let begun = Instant::now();
     let view = asked.view(Asked::<B>::deadline()).await?;
+    // Dkron measures the list of running executions under this name.
+    DKRON.time("agent_run", begun.elapsed());
     let mut rows: Vec<&Arc<Execution>> =
         view.state.open().filter(|row| row.outcome == Outcome::Running).collect();
     rows.sort_by_key(|row| (row.started_at, row.id));

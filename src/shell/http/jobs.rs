@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -21,6 +22,7 @@ use crate::jobs::json::{self, SpecError};
 use crate::jobs::valid;
 use crate::jobs::view::JobView;
 use crate::node::request::{RequestError, Write};
+use crate::shell::dkron_metrics::DKRON;
 use crate::shell::url::escape;
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
@@ -57,7 +59,9 @@ pub(super) async fn one<B: Backend>(
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     asked.change(Some(&name)).await?;
+    let begun = Instant::now();
     let view = asked.view(Asked::<B>::deadline()).await?;
+    DKRON.time("get_job", begun.elapsed());
     let job = find(&view.state, &name)?;
     Ok(asked.answer_read(&JobView::within(job, &view.state)))
 }

@@ -1,19 +1,27 @@
 //! `GET /metrics`: metrics of this node and of the cluster, for Prometheus.
 
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use tokio::task::spawn_blocking;
 
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
 use super::{Asked, Backend};
+use crate::id::JobName;
+use crate::shell::dkron_metrics::DKRON;
 use crate::shell::telemetry::{Metrics, Sources};
 
 /// The content type of OpenMetrics.
-const TYPE: HeaderValue =
-    HeaderValue::from_static("application/openmetrics-text; version=1.0.0; charset=utf-8");
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+/// The content type of Prometheus's own text format.
+const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+pub(super) async fn show<B: Backend>(
+    headers: HeaderMap,
+    asked: Asked<B>,
+) -> Result<Response, ApiError> {
     let until = Asked::<B>::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
@@ -29,6 +37,32 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
         resources: &config.resources,
         has_dkron_names: config.has_dkron_names,
     };
-    let text = Metrics::of(sources, now()).into_text();
-    Ok(([(header::CONTENT_TYPE, TYPE)], text).into_response())
+    let metrics = Metrics::of(sources, now());
+    let is_plain =
+        quality(&headers, "text/plain") > quality(&headers, "application/openmetrics-text");
+    // In OpenMetrics a metric is a counter only if its name ends in `_total`.
+    let (kind, counter, mut text) = match is_plain {
+        true => (PLAIN, "counter", metrics.into_plain_text()),
+        false => (OPEN_METRICS, "unknown", metrics.into_text()),
+    };
+    if config.has_dkron_names {
+        let limited = view.filter(|_| asked.caller.role.is_narrow());
+        let is_shown =
+            move |job: &JobName| limited.as_ref().is_none_or(|view| view.state.job(job).is_some());
+        // It fails only during shutdown.
+        let more = spawn_blocking(move || DKRON.text(counter, is_shown)).await;
+        text.insert_str(0, &more.unwrap_or_default());
+    }
+    Ok(([(header::CONTENT_TYPE, kind), (header::VARY, "accept")], text).into_response())
+}
+
+/// Returns the weight from 0 to 1 that the header `Accept` gives to a media type by its name.
+fn quality(headers: &HeaderMap, wanted: &str) -> f32 {
+    let lists = headers.get_all(header::ACCEPT).iter().filter_map(|list| list.to_str().ok());
+    let weights = lists.flat_map(|list| list.split(',')).filter_map(|entry| {
+        let mut parts = entry.split(';').map(str::trim);
+        let is_it = parts.next()?.eq_ignore_ascii_case(wanted);
+        is_it.then(|| parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0))
+    });
+    weights.fold(0.0, f32::max)
 }

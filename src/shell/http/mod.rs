@@ -93,6 +93,7 @@ use crate::id::{JobName, NodeName};
 use crate::node::request::{Consistency, Reply, Request, RequestError, View, Write};
 use crate::shell::client::Backend;
 use crate::shell::counters::Counters;
+use crate::shell::dkron_metrics::{DKRON, timer_of};
 use crate::shell::event_feed::Feed;
 use crate::shell::http_auth::{Caller, HttpAuth};
 use crate::shell::limited_resources::LimitedResources;
@@ -392,12 +393,15 @@ impl<B: Backend> Asked<B> {
     /// Sends a write to the node and returns its result.
     async fn write(&self, until: Instant, write: Write) -> Result<Applied, ApiError> {
         let _slot = self.api.writes.try_acquire().map_err(|_| ApiError::TooMany(WRITES_MAX))?;
-        let begun = Instant::now();
+        let (begun, timer) = (Instant::now(), timer_of(&write));
         let reply = self.ask(until, Request::Write(write)).await?;
         let Reply::Written(applied) = reply else { return Err(mismatch(&reply)) };
         let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.api.config.counters.node.writes.add(1);
         self.api.config.counters.node.write_micros.add(took);
+        if let Some(timer) = timer {
+            DKRON.time(timer, begun.elapsed());
+        }
         Ok(*applied)
     }
 

@@ -220,7 +220,10 @@ impl Shape {
                         "text/event-stream": { "schema": { "type": "string" } } })
             }
             Self::Events => streams("text/event-stream"),
-            Self::Metrics => streams("application/openmetrics-text"),
+            Self::Metrics => {
+                json!({ "application/openmetrics-text": { "schema": { "type": "string" } },
+                        "text/plain": { "schema": { "type": "string" } } })
+            }
             Self::Lines => streams("application/x-ndjson"),
         };
         let mut described = json!({ "description": text.unwrap_or("OK"), "content": content });

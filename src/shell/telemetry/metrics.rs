@@ -159,6 +159,20 @@ impl Metrics {
         text
     }
 
+    /// Returns the metrics in version 0.0.4 of Prometheus's text format. It differs from OpenMetrics
+    /// in that the description of a counter has its whole name, and no line marks the end.
+    pub fn into_plain_text(self) -> String {
+        let plain = |metric: Metric| {
+            let (name, kind) = (metric.name.replace('.', "_"), metric.kind);
+            let text = Self(vec![metric]).into_text().replace("# EOF\n", "");
+            match kind {
+                Kind::Gauge => text,
+                Kind::Counter => text.replacen(&name, &format!("{name}_total"), 2),
+            }
+        };
+        self.0.into_iter().map(plain).collect()
+    }
+
     fn add(
         &mut self,
         (kind, scope): (Kind, Scope),

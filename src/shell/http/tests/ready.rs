@@ -95,3 +95,20 @@ async fn the_manual_has_every_metric_and_no_other() {
     });
     assert_eq!(told.collect::<BTreeSet<_>>(), shown.collect::<BTreeSet<_>>());
 }
+
+#[tokio::test]
+async fn metrics_have_the_format_that_the_client_prefers() {
+    let bench = Bench::start().await;
+    for (accept, is_plain) in [
+        ("*/*", false),
+        ("Text/Plain; version=0.0.4", true),
+        ("application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3", false),
+        ("application/openmetrics-text; q=0.2, text/plain; q=0.3", true),
+    ] {
+        let got = bench.send(bench.request(Method::GET, "/metrics").header("accept", accept)).await;
+        assert_eq!(got.header("content-type").contains("version=0.0.4"), is_plain, "{accept}");
+        assert_eq!(got.text.contains("# TYPE cronclave_writes_total counter\n"), is_plain);
+        assert_eq!(got.text.contains("# EOF"), !is_plain);
+        assert!(got.text.contains("\ncronclave_writes_total 0\n"));
+    }
+}
