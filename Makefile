@@ -95,6 +95,11 @@ test:
 test-services:
 	tests/services/run.sh --features sim
 
+# Plugins of Dkron, with one that is built on HashiCorp's library. Needs Go, and the build of `test`.
+.PHONY: test-plugins
+test-plugins:
+	tests/plugins/run.sh
+
 # Pods of jobs and of nodes, with the API server of Kubernetes. Needs Go, and ten minutes for the
 # first time: that is why it is not a part of `ci`.
 test-kubernetes:

@@ -32,7 +32,7 @@ use crate::shell::config::{
     AgentConfig, GOSSIP_PORT, HTTP_PORT, LogLevel, Mode, Reload, Services, TAGS_LEN_MAX,
 };
 use crate::shell::discovery;
-use crate::shell::exec::{Allowed, KeepLimits};
+use crate::shell::exec::{Allowed, KeepLimits, PluginDirs};
 use crate::shell::exit::ExitError;
 use crate::shell::trust::ServerAddrs;
 
@@ -203,8 +203,11 @@ fn allowed(of: &Of<'_>) -> Result<Allowed, ExitError> {
         entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
     };
     let executors = list("allow-executors");
-    if let Some(name) = executors.iter().find(|name| name.parse::<Executor>().is_err()) {
-        let right = format_args!("one of {}", Executor::names().join(", "));
+    let plugins = PluginDirs::new(of.settings.file.as_deref());
+    let is_unknown = |name: &&String| name.parse::<Executor>().is_err() && !plugins.has(name);
+    if let Some(name) = executors.iter().find(is_unknown) {
+        let right =
+            format_args!("one of {}, or a plugin of this node", Executor::names().join(", "));
         return Err(of.wrong("allow-executors", name, right));
     }
     Ok(Allowed { users: list("allow-users"), executors, commands: list("allow-commands") })

@@ -14,6 +14,7 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::cli::cluster_client::{Asking, plain, table, text};
+use crate::cli::job_definitions::warn;
 use crate::shell::exit::ExitError;
 
 /// Time limit for the restore of a whole file.
@@ -190,6 +191,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
     let answer = asking.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;
     let report = answer.good()?.body;
     let jobs = report["jobs"].as_array().cloned().unwrap_or_default();
+    warn(&jobs);
     let failed = jobs.iter().filter(|job| job["result"] == "failed").count();
     asking.show(&report, || {
         let is_told = |job: &&Value| {

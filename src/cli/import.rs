@@ -15,6 +15,7 @@ use crate::cli::http_client::{http, wait_for};
 use crate::cli::job_definitions::{check_owner, store, stored};
 use crate::cli::{complain, config_file, say};
 use crate::executors::Executor;
+use crate::executors::plugins::Plugins;
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
 use crate::shell::text_encoding;
@@ -156,7 +157,7 @@ pub(crate) fn run(command: &ImportCommand, asking: &Asking) -> Result<(), ExitEr
 
 fn source(kind: &str, place: &str, is_free: bool, traits: &'static [&'static str]) -> Source {
     let owner: String = plain(&format!("{kind} {place}")).chars().take(MANAGER_LEN_MAX).collect();
-    Source { owner, is_free, traits }
+    Source { owner, is_free, traits, plugins: Plugins::NONE }
 }
 
 /// Names a file on this machine as a source. The tags are a part of it, because crontabs of several
@@ -254,6 +255,9 @@ fn take(
         }
         Err(error) => return Err(error),
     };
+    if stored.is_some() {
+        source.plugins = super::job_definitions::plugins(asking)?;
+    }
     // Each import has its own label value, so jobs of earlier imports that were started keep
     // running.
     let label = how.paused.then(|| chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());

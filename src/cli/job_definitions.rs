@@ -7,7 +7,8 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::cli::cluster_client::{Asking, plain, text};
-use crate::jobs::json::parse_job;
+use crate::executors::plugins::{Plugins, TAG};
+use crate::jobs::json::parse_job_with_plugins;
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition::bare;
@@ -24,6 +25,13 @@ pub(super) fn stored(asking: &Asking) -> Result<BTreeMap<String, Value>, ExitErr
     let jobs = jobs.as_array().into_iter().flatten();
     let named = jobs.filter_map(|job| Some((job["name"].as_str()?.to_owned(), bare(job.clone()))));
     Ok(named.collect())
+}
+
+/// Returns the plugins that the nodes of a cluster have.
+pub(super) fn plugins(asking: &Asking) -> Result<Plugins, ExitError> {
+    let members = asking.get(&["v1", "members"], &[])?;
+    let members = members.as_array().into_iter().flatten();
+    Ok(Plugins::of_tags(members.filter_map(|member| member["Tags"][TAG].as_str())))
 }
 
 /// The owner of a job (`managed_by`), such as a folder, a repository or an import. Empty for a job
@@ -47,19 +55,23 @@ pub(super) fn check_owner(owner: &str) -> Result<&str, ExitError> {
 
 /// Whether two definitions describe the same job, even if values are written differently.
 pub(super) fn is_same(one: &Value, two: &Value) -> bool {
-    let read = |job: &Value| parse_job(job.to_string().as_bytes(), &|_| Ok(())).ok();
+    let read = |job: &Value| {
+        let read = parse_job_with_plugins(job.to_string().as_bytes(), &Plugins::Any, &|_| Ok(()));
+        read.ok().map(|(spec, _)| spec)
+    };
     one == two || read(one).is_some_and(|one| read(two) == Some(one))
 }
 
-/// Saves jobs, parent jobs first.
+/// Saves jobs, parent jobs first. None is saved if one is invalid.
 ///
 /// # Errors
 /// If a job is rejected. The error has its name and the reason.
 pub(super) fn store(asking: &Asking, jobs: Vec<Value>) -> Result<(), ExitError> {
-    let (query, body) = ([("report", "true")], Value::Array(jobs));
+    let (query, body) = ([("report", "true"), ("strict", "true")], Value::Array(jobs));
     let path = ["v1", "restore"];
     let answer = asking.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?;
     let fates = answer.body["jobs"].as_array().cloned().unwrap_or_default();
+    warn(&fates);
     let failed: Vec<&Value> = fates.iter().filter(|fate| fate["result"] == "failed").collect();
     if failed.is_empty() {
         return Ok(());
@@ -68,4 +80,14 @@ pub(super) fn store(asking: &Asking, jobs: Vec<Value>) -> Result<(), ExitError> 
     let told: Vec<String> = failed.iter().take(NAMED_MAX).map(tell).collect();
     let (count, told) = (failed.len(), told.join("; "));
     Err(ExitError::Environment(format!("{count} jobs were not saved: {told}")))
+}
+
+/// Prints the warnings that the answer to a restore has for its jobs.
+pub(super) fn warn(jobs: &[Value]) {
+    for job in jobs {
+        for warning in job["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            let line = plain(&format!("{}: {warning}", text(job, "job")));
+            crate::cli::complain(&format!("warning: {line}\n"));
+        }
+    }
 }

@@ -2,7 +2,8 @@
 //!
 //! Each execution has its own task, which passes it to the executor that its job names and reports
 //! its end once. `process` contains the executors `shell` and `exec`, `container` contains
-//! `docker`, `http` the one of this name, and `message` all that send a message.
+//! `docker`, `http` the one of this name, `message` all that send a message, and `plugin` starts
+//! the plugins of Dkron.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
@@ -31,6 +32,7 @@ mod orphans;
 mod output_files;
 mod output_tail;
 mod outputs;
+mod plugin;
 mod pod;
 mod process;
 mod program_protocol;
@@ -63,6 +65,7 @@ pub use self::orphans::reap as reap_orphans;
 pub(in crate::shell) use self::orphans::start as start_awaited;
 pub use self::output_files::{KeepLimits, OutputFiles};
 use self::outputs::Outputs;
+pub use self::plugin::PluginDirs;
 pub use self::pod::Pods;
 pub use self::process::{DRAIN_TIMEOUT, KILL_GRACE};
 use self::secrets::Known;
@@ -71,7 +74,8 @@ use crate::dispatch::agent::{LEFT_ALONE, lost};
 use crate::dispatch::launch::LaunchSpec;
 use crate::dispatch::output::{Answer, Question};
 use crate::dispatch::trace::TraceId;
-use crate::executors::Executor as Kind;
+use crate::executors::plugins::PluginKind;
+use crate::executors::{Executor as Kind, Named};
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, RunResult};
 use crate::node::io::Reader;
@@ -137,9 +141,14 @@ pub struct Terms {
     pub agent: String,
     /// Directory for notes about running executions; `None` for no notes.
     pub notes: Option<PathBuf>,
+    /// Directories with plugins of Dkron.
+    pub plugins: PluginDirs,
+    /// Name of the node, which plugins get with the results of executions.
+    pub node: String,
 }
 
 /// An execution to run, with its secrets.
+#[derive(Clone)]
 struct Task {
     executor: Kind,
     spec: LaunchSpec,
@@ -174,6 +183,7 @@ struct Shared {
     has_traces: bool,
     notes: Notes,
     leftovers: Leftovers,
+    plugins: plugin::Host,
 }
 
 impl Executor {
@@ -228,12 +238,20 @@ impl Executor {
             notes.clone(),
             agent.clone(),
         );
+        let machine = Arc::new(machine);
+        let plugins = plugin::Host {
+            dirs: terms.plugins,
+            node: terms.node,
+            allowed: allowed.clone(),
+            machine: Arc::clone(&machine),
+        };
         let shared = Shared {
             events,
             runtime,
             running: Mutex::default(),
             starting: Arc::default(),
-            machine: Arc::new(machine),
+            machine,
+            plugins,
             clients: Arc::clone(outputs.clients()),
             brokers: Brokers::default(),
             engine,
@@ -355,8 +373,12 @@ impl Shared {
         if !self.has_traces {
             spec.trace = TraceId::default();
         }
-        let executor = spec.executor.parse::<Kind>().map_err(|error| error.to_string())?;
-        self.allowed.check_executor(executor)?;
+        let executor = Kind::of(&spec.executor);
+        if executor == Kind::Plugin {
+            self.plugins.find(PluginKind::Executor, &spec.executor)?;
+        } else {
+            self.allowed.check_executor(executor)?;
+        }
         let secrets = self.secrets.of(&spec)?;
         Ok(Task { executor, spec, secrets })
     }
@@ -447,7 +469,8 @@ async fn run(
     killed: oneshot::Receiver<String>,
 ) {
     let execution = spec.execution;
-    let leaves_notes = spec.executor.parse().is_ok_and(Kind::outlives_agent);
+    let leaves_notes =
+        Kind::of(&spec.executor).outlives_agent() || spec.processors.iter().any(Named::is_plugin);
     let begun = Instant::now();
     let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, starting, killed));
     let result = match carried.await {
@@ -461,7 +484,7 @@ async fn run(
     shared.finish(execution, result).await;
 }
 
-/// Passes an execution to the executor that its job names.
+/// Runs an execution, and passes its result to the processors of its job that are plugins.
 async fn carry_out(
     shared: Arc<Shared>,
     spec: LaunchSpec,
@@ -473,6 +496,22 @@ async fn carry_out(
         Ok(task) => task,
         Err(reason) => return failed(reason),
     };
+    let processed = task.spec.processors.iter().any(Named::is_plugin).then(|| task.clone());
+    let begun = SystemTime::now();
+    let result = execute(&shared, task, starting, killed).await;
+    let Some(task) = processed else { return result };
+    let is_cancelled = matches!(shared.running().get(&execution), Some(None));
+    Box::pin(plugin::process(&shared.plugins, &task, begun, is_cancelled, result)).await
+}
+
+/// Passes an execution to the executor that its job names.
+async fn execute(
+    shared: &Shared,
+    task: Task,
+    starting: Arc<()>,
+    killed: oneshot::Receiver<String>,
+) -> RunResult {
+    let execution = task.spec.execution;
     // A process counts as waiting until it has started, so that less urgent work leaves it the CPU.
     let starting = task.executor.is_process().then_some(starting);
     let on_start = async {
@@ -483,6 +522,10 @@ async fn carry_out(
     match task.executor {
         Kind::Shell | Kind::Exec => {
             process::carry_out(&shared.machine, task, on_start, killed).await
+        }
+        Kind::Plugin => {
+            let (plugins, outputs) = (&shared.plugins, &shared.outputs);
+            Box::pin(plugin::carry_out(plugins, outputs, task, on_start, killed)).await
         }
         Kind::Http => {
             http::carry_out(&shared.clients, &shared.outputs, task, on_start, killed).await

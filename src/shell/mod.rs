@@ -13,6 +13,7 @@
 //! | **data** | |
 //! | [`disk`] | the data directory: log, snapshots, execution history, and tools to repair it |
 //! | [`counters`] | counters and gauges of the node since its start |
+//! | `dkron_metrics` | timers and counters for dashboards of Dkron |
 //! | [`limited_resources`] | when certificates expire, and how large the history is |
 //! | **other nodes** | |
 //! | [`net`] | moves bytes between nodes: sessions over TCP, datagrams over UDP |

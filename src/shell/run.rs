@@ -31,7 +31,9 @@ use crate::shell::config::{AgentConfig, Mode};
 use crate::shell::disk::{DataDir, DataDirError, Disk, DiskEvent, LogFiles, recover_by_peers_file};
 use crate::shell::dkron_metrics::DKRON;
 use crate::shell::event_feed::Feed;
-use crate::shell::exec::{self, Engine, ExecEvent, Executor, OutputFiles, Secrets, Terms};
+use crate::shell::exec::{
+    self, Engine, ExecEvent, Executor, OutputFiles, PluginDirs, Secrets, Terms,
+};
 use crate::shell::exit::ExitError;
 use crate::shell::http::HttpConfig;
 use crate::shell::http_auth::HttpAuth;
@@ -321,6 +323,8 @@ fn terms(config: &AgentConfig, id: NodeId, limits: &Inherited, vault: Option<Vau
         has_traces,
         agent,
         notes: Some(config.data_dir.join(NOTES_DIR)),
+        plugins: PluginDirs::new(config.config_file.as_deref()),
+        node: config.node_name.to_string(),
     }
 }
 
@@ -509,7 +513,7 @@ fn node_config(config: &AgentConfig, data: &DataDir, known: &[String]) -> NodeCo
         role,
         gossip_addr: config.advertise,
         peer_addr: SocketAddr::new(config.advertise.ip(), config.advertise_rpc_port),
-        tags: config.tags.clone(),
+        tags: PluginDirs::new(config.config_file.as_deref()).tagged(config.tags.clone()),
         joins: data.joins(),
         join,
         retry_interval: config.retry_interval,

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use super::{Found, LABEL};
 use crate::cli::job_definitions::{is_same, owner};
-use crate::jobs::json::parse_job;
+use crate::executors::plugins::Plugins;
+use crate::jobs::json::parse_job_with_plugins;
 use crate::jobs::valid;
 
 /// A source of imported jobs.
@@ -18,6 +19,8 @@ use crate::jobs::valid;
 pub(super) struct Source {
     /// The owner that is saved with the jobs, such as `crontab web1:/etc/crontab`.
     pub(super) owner: String,
+    /// The plugins that the jobs may use.
+    pub(super) plugins: Plugins,
     /// Whether entries can get another name than their own.
     pub(super) is_free: bool,
     /// The fields by which an entry is told from others of the same name, as JSON pointers.
@@ -163,7 +166,9 @@ fn complete(job: &mut Value, source: &Source, before: Option<&Value>, label: Opt
         job["metadata"][LABEL] = json!(label);
     }
     job["managed_by"] = json!(source.owner);
-    if let Err(error) = parse_job(job.to_string().as_bytes(), &valid::check_schedule) {
+    if let Err(error) =
+        parse_job_with_plugins(job.to_string().as_bytes(), &source.plugins, &valid::check_schedule)
+    {
         return Fate::LeftOut(error.to_string());
     }
     match (before, own) {
@@ -251,7 +256,12 @@ mod tests {
     }
 
     fn source(owner: &str, is_free: bool) -> Source {
-        Source { owner: owner.to_owned(), is_free, traits: if is_free { CRONTAB } else { &[] } }
+        Source {
+            owner: owner.to_owned(),
+            plugins: Plugins::NONE,
+            is_free,
+            traits: if is_free { CRONTAB } else { &[] },
+        }
     }
 
     /// Imports the entries into `stored`. Returns their names and results.

@@ -48,6 +48,8 @@ impl ProgramSettings {
         let ours = config.iter().filter(|(key, _)| !NOT_OURS.contains(&key.as_str()));
         // Programs may have a key `cpu_limit` of their own, from before this setting existed.
         let ours = ours.filter(|(key, value)| *key != "cpu_limit" || processors(value).is_ok());
+        // A program reports its result itself, so this key is its own too.
+        let ours = ours.filter(|(key, _)| *key != "allowed_exitcodes");
         let ours = ours.map(|(key, value)| (key.clone(), value.clone()));
         ShellSettings::parse(&ours.collect())
     }

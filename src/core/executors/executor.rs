@@ -8,7 +8,9 @@ use std::str::FromStr;
 use super::info::{ExecutorInfo, Field, FieldKind, Starts};
 use super::message::MessageSettings;
 use super::values::{Config, Quoted, SettingsError};
-use super::{docker, ecs, exec, gcppubsub, grpc, http, kafka, kubernetes, nats, rabbitmq, shell};
+use super::{
+    docker, ecs, exec, gcppubsub, grpc, http, kafka, kubernetes, nats, plugins, rabbitmq, shell,
+};
 
 /// Declares the executors, each with the file that has its settings.
 macro_rules! executors {
@@ -22,6 +24,8 @@ macro_rules! executors {
             $($(#[$about])* $name,)*
             /// Sends one message to a server.
             Message(Service),
+            /// Starts the plugin of Dkron that has the name in the job.
+            Plugin,
         }
 
         /// The server to which an executor sends one message.
@@ -31,7 +35,7 @@ macro_rules! executors {
         }
 
         impl Executor {
-            /// All executors.
+            /// All built-in executors.
             pub const ALL: &[Self] =
                 &[$(Self::$name,)* $(Self::Message(Service::$service),)*];
 
@@ -39,6 +43,7 @@ macro_rules! executors {
                 match self {
                     $(Self::$name => &$file::INFO,)*
                     $(Self::Message(Service::$service) => &$service_file::INFO,)*
+                    Self::Plugin => &plugins::INFO,
                 }
             }
         }
@@ -101,7 +106,17 @@ impl FromStr for Executor {
 }
 
 impl Executor {
-    /// Returns the names of all executors.
+    /// Returns the executor of a saved job: the built-in one of this name, or else a plugin.
+    pub fn of(name: &str) -> Self {
+        name.parse().unwrap_or(Self::Plugin)
+    }
+
+    /// Returns whether a setting has a meaning for this executor.
+    pub fn knows(self, key: &str) -> bool {
+        self.has_own_settings() || self.fields().iter().any(|field| field.name == key)
+    }
+
+    /// Returns the names of all built-in executors.
     pub fn names() -> Vec<&'static str> {
         Self::ALL.iter().map(|executor| executor.name()).collect()
     }

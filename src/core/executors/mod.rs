@@ -6,7 +6,8 @@
 //!
 //! `info` has the types that describe an executor and its settings, [`values`] reads the values of
 //! settings, and [`secret_refs`] finds the secrets in them. [`output_processors`] are further
-//! destinations of the output, which a job can have with any executor.
+//! destinations of the output, which a job can have with any executor. [`plugins`] of Dkron add
+//! executors and processors.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod command_words;
@@ -23,6 +24,7 @@ mod kubernetes;
 mod message;
 mod nats;
 pub mod output_processors;
+pub mod plugins;
 mod rabbitmq;
 pub mod redact;
 pub mod secret_refs;

@@ -56,34 +56,40 @@ pub enum Processor {
 const TELLING: [&str; 2] = ["email", "slack"];
 
 impl Named {
-    /// Reads the processor. The second value is whether the execution history keeps the output too.
+    /// Returns the settings of the built-in processor `name`, or `None` if there is none.
+    pub fn keys_of(name: &str) -> Option<&'static [&'static str]> {
+        match name {
+            "log" => Some(&["forward"]),
+            "files" => Some(&["forward", "log_dir"]),
+            "syslog" => Some(&["forward", "socket"]),
+            "elasticsearch" => Some(&["forward", "index", "url"]),
+            "fluent" => Some(&["forward", "host", "port", "tag"]),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the processor is not built in, so that only a plugin can provide it.
+    pub fn is_plugin(&self) -> bool {
+        Self::keys_of(&self.name).is_none()
+    }
+
+    /// Reads a built-in processor. The second value is whether the execution history keeps the
+    /// output too. Unknown settings are ignored.
     ///
     /// # Errors
-    /// If there is no such processor, or one of its settings is unknown or not valid.
+    /// If there is no such processor, or one of its settings is not valid.
     pub fn read(&self) -> Result<(Processor, bool), String> {
         let Self { name, config } = self;
-        let keys: &[&str] = match name.as_str() {
-            "log" => &["forward"],
-            "files" => &["forward", "log_dir"],
-            "syslog" => &["forward", "socket"],
-            "elasticsearch" => &["forward", "index", "url"],
-            "fluent" => &["forward", "host", "port", "tag"],
-            telling if TELLING.contains(&telling) => {
-                return Err(format!(
-                    "processor {name} is not supported: use a notification rule (cronclave notify \
-                     --help)"
-                ));
-            }
-            _ => {
-                return Err(format!(
-                    "unknown processor {name:?}: expected log, files, syslog, elasticsearch or \
-                     fluent"
-                ));
-            }
-        };
-        if let Some((key, _)) = config.iter().find(|(key, _)| !keys.contains(key)) {
-            let known = keys.join(", ");
-            return Err(format!("processor {name} has no setting {key:?}, only {known}"));
+        if TELLING.contains(&name.as_str()) {
+            return Err(format!(
+                "processor {name} is not supported: use a notification rule (cronclave notify \
+                 --help)"
+            ));
+        }
+        if self.is_plugin() {
+            return Err(format!(
+                "unknown processor {name:?}: expected log, files, syslog, elasticsearch or fluent"
+            ));
         }
         let text = |key: &str| config.get(key).map(str::trim).filter(|text| !text.is_empty());
         let forward = text("forward").map_or(Some(false), flag);
@@ -136,7 +142,7 @@ mod tests {
             let config = config.iter().map(|&(key, text)| (key.to_owned(), text.to_owned()));
             Named { name: name.to_owned(), config: config.collect() }.read()
         };
-        assert_eq!(read("log", &[]), Ok((Processor::Log, false)));
+        assert_eq!(read("log", &[("type", "log")]), Ok((Processor::Log, false)));
         assert!(read("files", &[("forward", "true")]).unwrap().1);
         let dir = read("files", &[("log_dir", "/srv/log")]).unwrap().0;
         assert_eq!(dir, Processor::Files("/srv/log".into()));
@@ -146,7 +152,6 @@ mod tests {
         assert_eq!(read("elasticsearch", &url).unwrap().0, right);
         for (name, key, text, error) in [
             ("fax", "a", "", "unknown processor \"fax\""),
-            ("log", "log_dir", "a", "processor log has no setting \"log_dir\""),
             ("log", "forward", "maybe", "forward \"maybe\" is not valid"),
             ("slack", "channel", "#ops", "processor slack is not supported"),
             ("elasticsearch", "url", "a:9200", "url \"a:9200\" is not valid"),

@@ -30,6 +30,9 @@ pub(super) static INFO: ExecutorInfo = ExecutorInfo {
         Field::line("cwd", "Working directory").rare(),
         Field::line("su", "Run as user").example("backup:staff").rare(),
         Field::text("payload", "Standard input, as base64", 2).rare(),
+        Field::line("allowed_exitcodes", "Exit codes that count as success")
+            .example("0, 24")
+            .rare(),
         MEMORY,
         PROCESSORS,
         Field::choice("wait_for", "Wait for the end of", &["process", "output"])
@@ -43,7 +46,7 @@ pub(super) static INFO: ExecutorInfo = ExecutorInfo {
 };
 
 /// The settings of the `shell` executor.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShellSettings {
     /// The setting `command` as it is in the job, for errors.
     pub command: String,
@@ -70,6 +73,8 @@ pub struct ShellSettings {
     pub waits_for_output: bool,
     /// Whether the last argument is a script for `/bin/sh`.
     pub is_script: bool,
+    /// Exit codes that count as a success, in addition to 0.
+    pub allowed_exit_codes: Vec<i32>,
     /// The first shell operator in a command that runs without a shell.
     pub(super) operator: Option<char>,
 }
@@ -93,6 +98,11 @@ impl fmt::Display for Account {
 }
 
 impl ShellSettings {
+    /// Returns the settings that start a program without arguments and limits.
+    pub fn of_program(program: String, environment: Vec<(String, String)>) -> Self {
+        Self { command: program.clone(), program, environment, ..Self::default() }
+    }
+
     /// Reads `executor_config` for a run. Unknown keys are ignored.
     ///
     /// # Errors
@@ -130,6 +140,8 @@ impl ShellSettings {
                 Some(text) => return Err(wrong("wait_for", text, "expected process or output")),
             },
             is_script,
+            // Jobs from before this setting existed may have any text there.
+            allowed_exit_codes: exit_codes(config).unwrap_or_default(),
             operator,
         })
     }
@@ -148,11 +160,20 @@ impl ShellSettings {
         if let Some(text) = setting(config, "shell").filter(|text| flag(text).is_none()) {
             return Err(wrong("shell", text, "expected true or false"));
         }
+        exit_codes(config)?;
         match Self::parse(config)?.operator {
             Some(operator) => Err(SettingsError::Operator(operator)),
             None => Ok(()),
         }
     }
+}
+
+/// Reads the setting `allowed_exitcodes`: numbers with commas or spaces between them.
+fn exit_codes(config: &BTreeMap<String, String>) -> Result<Vec<i32>, SettingsError> {
+    let text = setting(config, "allowed_exitcodes").unwrap_or_default();
+    let words = text.split(',').flat_map(str::split_whitespace);
+    let codes: Result<_, _> = words.map(|word| word.parse::<u8>().map(i32::from)).collect();
+    codes.map_err(|_| wrong("allowed_exitcodes", text, "expected numbers from 0 to 255: 0, 24"))
 }
 
 /// Reads an account: `user` or `user:group`.

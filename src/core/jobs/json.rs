@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
 use crate::executors::object_settings;
+use crate::executors::plugins::Plugins;
 use crate::id::JobName;
 use crate::jobs::job::{Concurrency, JobSpec};
 use crate::jobs::options::Misfire;
@@ -111,6 +112,18 @@ pub fn parse_job_and_rest(
     bytes: &[u8],
     check: &dyn Fn(&JobSpec) -> Result<(), String>,
 ) -> Result<(JobSpec, Vec<String>), SpecError> {
+    parse_job_with_plugins(bytes, &Plugins::NONE, check)
+}
+
+/// As [`parse_job_and_rest`], for a job that may use these plugins.
+///
+/// # Errors
+/// As [`parse_job`].
+pub fn parse_job_with_plugins(
+    bytes: &[u8],
+    plugins: &Plugins,
+    check: &dyn Fn(&JobSpec) -> Result<(), String>,
+) -> Result<(JobSpec, Vec<String>), SpecError> {
     let body = serde_json::Deserializer::from_slice(bytes).into_iter::<Body>().next();
     let mut fields = match body {
         None => return Err(SpecError::Payload("the body is empty".to_owned())),
@@ -127,7 +140,7 @@ pub fn parse_job_and_rest(
         [] => SpecError::Invalid(text),
         rest => SpecError::Invalid(format!("{text}; unknown fields: {}", rest.join(", "))),
     };
-    valid::check_executor(&spec).map_err(invalid)?;
+    valid::check_with_plugins(&spec, plugins).map_err(invalid)?;
     check(&spec).map_err(invalid)?;
     Ok((spec, rest))
 }
@@ -554,7 +567,7 @@ mod tests {
             (r#""processors":{"fax":{}}"#, "processor \"fax\""),
             (r#""executor":"cobol""#, "executor \"cobol\""),
             (r#""executor_config":{}"#, "command"),
-            (r#""executor_config":{"command":"a","memory_limit":"1"}"#, "mem_limit"),
+            (r#""executor_config":{"comand":"a"}"#, "unknown key \"comand\""),
         ] {
             let error = with(field).unwrap_err();
             assert!(error.contains(name), "{error}");

@@ -3,9 +3,12 @@
 //! Everything that can be checked without the node that runs the job is checked here, with the code
 //! that will use it later. So no job is saved only to fail each time it is due.
 
+use std::collections::BTreeMap;
+
 use chrono_tz::Tz;
 
-use crate::executors::Executor;
+use crate::executors::plugins::{PluginKind, Plugins};
+use crate::executors::{Executor, Quoted, SettingsError};
 use crate::jobs::job::JobSpec;
 use crate::schedule::Schedule;
 
@@ -18,13 +21,61 @@ pub fn check(spec: &JobSpec) -> Result<(), String> {
     check_schedule(spec)
 }
 
-/// Checks that the executor exists and can use the job's settings. [`check`] includes this.
+/// Checks that executor and processors are built in and can use the job's settings. [`check`]
+/// includes this.
 ///
 /// # Errors
-/// If the executor is unknown, or cannot use the settings.
+/// If one of them is unknown, or cannot use the settings.
 pub fn check_executor(spec: &JobSpec) -> Result<(), String> {
-    let executor: Executor = spec.executor.parse().map_err(|error| format!("{error}"))?;
-    executor.check(&(&spec.executor_config).into()).map_err(|error| error.to_string())
+    check_with_plugins(spec, &Plugins::NONE)
+}
+
+/// As [`check_executor`], for a cluster with these plugins. Settings that have no meaning are
+/// allowed, because clients of Dkron keep their own data there.
+///
+/// # Errors
+/// As [`check_executor`].
+pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), String> {
+    let no_plugin = |kind: PluginKind, name: &str, error: String| match kind.file(name) {
+        Some(file) => format!("{error}; no node has the plugin {file}"),
+        None => error,
+    };
+    for processor in &spec.rules().processors {
+        let (kind, name) = (PluginKind::Processor, &processor.name);
+        match processor.read() {
+            Err(error) if !processor.is_plugin() => return Err(error),
+            Err(error) if !plugins.has(kind, name) => return Err(no_plugin(kind, name, error)),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    match spec.executor.parse::<Executor>() {
+        Err(error) if !plugins.has(PluginKind::Executor, &spec.executor) => {
+            Err(no_plugin(PluginKind::Executor, &spec.executor, error.to_string()))
+        }
+        Ok(_) | Err(_) => check_run(spec, spec),
+    }
+}
+
+/// Checks the executor settings of `run`, which is `job` with the settings of one run.
+///
+/// # Errors
+/// If the executor cannot use the settings, or does not know one that only the run has.
+pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
+    let executor = Executor::of(&job.executor);
+    let mut config = BTreeMap::from(&run.executor_config);
+    let mut unknown = None;
+    for (key, _) in job.executor_config.iter().filter(|(key, _)| !executor.knows(key)) {
+        config.remove(key);
+        unknown.get_or_insert(key);
+    }
+    executor.check(&config).map_err(|error| {
+        // A missing setting may be there under a misspelt name.
+        let is_missing = matches!(error, SettingsError::NoCommand | SettingsError::Missing(_));
+        match unknown.filter(|_| is_missing) {
+            Some(key) => format!("{error}, but the unknown key {}", Quoted::new(key)),
+            None => error.to_string(),
+        }
+    })
 }
 
 /// Checks that schedule and time zone are valid. [`check`] includes this.

@@ -27,7 +27,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::executors::Executor;
+use crate::executors::{Executor, Named};
 use crate::jobs::job::{Concurrency, JobSpec};
 use crate::schedule::Schedule;
 
@@ -65,7 +65,7 @@ impl Level {
     pub const TOTALS: Self = Self(6);
 
     /// The first level at which a run is retried after its node died, and at which jobs have
-    /// `node_wait` and `managed_by`.
+    /// `node_wait`, `managed_by`, `allowed_exitcodes` and [plugins](crate::executors::plugins).
     pub const LOST: Self = Self(7);
 
     /// The newest level that this version supports.
@@ -79,7 +79,9 @@ impl Level {
         let is_newest =
             spec.executor != Executor::Shell.name() || !spec.rules().processors.is_empty();
         let rules = spec.rules();
-        if rules.node_wait.is_some() || rules.retry.never_lost || !rules.managed_by.is_empty() {
+        let has_options =
+            rules.node_wait.is_some() || rules.retry.never_lost || !rules.managed_by.is_empty();
+        if has_options || needs_new_runner(spec) {
             Self::LOST
         } else if is_newest || spec.names_secrets() {
             Self::EXECUTORS
@@ -92,6 +94,18 @@ impl Level {
     }
 }
 
+/// Returns whether a server from before [`Level::LOST`] would run a job wrongly: it has no plugins,
+/// ignores `allowed_exitcodes`, and leaves out a processor with an unknown setting.
+fn needs_new_runner(spec: &JobSpec) -> bool {
+    let executor = Executor::of(&spec.executor);
+    let is_old = |Named { name, config }: &Named| {
+        Named::keys_of(name).is_some_and(|keys| config.iter().all(|(key, _)| keys.contains(&key)))
+    };
+    executor == Executor::Plugin
+        || (executor == Executor::Shell && spec.executor_config.contains_key("allowed_exitcodes"))
+        || !spec.rules().processors.iter().all(is_old)
+}
+
 impl Default for Level {
     fn default() -> Self {
         Self::FIRST
@@ -101,5 +115,28 @@ impl Default for Level {
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::executors::plugins::Plugins;
+    use crate::jobs::json::parse_job_with_plugins;
+
+    #[test]
+    fn jobs_that_older_servers_would_run_wrongly_wait_for_the_upgrade() {
+        let base = r#""name":"a","executor":"shell","executor_config":{"command":"a"}"#;
+        for (field, level) in [
+            (r#""processors":{"log":{}}"#, Level::EXECUTORS),
+            (r#""processors":{"log":{"type":"log"}}"#, Level::LOST),
+            (r#""processors":{"own":{}}"#, Level::LOST),
+            (r#""executor":"own""#, Level::LOST),
+            (r#""executor_config":{"command":"a","allowed_exitcodes":"1"}"#, Level::LOST),
+        ] {
+            let job = format!(r#"{{"schedule":"@daily",{base},{field}}}"#);
+            let read = parse_job_with_plugins(job.as_bytes(), &Plugins::Any, &|_| Ok(()));
+            assert_eq!(Level::of_job(&read.unwrap().0), level, "{field}");
+        }
     }
 }

@@ -46,6 +46,20 @@ impl Allowed {
         ))
     }
 
+    /// Checks whether jobs may use this plugin. It runs under the account of the agent and can start
+    /// any command, so a node with any restriction has to name it.
+    ///
+    /// # Errors
+    /// If they may not, with the reason.
+    pub(super) fn check_plugin(&self, name: &str) -> Result<(), String> {
+        let is_free =
+            self.users.is_empty() && self.commands.is_empty() && self.executors.is_empty();
+        if is_free || self.executors.iter().any(|allowed| allowed == name) {
+            return Ok(());
+        }
+        Err(format!("the plugin {name} is not allowed on this node: add it to allow-executors"))
+    }
+
     /// Checks whether jobs may run under this account.
     ///
     /// # Errors

@@ -27,6 +27,8 @@ pub(super) struct ShellCommand {
     ours: Vec<(&'static str, String)>,
     /// Variables with the secrets of the job's script.
     secrets: Vec<(String, String)>,
+    /// Whether the program is a plugin, which a node allows by its name and not by its account.
+    is_plugin: bool,
 }
 
 /// A started process, and its output.
@@ -103,7 +105,14 @@ impl ShellCommand {
         }
         let mut ours = environment::variables(spec);
         ours.push((AGENT, agent.to_owned()));
-        Ok(Self { settings, ours, secrets: variables })
+        Ok(Self { settings, ours, secrets: variables, is_plugin: false })
+    }
+
+    /// Returns the command that starts a plugin for an execution.
+    pub(super) fn of_plugin(task: &Task, settings: ShellSettings, agent: &str) -> Self {
+        let mut ours = environment::variables(&task.spec);
+        ours.push((AGENT, agent.to_owned()));
+        Self { settings, ours, secrets: Vec::new(), is_plugin: true }
     }
 
     /// Starts the process with these resource limits. Blocks: looks up accounts, forks, and waits
@@ -120,7 +129,9 @@ impl ShellCommand {
         let identity = settings.account.as_ref().map(Identity::look_up).transpose()?;
         let user = identity.as_ref().map_or_else(Uid::effective, |identity| identity.user.uid);
         let forbidden = |name| StartError::Forbidden(name, allowed.users.join(", "));
-        allowed.check_user(user).map_err(forbidden)?;
+        if !self.is_plugin {
+            allowed.check_user(user).map_err(forbidden)?;
+        }
         if let Some(directory) = &settings.directory {
             self.check_directory(directory)?;
         }

@@ -243,6 +243,11 @@ fn look(live: Option<&Live>, found: Option<Found>, from: u64) -> Look {
 }
 
 impl Live {
+    /// Returns whether the execution history keeps this output, and not only the processors.
+    pub(super) fn is_in_history(&self) -> bool {
+        self.sinks.forward()
+    }
+
     /// Takes bytes that the process has written.
     pub(super) async fn push(&self, execution: ExecutionId, kept: &Outputs, bytes: &[u8]) {
         let bytes = lock(&self.mask).pass(bytes);

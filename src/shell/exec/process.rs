@@ -37,6 +37,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::cgroups::{Cgroups, Limits, RunCgroup, descendants};
 use super::command::{ShellCommand, StartError, Started};
 use super::execution_notes::{Leader, Notes, Workload};
+use super::orphans::Awaited;
 use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
 use super::{Allowed, Task, cancelled, failed, succeeded};
@@ -115,7 +116,11 @@ pub(super) async fn carry_out(
     on_start: impl Future<Output = ()>,
     mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    match start(machine, &task, &mut killed).await {
+    let command = match ShellCommand::parse(&task, &machine.allowed, &machine.agent) {
+        Ok(command) => command,
+        Err(error) => return failed(error.to_string()),
+    };
+    match start(machine, &task, command, &mut killed).await {
         Ok((started, settings)) => {
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
             let program = (task.executor == Executor::Exec).then(ProgramOutput::default);
@@ -139,12 +144,10 @@ pub(super) async fn carry_out(
 async fn start(
     machine: &Arc<Machine>,
     task: &Task,
+    command: ShellCommand,
     killed: &mut oneshot::Receiver<String>,
 ) -> Result<(Started, ShellSettings), String> {
-    let command = match ShellCommand::parse(task, &machine.allowed, &machine.agent) {
-        Ok(command) => Arc::new(command),
-        Err(error) => return Err(error.to_string()),
-    };
+    let command = Arc::new(command);
     let until = Instant::now() + START_PATIENCE;
     loop {
         let turn = machine.turns.acquire().await;
@@ -182,6 +185,49 @@ async fn start(
             Ok(reason) = &mut *killed => return Err(reason),
             () = sleep(START_INTERVAL) => {}
         }
+    }
+}
+
+/// The process of a plugin. It belongs to an execution as the process of a command does.
+pub(super) struct PluginProcess {
+    child: Child,
+    group: Group,
+    _awaited: Awaited,
+}
+
+impl PluginProcess {
+    /// Starts the process, and returns it with its output.
+    pub(super) async fn start(
+        machine: &Arc<Machine>,
+        task: &Task,
+        settings: ShellSettings,
+        killed: &mut oneshot::Receiver<String>,
+    ) -> Result<(Self, io::PipeReader), String> {
+        let command = ShellCommand::of_plugin(task, settings, &machine.agent);
+        let (Started { child, output, awaited }, _) = start(machine, task, command, killed).await?;
+        let (leader, limits) = (leader_of(&child), Limits { memory: None, processors: None });
+        let group = Group { leader, cgroup: machine.cgroups.move_soon(leader.as_raw(), limits) };
+        Ok((Self { child, group, _awaited: awaited }, output))
+    }
+
+    /// Waits for the end of the process, and describes it.
+    pub(super) async fn exit(&mut self) -> String {
+        let status = self.child.wait().await;
+        self.group.cgroup.close();
+        match status {
+            Ok(status) if status.success() => "exit code 0".to_owned(),
+            Ok(status) => result_of(status).reason,
+            Err(error) => error.to_string(),
+        }
+    }
+
+    /// Ends the process with all that it has started, as for a cancelled execution.
+    pub(super) async fn end(mut self) {
+        if self.child.id().is_some() || self.group.lives() {
+            // The result of the execution does not depend on this status.
+            let _ = end(&mut self.child, &self.group, &Stop::Killed(String::new())).await;
+        }
+        self.group.cgroup.close();
     }
 }
 
@@ -246,7 +292,10 @@ async fn supervise(
     drain(machine, reader).await;
     let text = machine.outputs.end(execution, &live);
     let mut result = match status {
-        Ok(status) => result_of(status),
+        Ok(status) => match status.code().filter(|it| settings.allowed_exit_codes.contains(it)) {
+            Some(code) => RunResult { exit_code: Some(code), ..succeeded() },
+            None => result_of(status),
+        },
         Err(error) => RunResult {
             outcome: Outcome::Lost,
             ..failed(format!("the result of the process is unknown: {error}"))

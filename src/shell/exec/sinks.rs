@@ -65,7 +65,7 @@ impl Sinks {
         let (mut all, mut places) = (Vec::new(), Vec::new());
         let mut forwards = true;
         let host = gethostname().unwrap_or_default().to_string_lossy().into_owned();
-        for named in &spec.processors {
+        for named in spec.processors.iter().filter(|named| !named.is_plugin()) {
             let fill = |(key, text): (&str, &str)| {
                 (key.to_owned(), secret_refs::fill(text, |name| secrets.get(name)))
             };
@@ -104,9 +104,16 @@ impl Sinks {
             all.push(pieces);
             forwards &= forward;
         }
+        // A plugin gets the output from the result, and decides what the history keeps.
+        forwards |= spec.processors.iter().any(Named::is_plugin);
         let marker = (!forwards).then(|| format!("The output is in {}\n", places.join(", ")));
         let (all, lost, execution) = (Mutex::new(all), AtomicU64::new(0), Some(spec.execution));
         Self { all, marker, lost, execution }
+    }
+
+    /// Returns whether the execution history keeps the output too.
+    pub(super) fn forward(&self) -> bool {
+        self.marker.is_none()
     }
 
     /// Sends the next bytes to all sinks.

@@ -18,6 +18,7 @@ mod http;
 mod leftover_processes;
 mod message;
 mod outputs;
+mod plugins;
 mod pod;
 mod secrets;
 mod sinks;
@@ -43,6 +44,18 @@ async fn a_process_of_another_account_has_its_groups_and_the_agent_keeps_its_own
         false => assert!(result.reason.contains("Operation not permitted"), "{result:?}"),
     }
     assert_eq!(own().await.output, before);
+}
+
+#[tokio::test]
+async fn allowed_exit_codes_are_a_success() {
+    for (code, outcome, output) in [
+        (0, Outcome::Succeeded, ""),
+        (255, Outcome::Succeeded, ""),
+        (19, Outcome::Failed, "exit status 19\n"),
+    ] {
+        let ran = run_shell(&format!("exit {code}"), &[("allowed_exitcodes", "199, 255,")]).await;
+        assert_eq!((ran.outcome, ran.exit_code, &*ran.output), (outcome, Some(code), output));
+    }
 }
 
 #[tokio::test]
@@ -210,11 +223,7 @@ async fn another_executor_is_not_present() {
     let (executor, events) = executor();
     executor.launch(LaunchSpec { executor: "cobol".to_owned(), ..launch(&[]) });
     let (result, was_started) = finished(events).await;
-    assert_eq!(
-        result.reason,
-        "unknown executor \"cobol\": expected one of shell, http, exec, docker, ecs, kubernetes, \
-         grpc, kafka, nats, rabbitmq, gcppubsub"
-    );
+    assert_eq!(result.reason, "unknown executor \"cobol\": this node has no such plugin in []");
     assert!(!was_started);
 }
 

@@ -203,6 +203,7 @@ fn of_everything<B: Backend>() -> Vec<Call<B>> {
         Param::flag("dry_run", "Change nothing, and report the result for each job.");
     const CATCH_UP: Param =
         Param::flag("catch_up", "Run each new job once that was due since the backup.");
+    const STRICT: Param = Param::flag("strict", "Save nothing if a job is invalid.");
     const REPORT: Param = Param::flag("report", "Answer with a report, instead of Dkron's answer.");
     vec![
         get("/v1/stats", cluster::stats::<B>, "Count successful and failed executions per day")
@@ -224,7 +225,7 @@ fn of_everything<B: Backend>() -> Vec<Call<B>> {
             "Restore a backup (role admin), or a list of jobs",
         )
         .by(Rank::Editor)
-        .asks(&[DRY, CATCH_UP, REPORT])
+        .asks(&[DRY, CATCH_UP, REPORT, STRICT])
         .takes_file()
         .gives::<restore::Answer>(),
     ]

@@ -14,6 +14,7 @@ use super::authorization::now;
 use super::error::ApiError;
 use super::query::invalid;
 use super::{Asked, Backend, mismatch, with_total};
+use crate::executors::plugins::{self, Plugins};
 use crate::id::NodeName;
 use crate::jobs::access::AccessChange;
 use crate::node::problems::Voters;
@@ -402,6 +403,13 @@ pub(super) async fn fetch_members<B: Backend>(
     let reply = asked.ask(until, Request::Members).await?;
     let Reply::Members(members) = reply else { return Err(mismatch(&reply)) };
     Ok(members)
+}
+
+/// Returns the plugins that the members have, including members that are down at the moment.
+pub(super) async fn fetch_plugins<B: Backend>(asked: &Asked<B>) -> Result<Plugins, ApiError> {
+    let members = fetch_members(asked, Asked::<B>::deadline()).await?;
+    let tags = members.iter().filter_map(|member| member.tags.get(plugins::TAG));
+    Ok(Plugins::of_tags(tags.map(String::as_str)))
 }
 
 /// Returns the replicated state as this server has it, which works without a leader. An agent has

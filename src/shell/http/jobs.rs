@@ -13,9 +13,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::cluster::fetch_plugins;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
-use super::{Asked, Backend, X_WARNING, runs};
+use super::{Asked, Backend, X_WARNING, job_warnings, runs};
+use crate::executors::plugins::Plugins;
+use crate::executors::{Executor, Named};
 use crate::id::JobName;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::json::{self, SpecError};
@@ -27,10 +30,6 @@ use crate::shell::url::escape;
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::workflows::ParentError;
-
-/// Minimum similarity of an unknown field to a known one, from 0 to 1, for the known one to be
-/// suggested.
-const LIKENESS_MIN: f64 = 0.75;
 
 /// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
 pub(super) async fn create<B: Backend>(asked: Asked<B>, body: Body) -> Result<Response, ApiError> {
@@ -119,24 +118,15 @@ struct Gone<'a> {
 fn parse(body: &[u8], named: Option<&JobName>) -> Result<(JobSpec, Vec<String>), ApiError> {
     let check = |spec: &JobSpec| check(spec, named);
     let read = match named {
-        Some(name) => json::parse_job_and_rest(&with_name(body, name), &check),
-        None => json::parse_job_and_rest(body, &check),
+        Some(name) => json::parse_job_with_plugins(&with_name(body, name), &Plugins::Any, &check),
+        None => json::parse_job_with_plugins(body, &Plugins::Any, &check),
     };
     let (spec, rest) = read.map_err(|error| match error {
         SpecError::Payload(text) => ApiError::Payload(text),
         SpecError::Invalid(text) => ApiError::Job(text),
     })?;
-    Ok((spec, rest.iter().map(|field| unknown(field)).collect()))
-}
-
-/// Returns the warning for an unknown field, with the name of a similar known field.
-fn unknown(field: &str) -> String {
-    let rated = json::FIELDS.map(|known| (strsim::jaro_winkler(field, known), known));
-    let best = rated.into_iter().max_by(|a, b| a.0.total_cmp(&b.0));
-    match best.filter(|(likeness, _)| *likeness >= LIKENESS_MIN) {
-        Some((_, known)) => format!("unknown field {field:?} is ignored; did you mean {known}?"),
-        None => format!("unknown field {field:?} is ignored"),
-    }
+    let warnings = job_warnings::of(&spec, &rest);
+    Ok((spec, warnings))
 }
 
 /// Adds the name to a `body` without one. A body that is not an object is returned unchanged.
@@ -180,6 +170,11 @@ async fn put<B: Backend>(
     mut warnings: Vec<String>,
 ) -> Result<Response, ApiError> {
     let until = Asked::<B>::deadline();
+    let has_plugin = Executor::of(&spec.executor) == Executor::Plugin
+        || spec.rules().processors.iter().any(Named::is_plugin);
+    if has_plugin {
+        valid::check_with_plugins(&spec, &fetch_plugins(&asked).await?).map_err(ApiError::Job)?;
+    }
     let name = spec.name.clone();
     let spec = Arc::new(spec);
     let applied = asked.write(until, Write::PutJob(Arc::clone(&spec))).await?;

@@ -4,38 +4,31 @@
 //! Jobs of the cluster that are not in the file stay. The history in a backup is only for its
 //! readers and is not restored.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Multipart, Request as Call};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use chrono::DateTime;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::cluster::fetch_plugins;
 use super::error::{ApiError, refused};
 use super::restore_file::{File, Reader};
+use super::restore_jobs::{Jobs, Rejected, SavedJob};
 use super::restore_settings::{Scene, SetAgain, Setting, read_setting, set_all};
 use super::{Api, Asked, Backend, DRAIN_LEN_MAX};
 use crate::dispatch::explain::next_after;
-use crate::id::JobName;
+use crate::executors::plugins::Plugins;
 use crate::jobs::access::Rank;
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::{self, SpecError};
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::valid;
 use crate::node::request::Write;
 use crate::state::State;
 use crate::state::command::Counts;
 use crate::state::command_result::Applied;
-use crate::state::workflows::in_levels;
-use crate::time::Wall;
 
 /// Time limit for the next piece of a file.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +42,7 @@ const FILE: &str = "file";
 /// The content of a file.
 #[derive(Default)]
 struct Saved {
-    jobs: Vec<SavedJob>,
+    jobs: Jobs,
     /// Settings that the jobs need, so they are restored first.
     before: Vec<Setting>,
     /// Settings that need the jobs, or that could lock out the caller, so they are restored last.
@@ -58,14 +51,6 @@ struct Saved {
     missing: Vec<String>,
     executions: u64,
     changes: u64,
-}
-
-/// A job of the file with its counters.
-struct SavedJob {
-    spec: Arc<JobSpec>,
-    counts: Counts,
-    /// The time up to which the schedule had been processed when the backup was written.
-    cursor: Option<Wall>,
 }
 
 /// The result of a restore.
@@ -111,10 +96,13 @@ pub(super) struct Fate {
     /// Why the job failed, or which part of it was not restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// Problems that do not keep the job from being saved, such as unknown settings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
-/// `POST /v1/restore`: restores a file, which is the form field `file` or the whole body. Nothing
-/// is saved if one of its jobs is invalid.
+/// `POST /v1/restore`: restores a file, which is the form field `file` or the whole body. Invalid
+/// jobs are left out and named. With `?strict`, nothing is saved if there is one.
 pub(super) async fn restore<B: Backend>(asked: Asked<B>, call: Call) -> Result<Response, ApiError> {
     let file = file(&asked.api, call).await?;
     let is_backup = matches!(file, File::Backup(_));
@@ -133,12 +121,20 @@ pub(super) async fn restore<B: Backend>(asked: Asked<B>, call: Call) -> Result<R
             saved.missing = backup.missing;
             saved
         }
-        File::Text(text) => Saved { jobs: read_list(&text)?, ..Saved::default() },
+        File::Text(text) => {
+            Saved { jobs: read_list(&text, &fetch_plugins(&asked).await?)?, ..Saved::default() }
+        }
     };
     let Saved { jobs, before, after, mut set_again, missing, executions, changes } = saved;
-    check_calendars(&view.state, &jobs, &before)?;
-    let levels = in_order(jobs, &|name| view.state.job(name).is_some())?;
+    let calendars = before.iter().filter_map(Setting::calendar).collect();
+    let (levels, rejected) = jobs.in_order(&view.state, &calendars);
     let is_dry = asked.params.flag("dry_run");
+    let is_report = is_backup || is_dry || asked.params.flag("report");
+    // Scripts for Dkron often look only at the status.
+    let saves_nothing = !is_report && levels.iter().all(Vec::is_empty);
+    if !rejected.is_empty() && (saves_nothing || asked.params.flag("strict")) {
+        return Err(refusal(&rejected));
+    }
     let mut settings = before.len() + after.len();
     if !is_dry {
         settings -= set_all(&asked, before, &mut set_again).await?;
@@ -151,7 +147,8 @@ pub(super) async fn restore<B: Backend>(asked: Asked<B>, call: Call) -> Result<R
     if !is_dry {
         settings -= set_all(&asked, after, &mut set_again).await?;
     }
-    let answer = match is_backup || is_dry || asked.params.flag("report") {
+    fates.extend(rejected.into_iter().map(Fate::of));
+    let answer = match is_report {
         true => Answer::Report(Report {
             dry_run: is_dry,
             settings,
@@ -209,18 +206,21 @@ async fn read_file(
     wrong.map_or_else(|| reader.finish(), Err)
 }
 
-fn read_list(text: &[u8]) -> Result<Vec<SavedJob>, ApiError> {
-    let jobs: Vec<Value> = serde_json::from_slice(text).map_err(|error| {
+fn read_list(text: &[u8], plugins: &Plugins) -> Result<Jobs, ApiError> {
+    let list: Vec<Value> = serde_json::from_slice(text).map_err(|error| {
         ApiError::Payload(format!("{error}; expected a list of jobs, or a backup"))
     })?;
-    jobs.iter().enumerate().map(|(place, job)| read_job(place, job)).collect()
+    let mut jobs = Jobs::default();
+    list.iter().for_each(|job| jobs.add(job, plugins));
+    Ok(jobs)
 }
 
 fn read_lines(scene: &Scene<'_>, lines: Vec<(String, Value)>) -> Result<Saved, ApiError> {
     let mut saved = Saved::default();
     for (key, value) in lines {
         if key == "job" {
-            saved.jobs.push(read_job(saved.jobs.len(), &value)?);
+            // A cluster has accepted the job, and the nodes with its plugins may join later.
+            saved.jobs.add(&value, &Plugins::Any);
             continue;
         }
         match read_setting(scene, &key, &value)? {
@@ -234,74 +234,21 @@ fn read_lines(scene: &Scene<'_>, lines: Vec<(String, Value)>) -> Result<Saved, A
     Ok(saved)
 }
 
-fn read_job(place: usize, job: &Value) -> Result<SavedJob, ApiError> {
-    let name = job.get("name").and_then(Value::as_str).unwrap_or("without a name");
-    let at = |text: String| format!("job {} ({name}): {text}", place + 1);
-    let spec = json::parse_job(job.to_string().as_bytes(), &valid::check_schedule);
-    let spec = spec.map_err(|error| match error {
-        SpecError::Payload(text) => ApiError::Payload(at(text)),
-        SpecError::Invalid(text) => ApiError::Job(at(text)),
-    })?;
-    let count = |field: &str| job.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let time = |field: &str| {
-        let text = job.get(field)?.as_str()?;
-        let time = DateTime::parse_from_rfc3339(text).ok()?;
-        Some(Wall::from_utc(&time)).filter(|time| *time > Wall::EPOCH)
-    };
-    let counts = Counts {
-        successes: count("success_count"),
-        errors: count("error_count"),
-        last_success: time("last_success"),
-        last_error: time("last_error"),
-        status: match job.get("status").and_then(Value::as_str) {
-            Some("success") => JobStatus::Success,
-            Some("failed") => JobStatus::Failed,
-            Some("partially_failed") => JobStatus::PartiallyFailed,
-            Some(_) | None => JobStatus::Untriggered,
-        },
-    };
-    Ok(SavedJob { spec: Arc::new(spec), counts, cursor: time("cursor") })
-}
-
-/// Checks that each calendar that a job uses exists in the cluster or in the file.
-fn check_calendars(state: &State, jobs: &[SavedJob], settings: &[Setting]) -> Result<(), ApiError> {
-    let saved: BTreeSet<&str> = settings.iter().filter_map(Setting::calendar).collect();
-    for saved_job in jobs {
-        let named = &saved_job.spec.rules().calendars;
-        let is_there = |name: &str| saved.contains(name) || state.calendar(name).is_some();
-        if let Some(missing) = named.iter().find(|name| !is_there(name)) {
-            let job = &saved_job.spec.name;
-            let text = format!("calendar {missing:?} of job {job} does not exist");
-            return Err(ApiError::Job(text));
-        }
+/// Returns the error for a file of which nothing is saved because of these jobs.
+fn refusal(rejected: &[Rejected]) -> ApiError {
+    let mut reasons: Vec<&str> = rejected.iter().map(|job| job.reason.as_str()).collect();
+    reasons.dedup();
+    match rejected.iter().any(|job| job.is_unreadable) {
+        true => ApiError::Payload(reasons.join("; ")),
+        false => ApiError::Job(reasons.join("; ")),
     }
-    Ok(())
-}
-
-/// Sorts the jobs into levels, so that each job is saved after its parent jobs. `is_there` returns
-/// whether the cluster already has a job.
-fn in_order(
-    saved: Vec<SavedJob>,
-    is_there: &dyn Fn(&JobName) -> bool,
-) -> Result<Vec<Vec<SavedJob>>, ApiError> {
-    let jobs = saved.into_iter().map(|saved| (saved.spec.name.clone(), saved)).collect();
-    let levels = in_levels(jobs, |saved: &SavedJob| &saved.spec).map_err(|names| {
-        let names: Vec<&str> = names.iter().map(JobName::as_str).collect();
-        ApiError::Job(format!("circular dependency between the jobs {}", names.join(", ")))
-    })?;
-    let known: BTreeSet<&JobName> = levels.iter().flatten().map(|saved| &saved.spec.name).collect();
-    for saved in levels.iter().flatten() {
-        let parents = &saved.spec.rules().parents;
-        if let Some(missing) = parents.iter().find(|name| !known.contains(name) && !is_there(name))
-        {
-            let name = &saved.spec.name;
-            return Err(ApiError::Job(format!("parent {missing} of job {name} does not exist")));
-        }
-    }
-    Ok(levels)
 }
 
 impl Fate {
+    fn of(Rejected { job, reason, .. }: Rejected) -> Self {
+        Self { job, result: "failed", caught_up: false, error: Some(reason), warnings: Vec::new() }
+    }
+
     fn as_dkron(&self) -> String {
         match (self.result, &self.error) {
             ("failed", Some(error)) => format!("fail create {}: {error}", self.job),
@@ -312,14 +259,14 @@ impl Fate {
 }
 
 async fn store<B: Backend>(asked: &Asked<B>, state: &State, saved: SavedJob, is_dry: bool) -> Fate {
-    let SavedJob { spec, counts, cursor } = saved;
+    let SavedJob { spec, counts, cursor, warnings } = saved;
     let name = spec.name.clone();
     let result = match state.job(&name) {
         None => "new",
         Some(job) if *job.spec == *spec => "same",
         Some(_) => "changed",
     };
-    let mut fate = Fate { job: name.to_string(), result, caught_up: false, error: None };
+    let mut fate = Fate { job: name.to_string(), result, caught_up: false, error: None, warnings };
     if is_dry {
         return fate;
     }

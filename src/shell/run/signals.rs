@@ -8,7 +8,8 @@ use tokio::sync::mpsc;
 
 use crate::node::io::Input;
 use crate::schedule::format_go_duration;
-use crate::shell::config::AgentConfig;
+use crate::shell::config::{AgentConfig, Reloaded};
+use crate::shell::exec::PluginDirs;
 use crate::shell::exec::{Executor, KILL_GRACE};
 use crate::shell::exit::ExitError;
 use crate::shell::stderr;
@@ -136,7 +137,9 @@ pub(super) fn patience(drain_timeout: Duration) -> Duration {
 /// bytes.
 async fn reload(config: &AgentConfig) -> Option<Result<Input, ()>> {
     let reload = config.reload.clone();
-    let read = tokio::task::spawn_blocking(move || reload.read()).await;
+    let plugins = PluginDirs::new(config.config_file.as_deref());
+    let tagged = move |read: Reloaded| Reloaded { tags: plugins.tagged(read.tags), ..read };
+    let read = tokio::task::spawn_blocking(move || reload.read().map(tagged)).await;
     Some(match read {
         Ok(Ok(reloaded)) => {
             for warning in &reloaded.warnings {

@@ -56,8 +56,7 @@ fn processors(fields: &mut Fields) -> Result<Vec<Named>, SpecError> {
     };
     let read = |(name, config): (String, Value)| {
         let place = format!("processors.{name}");
-        let named = Named { config: texts(&place, config)?, name };
-        named.read().map(|_| named).map_err(SpecError::Invalid)
+        Ok(Named { config: texts(&place, config)?, name })
     };
     object.into_iter().map(read).collect()
 }

@@ -280,7 +280,7 @@ impl Lead {
     ) -> Result<Claim, String> {
         let job = context.state.job(name);
         if let (Write::RunWith { settings, .. }, Some(job)) = (write, job) {
-            valid::check_executor(&with_settings(&job.spec, settings))?;
+            valid::check_run(&job.spec, &with_settings(&job.spec, settings))?;
         }
         let nodes = self.nodes.of(context.peers);
         let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading else {

@@ -8,9 +8,12 @@ use axum::response::Response;
 use super::formatting::link;
 use super::{Frame, Look, page};
 use crate::collections::string_map::StringMap;
+use crate::executors::plugins::{PluginKind, Plugins};
 use crate::executors::{Executor, Field, FieldKind, Named, is_on};
 use crate::id::JobName;
+use crate::jobs::job::JobSpec;
 use crate::jobs::view::JobView;
+use crate::shell::http::cluster::fetch_plugins;
 use crate::shell::http::error::ApiError;
 use crate::shell::http::job_in_path::{find, named};
 use crate::shell::http::{Asked, Backend};
@@ -42,11 +45,13 @@ struct Edit {
 /// The part of the form with the settings of one executor.
 struct Part {
     executor: Executor,
+    /// The name of the executor, or of the plugin.
+    name: String,
     is_chosen: bool,
     inputs: Vec<Input>,
     /// Settings that few jobs need.
     rare: Vec<Input>,
-    /// All other settings, one on each line, if the executor allows them.
+    /// All other settings, one on each line, if the executor allows them or the job has some.
     others: Option<String>,
 }
 
@@ -71,12 +76,18 @@ impl Part {
         let others = config.into_iter().flat_map(StringMap::iter);
         let others = others.filter(|(key, value)| is_other(key) && !value.contains('\n'));
         let others: Vec<String> = others.map(|(key, value)| format!("{key}={value}")).collect();
-        let others = executor.has_own_settings().then(|| others.join("\n"));
-        Self { executor, is_chosen: config.is_some(), inputs, rare, others }
+        let others = (executor.has_own_settings() || !others.is_empty()).then(|| others.join("\n"));
+        Self {
+            executor,
+            name: executor.name().to_owned(),
+            is_chosen: config.is_some(),
+            inputs,
+            rare,
+            others,
+        }
     }
 
-    /// Returns the parts for all executors. Without a job, or if its executor is unknown, the first
-    /// one is chosen.
+    /// Returns the parts for all built-in executors. Without a job, the first one is chosen.
     fn all(chosen: Option<(Executor, &StringMap)>) -> Vec<Self> {
         let config = |executor: &Executor| chosen.filter(|(its, _)| its == executor);
         let part = |it: &Executor| Self::new(*it, config(it).map(|(_, config)| config));
@@ -85,6 +96,24 @@ impl Part {
             parts[0].is_chosen = true;
         }
         parts
+    }
+
+    /// Returns the parts for the plugins of the cluster, and for that of the job.
+    fn of_plugins(plugins: &Plugins, job: Option<&JobSpec>) -> Vec<Self> {
+        let mut names = plugins.names(PluginKind::Executor);
+        names.extend(job.map(|job| job.executor.as_str()));
+        let part = |name: &str| {
+            let config = job.filter(|job| job.executor == name).map(|job| &job.executor_config);
+            Self { name: name.to_owned(), ..Self::new(Executor::Plugin, config) }
+        };
+        names.into_iter().filter(|name| Executor::of(name) == Executor::Plugin).map(part).collect()
+    }
+
+    fn title(&self) -> String {
+        match self.executor == Executor::Plugin {
+            true => format!("{} {}", self.executor.title(), self.name),
+            false => self.executor.title().to_owned(),
+        }
     }
 
     /// Returns whether a job uses one of the rare settings.
@@ -171,7 +200,9 @@ fn line(Named { name, config }: &Named) -> Option<String> {
 
 pub(super) async fn new<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
-    page(&Edit::new(&look, "New job", "new".to_owned()))
+    let mut edit = Edit::new(&look, "New job", "new".to_owned());
+    edit.executors.extend(Part::of_plugins(&fetch_plugins(&asked).await?, None));
+    page(&edit)
 }
 
 pub(super) async fn change<B: Backend>(
@@ -182,7 +213,8 @@ pub(super) async fn change<B: Backend>(
     let look = Look::at(&asked).await?;
     let job = find(&look.view.state, &name)?;
     let spec = &job.spec;
-    let executor = spec.executor.parse().ok();
+    let mut executors = Part::all(Some((Executor::of(&spec.executor), &spec.executor_config)));
+    executors.extend(Part::of_plugins(&fetch_plugins(&asked).await?, Some(spec)));
     let tags: Vec<String> = spec.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
     let parents: Vec<&str> = spec.rules().parents.iter().map(JobName::as_str).collect();
     let shown = serde_json::to_value(JobView::within(job, &look.view.state)).unwrap_or_default();
@@ -190,7 +222,7 @@ pub(super) async fn change<B: Backend>(
         name: name.to_string(),
         schedule: spec.schedule.clone(),
         timezone: spec.timezone.to_string(),
-        executors: Part::all(executor.map(|executor| (executor, &spec.executor_config))),
+        executors,
         processors: spec.rules().processors.iter().filter_map(line).collect(),
         tags: tags.join("\n"),
         retries: spec.retries,

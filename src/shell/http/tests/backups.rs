@@ -220,3 +220,37 @@ async fn a_history_that_cannot_be_read_leaves_no_whole_backup() {
     bench.fake.feel(Mood::Works);
     bench.restore("", &text).await.assert_error(400, "invalid_payload", "the disk is full");
 }
+
+#[tokio::test]
+async fn a_restore_saves_what_it_can_with_its_status_and_names_the_rest() {
+    let bench = Bench::start().await;
+    bench.fake.apply(Command::Raise { level: Level::KNOWN, by: String::new() });
+    let list = [
+        ("good", "owner", json!("replaced")),
+        ("good", "status", json!("failed")),
+        ("child", "parent_job", json!("good")),
+        ("bad", "schedule", json!("soon")),
+        ("orphan", "parent_job", json!("bad")),
+        ("typed", "retries", json!("two")),
+        ("plugin", "executor", json!("ssh")),
+        ("holiday", "calendar", json!("none")),
+        ("one", "parent_job", json!("two")),
+        ("two", "parent_job", json!("one")),
+    ];
+    let list = list.map(|(name, field, value)| {
+        let mut job = job(name);
+        job[field] = value;
+        job
+    });
+    let list = json!(list).to_string();
+    let dry = bench.restore("dry_run", &list).await.json();
+    let report = bench.restore("report", &list).await.json();
+    assert_eq!(dry["jobs"], report["jobs"]);
+    let failed = report["jobs"].as_array().unwrap().iter().filter(|it| it["result"] == "failed");
+    let failed: Vec<&str> = failed.map(|it| it["job"].as_str().unwrap()).collect();
+    assert_eq!(failed, ["good", "bad", "typed", "plugin", "one", "two", "holiday", "orphan"]);
+    assert_eq!(bench.get("/v1/jobs").await.names(), ["child", "good"]);
+    assert_eq!(bench.get("/v1/jobs?status=failed").await.names(), ["good"]);
+    let text = bench.restore("", &list).await.text;
+    assert!(text.contains("success create good") && text.contains("fail create bad"), "{text}");
+}

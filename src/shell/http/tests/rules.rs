@@ -228,7 +228,7 @@ async fn a_saved_list_of_jobs_is_restored_with_parents_first_and_counters() {
     let refused = bench.post("/v1/restore", missing.to_string()).await;
     refused.assert_error(400, "invalid_job", "parent x of job a does not exist");
     let wrong = json!([job("a"), { "name": "b", "schedule": "soon" }]).to_string();
-    bench.post("/v1/restore", wrong).await.assert_error(400, "invalid_job", "job 2 (b)");
+    bench.post("/v1/restore?strict", wrong).await.assert_error(400, "invalid_job", "job 2 (b)");
     assert_eq!(bench.fake.writes(), writes);
 }
 

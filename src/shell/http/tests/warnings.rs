@@ -61,3 +61,41 @@ async fn a_byte_order_mark_is_no_part_of_a_body() {
     let stored = bench.post("/v1/jobs", format!("\u{feff}{}", job("a"))).await;
     assert_eq!(stored.status, StatusCode::CREATED, "{}", stored.text);
 }
+
+#[tokio::test]
+async fn unknown_settings_are_kept_with_a_warning() {
+    let bench = Bench::start().await;
+    let mut fields = json!({
+        "executor_config": { "command": "date", "Timeout": "9s", "project": "" },
+        "processors": { "log": { "type": "log" } },
+    });
+    let warnings = json!([
+        "unknown setting \"Timeout\" of the executor shell is kept, but has no effect; did you \
+         mean timeout?",
+        "unknown setting \"type\" of the processor log is kept, but has no effect",
+    ]);
+    assert_eq!(bench.put("a", fields.clone()).await.json()["warnings"], warnings);
+    let list = bench.get("/v1/jobs").await;
+    assert_eq!(list.json()[0]["executor_config"], fields["executor_config"]);
+    assert_eq!(list.json()[0]["processors"], fields["processors"]);
+    let report = bench.post("/v1/restore?report", list.text).await.json();
+    assert_eq!(report["jobs"][0]["warnings"], warnings);
+    (0..500).for_each(|key| fields["executor_config"][key.to_string()] = json!("x"));
+    assert_eq!(bench.put("a", fields).await.json()["warnings"].as_array().unwrap().len(), 17);
+}
+
+#[tokio::test]
+async fn a_job_that_cannot_run_is_still_rejected() {
+    let bench = Bench::start().await;
+    for (field, value, text) in [
+        ("executor", json!("shel"), "no node has the plugin dkron-executor-shel"),
+        ("executor", json!("../sh"), "unknown executor"),
+        ("processors", json!({ "fax": {} }), "no node has the plugin dkron-processor-fax"),
+        ("executor_config", json!({ "comand": "a" }), "the unknown key \"comand\""),
+        ("executor_config", json!({ "command": "a", "allowed_exitcodes": "256" }), "0 to 255"),
+    ] {
+        let mut job = job("a");
+        job[field] = value;
+        bench.post("/v1/jobs", job.to_string()).await.assert_error(400, "invalid_job", text);
+    }
+}
