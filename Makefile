@@ -12,6 +12,7 @@
 #   make transcripts                 writes the expected output of all examples anew
 #   make page                        the page of three servers, tried in Chromium
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
+#   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
 #   make alerts                      the alerts for Prometheus, tried with its own tool
 #   make api                         requests made from the API's description, to three servers
@@ -46,7 +47,7 @@ FUZZ_DIR ?= fuzz/target
 SEEDS = fuzz/found/$(T) fuzz/corpus/$(T)
 HOST := $(shell rustc -vV | sed -n 's/^host: //p')
 
-.PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes transcripts sim systemd hunt lattice mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
+.PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes test-plugins transcripts sim systemd hunt lattice mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
 
 # Offline after `cargo fetch`. Warnings are denied by flags and never by RUSTFLAGS, which would
 # replace the flags of .cargo/config.toml. Cargo.lock is the one that ships: a build that would
@@ -96,7 +97,6 @@ test-services:
 	tests/services/run.sh --features sim
 
 # Plugins of Dkron, with one that is built on HashiCorp's library. Needs Go, and the build of `test`.
-.PHONY: test-plugins
 test-plugins:
 	tests/plugins/run.sh
 

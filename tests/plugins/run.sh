@@ -13,7 +13,7 @@ dir=$(mktemp -d)
 server='' agent='' count=0
 trap 'kill $agent $server 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 
-fail() { echo "FAILED: $*"; tail -n 20 "$dir"/*.log | cut -c -300; exit 1; } >&2
+fail() { echo "FAILED: $*"; tail -n 20 "$dir"/*.log | cut -c -160; exit 1; } >&2
 api() { curl -s -m 90 "$url/v1/$1" "${@:2}"; }
 # holds JSON CONDITION
 holds() { [ "$(jq "$2" <<<"$1")" = true ] || fail "$2 in ${1:0:2000}"; count=$((count + 1)); }
@@ -69,7 +69,7 @@ check "$own {do: \"crash\"}" \
 check "$own {do: \"much\"}" '.success and .output_truncated and (.output | endswith("xend"))'
 check "$own {do: \"too-much\"}" '.reason | contains("too large")'
 check "$own {do: \"repeat\"}, processors: {files: {log_dir: \"$dir/out\"}}" '.output | contains("/out/")'
-[[ $(curl -s "$url/ui/jobs/a/edit") == *'value="own" selected'* ]] || fail "the form lacks the plugin"
+[[ $(curl -s "$url/jobs/a/edit") == *'value="own" selected'* ]] || fail "the form lacks the plugin"
 
 # A plugin is imported only when a node has it, and is found without a restart.
 holds "$(api jobs -d "$(job 'executor: "old"')")" '.error | contains("dkron-executor-old")'

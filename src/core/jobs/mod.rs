@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`job`], [`options`] | jobs as clients define them, and as the cluster stores them |
 //! | [`execution`], [`run_status`] | one attempt on one node; the result of a run |
+//! | [`exit_status`] | the line with the exit code in a failed command's stored output |
 //! | [`late_times`], [`served_times`], [`execution_totals`] | what a job remembers of its runs |
 //! | [`calendars`], [`secrets`], [`notifications`] | settings of the cluster that jobs use |
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |

@@ -19,7 +19,7 @@ use crate::schedule::{Schedule, parse_zone};
 use crate::shell::http::error::ApiError;
 use crate::shell::http::job_in_path::{find, named};
 use crate::shell::http::schedules::time;
-use crate::shell::http::{Asked, Backend};
+use crate::shell::http::{Asked, Backend, job_warnings};
 use crate::shell::job_definition::{bare, yaml};
 use crate::time::Wall;
 
@@ -51,6 +51,8 @@ struct Job {
     standing: &'static str,
     is_disabled: bool,
     is_paused: bool,
+    /// Warnings about settings without effect.
+    warnings: Vec<String>,
     schedule: String,
     words: String,
     zone: String,
@@ -154,6 +156,7 @@ pub(super) async fn show<B: Backend>(
         owner: spec.owner.to_string(),
         standing: standing(state, job),
         is_disabled: spec.disabled,
+        warnings: job_warnings::of(spec, &[]),
         is_paused: state.pauses().of_job(spec).is_some(),
         schedule: spec.schedule.clone(),
         words: schedule.map(|schedule| schedule.describe()).unwrap_or_default(),

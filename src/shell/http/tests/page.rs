@@ -9,7 +9,7 @@ const HOSTILE: &str = "<img src=x onerror=\"alert(1)\">";
 async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
     let bench = Bench::start().await;
     let more = json!({"displayname": HOSTILE, "owner": HOSTILE, "metadata": {"note": HOSTILE},
-        "schedule": "0 0 2 * * *"});
+        "schedule": "0 0 2 * * *", "executor_config": {"command": "date", HOSTILE: "x"}});
     bench.put("a", more).await;
     bench.put("b", json!({"parent_job": "a", "schedule": ""})).await;
     let id = bench.ran("a", Outcome::Failed, HOSTILE).await;
@@ -22,6 +22,7 @@ async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
         ("/jobs?owner=nobody", "0 of 2 jobs"),
         ("/jobs/a", "at 02:00 every day"),
         ("/jobs/a?at=2099-01-01T02:00", "it will be due at that time"),
+        ("/jobs/a", "is kept, but has no effect"),
         ("/jobs/a/edit", "Edit a"),
         (run.as_str(), "failed"),
         ("/new", "New job"),
