@@ -183,10 +183,7 @@ pub(super) const MORE: &[(&str, &str)] = &[
         "The default port is 9422. Agents answer /metrics only here. Everybody who can reach this \
          address can read the names of jobs.",
     ),
-    (
-        "enable-prometheus",
-        "They are dkron_job_executions_succeeded_total and dkron_job_executions_failed_total.",
-    ),
+    ("enable-prometheus", "Their names begin with dkron_job, dkron_grpc and dkron_scheduler."),
     (
         "statsd-addr",
         "host or host:port, with the default port 8125. The metrics are sent every 10 seconds; the \
