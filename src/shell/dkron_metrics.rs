@@ -108,7 +108,7 @@ impl DkronMetrics {
     }
 
     /// Returns the metrics as text for Prometheus, with the jobs for which `is_shown` holds.
-    /// `counter` is the type of counters in the format of the text. Blocks: reads the process table.
+    /// `counter` is the type of counters in the format of the text. Blocks: reads `/proc`.
     pub(super) fn text(&self, counter: &str, is_shown: impl Fn(&JobName) -> bool) -> String {
         let Some(mut recorded) = self.recorded().map(|recorded| recorded.clone()) else {
             return String::new();

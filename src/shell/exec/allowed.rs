@@ -46,8 +46,8 @@ impl Allowed {
         ))
     }
 
-    /// Checks whether jobs may use this plugin. It runs under the account of the agent and can start
-    /// any command, so a node with any restriction has to name it.
+    /// Checks whether jobs may use this plugin. It runs under the account of the agent and can
+    /// start any command, so a node with any restriction has to name it.
     ///
     /// # Errors
     /// If they may not, with the reason.

@@ -338,7 +338,7 @@ async fn what_is_no_valid_job_is_400_and_never_reaches_the_node() {
         (with("schedule", json!("TZ=x")), "invalid_job", "can't parse job schedule: "),
         (with("timezone", json!("Mars/Base")), "invalid_job", "Mars/Base"),
         (with("concurrency", json!("never")), "invalid_job", "\"allow\" or \"forbid\""),
-        (with("executor", json!("http")), "invalid_job", "http"),
+        (with("executor", json!("http")), "invalid_job", "has no \"url\""),
         (with("executor_config", json!({"command": "a", "timeout": "5"})), "invalid_job", "5"),
         (with("executor_config", json!({"command": "a", "mem_limit": "5X"})), "invalid_job", "5X"),
         (with("executor_config", json!({"command": "a > b"})), "invalid_job", "set shell to"),

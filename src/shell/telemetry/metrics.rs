@@ -159,7 +159,7 @@ impl Metrics {
         text
     }
 
-    /// Returns the metrics in version 0.0.4 of Prometheus's text format. It differs from OpenMetrics
+    /// Returns the metrics in Prometheus's text format 0.0.4. It differs from OpenMetrics
     /// in that the description of a counter has its whole name, and no line marks the end.
     pub fn into_plain_text(self) -> String {
         let plain = |metric: Metric| {

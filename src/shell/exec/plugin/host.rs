@@ -80,8 +80,8 @@ impl Running {
 }
 
 impl Host {
-    /// Starts a plugin, and makes a `call` that ends with the request to exit. The process has ended
-    /// when this returns.
+    /// Starts a plugin, and makes a `call` that ends with the request to exit. The process has
+    /// ended when this returns.
     pub(super) async fn call<T, F: Future<Output = Result<T, String>>>(
         &self,
         kind: PluginKind,
