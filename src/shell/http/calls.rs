@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use super::openapi::{Call, Param, Shape};
 use super::{
-    Api, Backend, audit, backup, cluster, events, executions, health, job_list, jobs, openapi,
-    output,
+    Api, Backend, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs,
+    openapi, output,
 };
 use super::{metrics, notifications, restore, rules, runs, schedules, secrets, tokens};
 use crate::jobs::access::Rank;
@@ -141,7 +141,7 @@ fn of_cluster<B: Backend>() -> Vec<Call<B>> {
             .asks(READY)
             .gives::<health::Health>()
             .also(Method::OPTIONS, health::show::<B>),
-        get("/debug/vars", cluster::vars::<B>, "Get the internal counters of this server")
+        get("/debug/vars", debug_vars::show::<B>, "Get the internal counters of this server")
             .gives::<Value>(),
         get("/metrics", metrics::show::<B>, "Get the metrics of this server and the cluster")
             .streams(Shape::Metrics),
@@ -203,6 +203,7 @@ fn of_everything<B: Backend>() -> Vec<Call<B>> {
         Param::flag("dry_run", "Change nothing, and report the result for each job.");
     const CATCH_UP: Param =
         Param::flag("catch_up", "Run each new job once that was due since the backup.");
+    const STRICT: Param = Param::flag("strict", "Save nothing if a job is invalid.");
     const REPORT: Param = Param::flag("report", "Answer with a report, instead of Dkron's answer.");
     vec![
         get("/v1/stats", cluster::stats::<B>, "Count successful and failed executions per day")
@@ -224,7 +225,7 @@ fn of_everything<B: Backend>() -> Vec<Call<B>> {
             "Restore a backup (role admin), or a list of jobs",
         )
         .by(Rank::Editor)
-        .asks(&[DRY, CATCH_UP, REPORT])
+        .asks(&[DRY, CATCH_UP, REPORT, STRICT])
         .takes_file()
         .gives::<restore::Answer>(),
     ]
@@ -305,12 +306,12 @@ fn of_runs<B: Backend>() -> Vec<Call<B>> {
         post("/v1/jobs/{job}", runs::run::<B>, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
-            .gives::<runs::Ended>()
+            .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         post("/v1/jobs/{job}/run", runs::run::<B>, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
-            .gives::<runs::Ended>()
+            .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         get("/v1/busy", executions::busy::<B>, "List active executions")
             .asks(&[STALE, INDEX, WAIT])

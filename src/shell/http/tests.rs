@@ -239,7 +239,7 @@ impl Bench {
     /// Runs a job and reports its start.
     async fn started(&self, name: &str) -> ExecutionId {
         let answer = self.call(Method::POST, &format!("/v1/jobs/{name}/run")).await;
-        assert_eq!(answer.status, StatusCode::ACCEPTED, "{}", answer.text);
+        assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
         let (_, id) = answer.header("location").rsplit_once('/').unwrap();
         let execution = id.parse().unwrap();
         let at = self.fake.lock().stamp();
@@ -338,7 +338,7 @@ async fn what_is_no_valid_job_is_400_and_never_reaches_the_node() {
         (with("schedule", json!("TZ=x")), "invalid_job", "can't parse job schedule: "),
         (with("timezone", json!("Mars/Base")), "invalid_job", "Mars/Base"),
         (with("concurrency", json!("never")), "invalid_job", "\"allow\" or \"forbid\""),
-        (with("executor", json!("http")), "invalid_job", "http"),
+        (with("executor", json!("http")), "invalid_job", "has no \"url\""),
         (with("executor_config", json!({"command": "a", "timeout": "5"})), "invalid_job", "5"),
         (with("executor_config", json!({"command": "a", "mem_limit": "5X"})), "invalid_job", "5X"),
         (with("executor_config", json!({"command": "a > b"})), "invalid_job", "set shell to"),
@@ -436,7 +436,7 @@ async fn a_run_is_accepted_at_once_and_names_its_execution() {
     bench.put("a", json!({})).await;
     for path in ["/v1/jobs/a", "/v1/jobs/a/run"] {
         let run = bench.call(Method::POST, path).await;
-        assert_eq!((run.status, &run.json()["name"]), (StatusCode::ACCEPTED, &json!("a")));
+        assert_eq!((run.status, &run.json()["name"]), (StatusCode::OK, &json!("a")));
         let row = bench.get(run.header("location")).await;
         assert_eq!(row.status, StatusCode::OK);
         assert_eq!(row.json()["job_name"], "a");

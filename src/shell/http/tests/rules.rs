@@ -84,7 +84,7 @@ async fn a_run_that_a_rule_forbids_says_so_and_force_starts_it() {
     refused.assert_error(409, "skipped", &text);
     let row = bench.get(refused.header("location")).await.json();
     assert_eq!((&row["outcome"], &row["trigger"]), (&json!("skipped"), &json!("manual")));
-    assert_eq!(bench.call(Method::POST, &run("?force")).await.status, StatusCode::ACCEPTED);
+    assert_eq!(bench.call(Method::POST, &run("?force")).await.status, StatusCode::OK);
 }
 
 #[tokio::test]
@@ -228,7 +228,7 @@ async fn a_saved_list_of_jobs_is_restored_with_parents_first_and_counters() {
     let refused = bench.post("/v1/restore", missing.to_string()).await;
     refused.assert_error(400, "invalid_job", "parent x of job a does not exist");
     let wrong = json!([job("a"), { "name": "b", "schedule": "soon" }]).to_string();
-    bench.post("/v1/restore", wrong).await.assert_error(400, "invalid_job", "job 2 (b)");
+    bench.post("/v1/restore?strict", wrong).await.assert_error(400, "invalid_job", "job 2 (b)");
     assert_eq!(bench.fake.writes(), writes);
 }
 
