@@ -29,7 +29,8 @@ use crate::node::config::NODE_TAGS;
 use crate::node::policy::ZoneOrigin;
 use crate::schedule::parse_go_duration;
 use crate::shell::config::{
-    AgentConfig, GOSSIP_PORT, HTTP_PORT, LogLevel, Mode, Reload, Services, TAGS_LEN_MAX,
+    AgentConfig, GOSSIP_PORT, HTTP_PORT, Integrations, LogLevel, Mode, Reload, Services,
+    TAGS_LEN_MAX,
 };
 use crate::shell::discovery;
 use crate::shell::exec::{Allowed, KeepLimits};
@@ -151,7 +152,7 @@ pub(crate) fn build(
         mode,
         config_file: settings.file.clone(),
         warnings,
-        reload,
+        reload: reload.with_integrations(integrations(&of)?),
     })
 }
 
@@ -194,6 +195,17 @@ fn services(
     let (provider, mail) = (provider::read(of)?, notify::mail(of, warnings));
     let telemetry = telemetry::read(of, around)?;
     Ok(Services { provider, mail, notify: notify::rules(of, warnings), telemetry })
+}
+
+/// Reads the settings for links, scopes and stores of secrets.
+fn integrations(of: &Of<'_>) -> Result<Integrations, ExitError> {
+    let page = |name| of.url(name, provider::PAGE_EXAMPLE);
+    let page_url = of.optional("page-url").map(|_| page("page-url")).transpose()?;
+    Ok(Integrations {
+        page_url: page_url.or_else(|| page("oidc-page").ok()),
+        oidc_scopes: of.list("oidc-scopes").to_vec(),
+        secret_stores: Arc::new(secret_stores::read(of)?),
+    })
 }
 
 /// Reads the restrictions for jobs on this node.
@@ -287,8 +299,25 @@ impl Of<'_> {
     }
 
     fn text(&self, name: &str) -> &str {
+        self.untrimmed(name).trim()
+    }
+
+    fn optional(&self, name: &str) -> Option<&str> {
+        Some(self.text(name)).filter(|text| !text.is_empty())
+    }
+
+    /// Reads a URL, and returns it with one `/` at its end.
+    fn url(&self, name: &str, example: &str) -> Result<String, ExitError> {
+        let text = self.text(name).trim_end_matches('/');
+        match ["http://", "https://"].iter().any(|scheme| text.starts_with(scheme)) {
+            true => Ok(format!("{text}/")),
+            false => Err(self.wrong_text(name, format_args!("a URL such as {example}"))),
+        }
+    }
+
+    fn untrimmed(&self, name: &str) -> &str {
         match &self.found(name).value {
-            Raw::Text(text) => text.trim(),
+            Raw::Text(text) => text,
             Raw::List(_) | Raw::Map(_) => unreachable!("{name} is a text by its kind"),
         }
     }
@@ -730,6 +759,7 @@ mod joins;
 mod networks;
 mod notify;
 mod provider;
+mod secret_stores;
 mod telemetry;
 mod trust;
 

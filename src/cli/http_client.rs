@@ -69,7 +69,7 @@ fn make() -> Result<reqwest::Client, ExitError> {
     let tls = tls::client(more.as_deref().map(Path::new));
     let tls = tls.map_err(|cause| ExitError::Environment(format!("{CA_VARIABLE}: {cause}")))?;
     let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0);
-    let client = client.tls_backend_preconfigured(tls);
+    let client = client.tls_backend_preconfigured(tls).user_agent(crate::shell::USER_AGENT);
     client
         .connect_timeout(CONNECT_TIMEOUT)
         .build()

@@ -78,6 +78,11 @@ const fn later(name: &'static str, kind: Kind, shown: Shown) -> Key {
     Key { name, alias: "", kind, default: "", standing: Standing::NotBuilt, shown, help }
 }
 
+const fn run_retry(name: &'static str, kind: Kind) -> Key {
+    let help = "Dkron setting without effect: a run is sent again until its node confirms it";
+    Key { standing: Standing::Needless, ..built(name, kind, "", help) }
+}
+
 /// All settings, in the order of `--help` and `--print-config`.
 pub(crate) const KEYS: &[Key] = &[
     built(
@@ -144,6 +149,12 @@ pub(crate) const KEYS: &[Key] = &[
         "",
         "Origin of web pages that can change jobs, such as https://cron.example.com; repeatable",
     ),
+    built(
+        "page-url",
+        Kind::Text,
+        "",
+        "URL of the web UI, for links in notifications (default: oidc-page)",
+    ),
     built("http-cert-file", Kind::Text, "", "Certificate for HTTPS (PEM)"),
     built("http-key-file", Kind::Text, "", "Private key for HTTPS (PEM)"),
     built(
@@ -196,6 +207,44 @@ pub(crate) const KEYS: &[Key] = &[
         Kind::Text,
         "",
         "Directory with secrets for jobs on this node, one file each",
+    ),
+    built("secrets-vault-addr", Kind::Text, "", "URL of HashiCorp Vault or OpenBao, for secrets"),
+    built(
+        "secrets-vault-path",
+        Kind::Text,
+        "secret/cronclave",
+        "Mount of the engine KV version 2, and the folder with the secrets",
+    ),
+    built(
+        "secrets-vault-auth",
+        Kind::Text,
+        "token",
+        "Auth method for Vault: token, approle or kubernetes",
+    ),
+    built(
+        "secrets-vault-auth-path",
+        Kind::Text,
+        "",
+        "Mount of the auth method (default: its name)",
+    ),
+    built("secrets-vault-role", Kind::Text, "", "Role ID for approle, or the role for kubernetes"),
+    secret("secrets-vault-token", Kind::Text, "Token for Vault, or the secret ID for approle"),
+    built("secrets-vault-token-file", Kind::Text, "", "File with the value of secrets-vault-token"),
+    built("secrets-vault-namespace", Kind::Text, "", "Namespace in Vault"),
+    built("secrets-vault-ca-file", Kind::Text, "", "Certificate authorities of Vault (PEM)"),
+    built("secrets-aws-manager", Kind::Text, "", "Prefix of secrets in AWS Secrets Manager"),
+    built("secrets-aws-parameters", Kind::Text, "", "Prefix of secrets in AWS Parameter Store"),
+    built(
+        "secrets-exec",
+        Kind::Text,
+        "",
+        "Command that prints a secret, whose name is added as the last argument",
+    ),
+    built(
+        "secrets-cache",
+        Kind::Duration,
+        "1m",
+        "How long answers of Vault, AWS and secrets-exec are used again",
     ),
     built(
         "output-bytes",
@@ -300,7 +349,13 @@ pub(crate) const KEYS: &[Key] = &[
         shown: Shown::Masked,
         ..built("oidc-client-secret", Kind::Text, "", "Client secret for the provider")
     },
-    built("oidc-page", Kind::Text, "", "URL at which browsers reach the web UI"),
+    built(
+        "oidc-page",
+        Kind::Text,
+        "",
+        "URL at which browsers reach the web UI (default: page-url)",
+    ),
+    built("oidc-scopes", Kind::List, "", "Scope of a sign-in, in addition to openid; repeatable"),
     built("oidc-claim", Kind::Text, "groups", "Claim with the groups of a user"),
     built(
         "oidc-role",
@@ -380,6 +435,9 @@ pub(crate) const KEYS: &[Key] = &[
         help: "Dkron setting without effect: no usage statistics are sent",
         ..built("disable-usage-stats", Kind::Switch, "", "")
     },
+    run_retry("agent-run-max-retries", Kind::Number),
+    run_retry("agent-run-retry-initial-interval", Kind::Duration),
+    run_retry("agent-run-retry-max-interval", Kind::Duration),
     Key { standing: Standing::NotBuiltNoFlag, ..later("bootstrap", Kind::Switch, Shown::Plain) },
     Key { standing: Standing::NotBuiltNoFlag, ..later("devmode", Kind::Switch, Shown::Plain) },
     Key {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{self, StatusCode};
 use bytes::Bytes;
+use ini::Ini;
 use reqsign_aws_v4::{
     Credential, DefaultCredentialProvider, IMDSv2RegionProvider, RequestSigner,
     StaticCredentialProvider,
@@ -22,6 +23,9 @@ use ring::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
+use crate::shell::backoff::Backoff;
+use crate::shell::outbound::USER_AGENT;
+use crate::shell::text_encoding::plain;
 use crate::shell::tls;
 
 /// Timeout for connecting.
@@ -29,6 +33,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for an answer.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long a call is repeated while AWS throttles it.
+const THROTTLED_MAX: Duration = Duration::from_secs(300);
+
+/// Number of attempts of a call that AWS answers with a failure of its own.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Parts of the names of the errors with which AWS throttles calls, mostly with the status 400.
+const THROTTLED: [&str; 3] = ["Throttl", "TooManyRequests", "RequestLimitExceeded"];
 
 /// Explicit settings, which replace what would be looked up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,6 +92,7 @@ impl Aws {
             .tls_backend_preconfigured(tls?)
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(TIMEOUT)
+            .user_agent(USER_AGENT)
             .build()
             .map_err(|error| error.to_string())?;
         let context = Context::new()
@@ -111,6 +125,11 @@ impl Aws {
         &self.region
     }
 
+    /// Returns a client for another region, with the same credentials.
+    pub(super) fn in_region(&self, region: &str) -> Self {
+        Self { region: region.to_owned(), ..self.clone() }
+    }
+
     /// Sends a form to a service with the older query protocol, which answers in XML.
     ///
     /// # Errors
@@ -120,14 +139,25 @@ impl Aws {
         self.post(service, kind, None, form).await
     }
 
-    /// Calls an action of a service with the JSON protocol.
+    /// Calls an action of a service with the JSON protocol. Backs off while AWS throttles it.
     ///
     /// # Errors
     /// If the service does not carry it out, with the reason.
     pub async fn ask(&self, service: &str, action: &str, call: &Value) -> Result<Value, String> {
         let kind = "application/x-amz-json-1.1";
-        let (status, text) = self.post(service, kind, Some(action), call.to_string()).await?;
-        let answer: Value = serde_json::from_str(&text).unwrap_or_default();
+        let (mut backoff, mut failures) = (Backoff::new(THROTTLED_MAX), 0);
+        let (status, answer) = loop {
+            let (status, text) = self.post(service, kind, Some(action), call.to_string()).await?;
+            let answer: Value = serde_json::from_str(&text).unwrap_or_default();
+            let error = answer["__type"].as_str().unwrap_or_default();
+            failures += usize::from(status.is_server_error());
+            let is_transient = status == StatusCode::TOO_MANY_REQUESTS
+                || THROTTLED.iter().any(|part| error.contains(part))
+                || (status.is_server_error() && failures < ATTEMPTS_MAX);
+            if !is_transient || !backoff.wait(Duration::ZERO).await {
+                break (status, answer);
+            }
+        };
         if status.is_success() {
             return Ok(answer);
         }
@@ -149,6 +179,11 @@ impl Aws {
         action: Option<&str>,
         body: String,
     ) -> Result<(StatusCode, String), String> {
+        // The region becomes a part of the host name.
+        if !self.region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+            let region = &self.region;
+            return Err(format!("region {region:?} is not valid: expected one such as eu-west-1"));
+        }
         let mut request = http::Request::post(self.address(service));
         if let Some(action) = action {
             request = request.header("x-amz-target", action);
@@ -178,11 +213,28 @@ impl Aws {
     }
 }
 
-/// Looks up the region in the environment, then in the metadata of the machine.
+/// Returns the region of the current profile in `~/.aws/config`.
+async fn profile_region(context: &Context) -> Result<Option<String>, String> {
+    let set = |name| context.env_var(name).filter(|value| !value.is_empty());
+    let path = set("AWS_CONFIG_FILE").unwrap_or_else(|| "~/.aws/config".to_owned());
+    let path = context.expand_home_dir(&path).unwrap_or(path);
+    let Ok(bytes) = context.file_read(&path).await else { return Ok(None) };
+    let file = Ini::load_from_str_noescape(&String::from_utf8_lossy(&plain(&bytes)));
+    let file = file.map_err(|error| format!("cannot read the AWS region: {path}:{error}"))?;
+    let profile = set("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
+    let mut sections = [format!("profile {profile}"), profile].into_iter();
+    let value = sections.find_map(|section| file.get_from(Some(section), "region"));
+    // A comment may follow.
+    Ok(value.and_then(|value| value.split_whitespace().next()).map(str::to_owned))
+}
+
+/// Looks up the region in the environment, in `~/.aws/config`, then in the metadata of the machine.
 async fn region(context: &Context) -> Result<String, String> {
-    let told = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter();
-    let mut told = told.filter_map(|name| std::env::var(name).ok());
-    if let Some(region) = told.find(|region| !region.is_empty()) {
+    let told = ["AWS_REGION", "AWS_DEFAULT_REGION"].map(|name| context.env_var(name));
+    if let Some(region) = told.into_iter().flatten().find(|region| !region.is_empty()) {
+        return Ok(region);
+    }
+    if let Some(region) = profile_region(context).await? {
         return Ok(region);
     }
     let missing = |why: &str| format!("no AWS region is set, and this machine reports none: {why}");
@@ -257,4 +309,33 @@ impl CryptoProvider for Ring {
 
 fn array<const N: usize>(bytes: &[u8]) -> Result<[u8; N], Error> {
     bytes.try_into().map_err(|_| Error::unexpected("a digest of another length"))
+}
+
+#[cfg(test)]
+mod tests {
+    use reqsign_core::StaticEnv;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_region_comes_from_the_environment_or_the_profile() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join(".aws")).unwrap();
+        let file = "\u{feff}[default]\r\ns3 =\r\n  a = 1\r\nregion = eu-west-1 # Ireland\r\n\
+                    [profile prod]\r\nregion=us-east-2\r\n";
+        std::fs::write(home.path().join(".aws/config"), file).unwrap();
+        for (variable, right) in [
+            (("AWS_PROFILE", ""), Some("eu-west-1")),
+            (("AWS_PROFILE", "prod"), Some("us-east-2")),
+            (("AWS_PROFILE", "other"), None),
+            (("AWS_REGION", "ap-south-1"), Some("ap-south-1")),
+        ] {
+            let envs = [variable, ("AWS_EC2_METADATA_DISABLED", "true")];
+            let envs = envs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+            let env = StaticEnv { home_dir: Some(home.path().to_owned()), envs };
+            // This context has no HTTP client.
+            let context = Context::new().with_env(env).with_file_read(Files);
+            assert_eq!(region(&context).await.ok().as_deref(), right, "{variable:?}");
+        }
+    }
 }

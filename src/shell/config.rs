@@ -26,6 +26,7 @@ use crate::jobs::notifications::Notify;
 use crate::membership::Profile;
 use crate::node::policy::ZoneOrigin;
 use crate::shell::discovery::Finder;
+use crate::shell::exec::secret_stores::SecretStores;
 use crate::shell::exec::{Allowed, KeepLimits};
 use crate::shell::exit::ExitError;
 use crate::shell::notify::MailConfig;
@@ -134,6 +135,13 @@ pub struct AgentConfig {
     pub reload: Reload,
 }
 
+impl AgentConfig {
+    /// Returns the further settings for services, as they were at the start.
+    pub(crate) fn integrations(&self) -> &Integrations {
+        &self.reload.integrations
+    }
+}
+
 /// Services outside of the cluster that a node uses.
 #[derive(Clone, Default)]
 pub struct Services {
@@ -145,6 +153,18 @@ pub struct Services {
     pub notify: Vec<(String, Arc<Notify>)>,
     /// Metrics and traces of this node.
     pub telemetry: TelemetryConfig,
+}
+
+/// Further settings for services outside of the cluster. [`Reload`] carries them, because a new
+/// field in [`Services`] would break programs that build that struct.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Integrations {
+    /// URL of the web UI for links in notifications, ending in `/`.
+    pub(crate) page_url: Option<String>,
+    /// Scopes of a sign-in. Empty to choose among those that the provider offers.
+    pub(crate) oidc_scopes: Vec<String>,
+    /// Stores for secrets that neither the node nor the cluster has.
+    pub(crate) secret_stores: Arc<SecretStores>,
 }
 
 impl fmt::Debug for Services {
@@ -181,12 +201,20 @@ pub struct Reloaded {
 
 /// Reads the configuration again. A handle that is cheap to clone.
 #[derive(Clone)]
-pub struct Reload(Arc<dyn Fn() -> Result<Reloaded, ExitError> + Send + Sync>);
+pub struct Reload {
+    read: Arc<dyn Fn() -> Result<Reloaded, ExitError> + Send + Sync>,
+    integrations: Integrations,
+}
 
 impl Reload {
     /// Returns a handle that calls `read`.
     pub fn new(read: impl Fn() -> Result<Reloaded, ExitError> + Send + Sync + 'static) -> Self {
-        Self(Arc::new(read))
+        Self { read: Arc::new(read), integrations: Integrations::default() }
+    }
+
+    /// Adds the settings that [`AgentConfig::integrations`] returns.
+    pub(crate) fn with_integrations(self, integrations: Integrations) -> Self {
+        Self { integrations, ..self }
     }
 
     /// Reads tags and log level again, and applies the level.
@@ -194,7 +222,7 @@ impl Reload {
     /// # Errors
     /// If a file or a value is wrong. In this case nothing changes.
     pub fn read(&self) -> Result<Reloaded, ExitError> {
-        (self.0)()
+        (self.read)()
     }
 }
 

@@ -25,6 +25,7 @@ mod environment;
 mod execution_notes;
 mod http;
 mod leftover_processes;
+mod lookup_program;
 mod mask;
 mod message;
 mod orphans;
@@ -32,8 +33,10 @@ mod output_files;
 mod output_tail;
 mod outputs;
 mod pod;
+mod pod_log;
 mod process;
 mod program_protocol;
+pub(crate) mod secret_stores;
 mod secrets;
 mod server_calls;
 mod sinks;
@@ -42,7 +45,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::future::pending;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use tokio::runtime::Handle;
@@ -54,16 +57,16 @@ pub use self::allowed::Allowed;
 pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
-pub(in crate::shell) use self::environment::hide_settings;
 use self::execution_notes::{Notes, Workload};
 use self::leftover_processes::Leftovers;
+pub(crate) use self::lookup_program::LookupProgram;
 use self::message::Brokers;
 pub use self::orphans::reap as reap_orphans;
-pub(in crate::shell) use self::orphans::start as start_awaited;
 pub use self::output_files::{KeepLimits, OutputFiles};
 use self::outputs::Outputs;
 pub use self::pod::Pods;
 pub use self::process::{DRAIN_TIMEOUT, KILL_GRACE};
+use self::secret_stores::SecretStores;
 use self::secrets::Known;
 pub use self::secrets::Secrets;
 use crate::dispatch::agent::{LEFT_ALONE, lost};
@@ -169,6 +172,7 @@ struct Shared {
     readers: Arc<Semaphore>,
     allowed: Allowed,
     secrets: Secrets,
+    secret_stores: OnceLock<Arc<SecretStores>>,
     has_traces: bool,
     notes: Notes,
     leftovers: Leftovers,
@@ -242,11 +246,18 @@ impl Executor {
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             allowed,
             secrets,
+            secret_stores: OnceLock::new(),
             has_traces,
             notes,
             leftovers: Leftovers::new(agent),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Adds stores for the secrets that neither node nor cluster has, before the first launch.
+    pub(crate) fn with_secret_stores(self, stores: &Arc<SecretStores>) -> Self {
+        self.shared.secret_stores.get_or_init(|| Arc::clone(stores));
+        self
     }
 
     /// Reads the output of an execution, and soon reports one [`ExecEvent::Output`].
@@ -349,13 +360,13 @@ impl Shared {
     }
 
     /// Checks whether this node may run an execution, and looks up its secrets.
-    fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
+    async fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
         if !self.has_traces {
             spec.trace = TraceId::default();
         }
         let executor = spec.executor.parse::<Kind>().map_err(|error| error.to_string())?;
         self.allowed.check_executor(executor)?;
-        let secrets = self.secrets.of(&spec)?;
+        let secrets = self.secrets.of(&spec, self.secret_stores.get_or_init(Arc::default)).await?;
         Ok(Task { executor, spec, secrets })
     }
 
@@ -462,10 +473,15 @@ async fn carry_out(
     shared: Arc<Shared>,
     spec: LaunchSpec,
     starting: Arc<()>,
-    killed: oneshot::Receiver<String>,
+    mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
     let execution = spec.execution;
-    let task = match shared.prepare(spec) {
+    let prepared = tokio::select! {
+        biased;
+        prepared = shared.prepare(spec) => prepared,
+        reason = cancelled(&mut killed) => Err(reason),
+    };
+    let task = match prepared {
         Ok(task) => task,
         Err(reason) => return failed(reason),
     };

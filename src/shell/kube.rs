@@ -7,14 +7,19 @@ use std::{env, fs};
 use reqwest::{Method, Response, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::time::timeout;
 
+use crate::shell::backoff::{Backoff, retry_after};
 use crate::shell::outbound::{Clients, tell};
 use crate::shell::tls::ClientFiles;
 
 /// Directory with the files of the pod's service account.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// Timeout for a whole answer.
+/// How long a call is repeated while Kubernetes asks for another attempt.
+const RETRIED_FOR: Duration = Duration::from_secs(300);
+
+/// Timeout for the headers of an answer, and for its body.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Client of the Kubernetes API.
@@ -57,7 +62,9 @@ impl KubeError {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(default)]
 struct Refusal {
+    reason: String,
     message: String,
 }
 
@@ -95,11 +102,35 @@ impl Kube {
         self.api.as_deref().ok_or_else(|| KubeError::Silent(text.to_owned()))
     }
 
-    /// Sends a call, and returns its answer as soon as its headers are here.
+    /// Sends a call, and returns its answer as soon as its headers are here. The call is repeated
+    /// if Kubernetes throttles it, or reports a conflict with another write, such as to a quota.
     ///
     /// # Errors
     /// If the call is rejected, or there is no answer.
     pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Response, KubeError> {
+        let mut backoff = Backoff::new(RETRIED_FOR);
+        loop {
+            let answer = self.attempt(method.clone(), path, body).await?;
+            let (status, pause) = (answer.status(), retry_after(answer.headers()));
+            if status.is_success() {
+                return Ok(answer);
+            }
+            let text = in_time(answer.bytes()).await?;
+            let Refusal { reason, message } = serde_json::from_slice(&text).unwrap_or_default();
+            let is_transient =
+                status == StatusCode::TOO_MANY_REQUESTS || reason == "Conflict" || pause.is_some();
+            if !is_transient || !backoff.wait(pause.unwrap_or_default()).await {
+                return Err(KubeError::Refused { status, reason: message });
+            }
+        }
+    }
+
+    async fn attempt(
         &self,
         method: Method,
         path: &str,
@@ -115,15 +146,7 @@ impl Kube {
         if let Some(body) = body {
             request = request.json(body);
         }
-        let silent = |error| KubeError::Silent(tell(error));
-        let answer = request.send().await.map_err(silent)?;
-        let status = answer.status();
-        if status.is_success() {
-            return Ok(answer);
-        }
-        let text = answer.bytes().await.map_err(silent)?;
-        let Refusal { message: reason } = serde_json::from_slice(&text).unwrap_or_default();
-        Err(KubeError::Refused { status, reason })
+        in_time(request.send()).await
     }
 
     /// Sends a call, and returns the whole answer.
@@ -136,14 +159,14 @@ impl Kube {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, KubeError> {
-        let whole = async {
-            let answer = self.send(method, path, body).await?;
-            let text = answer.bytes().await.map_err(|error| KubeError::Silent(tell(error)))?;
-            serde_json::from_slice(&text).map_err(|error| KubeError::Silent(error.to_string()))
-        };
-        let late = |_| KubeError::Silent(format!("no complete answer within {TIMEOUT:?}"));
-        tokio::time::timeout(TIMEOUT, whole).await.map_err(late)?
+        let text = in_time(self.send(method, path, body).await?.bytes()).await?;
+        serde_json::from_slice(&text).map_err(|error| KubeError::Silent(error.to_string()))
     }
+}
+
+async fn in_time<T>(step: impl Future<Output = reqwest::Result<T>>) -> Result<T, KubeError> {
+    let late = |_| KubeError::Silent(format!("no complete answer within {TIMEOUT:?}"));
+    timeout(TIMEOUT, step).await.map_err(late)?.map_err(|error| KubeError::Silent(tell(error)))
 }
 
 /// Returns the content of a small file without surrounding white space.

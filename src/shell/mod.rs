@@ -29,6 +29,7 @@
 //! | [`telemetry`] | metrics, traces, and the state for systemd |
 //! | **other servers** | |
 //! | `outbound` | HTTP clients for servers that jobs and settings name |
+//! | `backoff` | pauses between the attempts of a call to a busy server |
 //! | `aws` | sends signed requests to AWS |
 //! | [`kube`] | calls the Kubernetes API |
 //! | [`tls`] | TLS settings and certificate files |
@@ -43,6 +44,7 @@
 
 #[cfg(feature = "aws")]
 pub mod aws;
+mod backoff;
 pub mod client;
 pub mod config;
 pub mod counters;
@@ -72,4 +74,5 @@ pub mod tls;
 pub mod trust;
 mod url;
 
+pub(crate) use outbound::USER_AGENT;
 pub use run::run;

@@ -16,6 +16,7 @@ use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::shell::outbound::USER_AGENT;
 use crate::shell::tls;
 
 /// Timeout for an answer of the provider.
@@ -23,9 +24,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the provider's endpoints are cached.
 const KNOWN_FOR: Duration = Duration::from_secs(3_600);
-
-/// Scopes that are requested: identity, mail address and groups.
-const SCOPES: &str = "openid profile email groups";
 
 /// Settings of the OpenID Connect provider.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -95,6 +93,7 @@ struct Places {
     authorization_endpoint: String,
     token_endpoint: String,
     userinfo_endpoint: Option<String>,
+    scopes_supported: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -109,6 +108,8 @@ struct Tokens {
 pub struct Provider {
     config: ProviderConfig,
     http: Client,
+    /// Scopes from the settings. Empty to choose among those that the provider offers.
+    scopes: Vec<String>,
     places: Mutex<Option<(Instant, Places)>>,
 }
 
@@ -119,8 +120,34 @@ impl Provider {
     /// If TLS cannot be set up on this machine.
     pub fn new(config: ProviderConfig) -> Result<Self, String> {
         let http = Client::builder().tls_backend_preconfigured(tls::client(None)?);
-        let http = http.timeout(TIMEOUT).build().map_err(|error| error.to_string())?;
-        Ok(Self { config, http, places: Mutex::default() })
+        let http = http
+            .timeout(TIMEOUT)
+            .user_agent(USER_AGENT)
+            .build()
+            .map_err(|error| error.to_string())?;
+        Ok(Self { config, http, scopes: Vec::new(), places: Mutex::default() })
+    }
+
+    /// Sets the scopes that are requested in addition to `openid`.
+    pub(super) fn with_scopes(self, scopes: Vec<String>) -> Self {
+        Self { scopes, ..self }
+    }
+
+    /// Returns the scopes of a sign-in. Many providers reject a scope that they do not know.
+    fn scope(&self, offered: Option<&[String]>) -> String {
+        let is_offered = |scope: &&str| match offered {
+            Some(offered) => offered.iter().any(|it| it == scope),
+            None => ["profile", "email"].contains(scope),
+        };
+        let useful = ["profile", "email", "groups", &self.config.claim].into_iter();
+        let useful = useful.filter(|scope| self.scopes.is_empty() && is_offered(scope));
+        let mut all = vec!["openid"];
+        for scope in useful.chain(self.scopes.iter().flat_map(|it| it.split_whitespace())) {
+            if !all.contains(&scope) {
+                all.push(scope);
+            }
+        }
+        all.join(" ")
     }
 
     /// Returns the name that users know: the host of the provider.
@@ -158,7 +185,7 @@ impl Provider {
             ("response_type", "code"),
             ("client_id", &self.config.client_id),
             ("redirect_uri", &self.back()),
-            ("scope", SCOPES),
+            ("scope", &self.scope(places.scopes_supported.as_deref())),
             ("state", &trip.state),
             ("nonce", &trip.nonce),
             ("code_challenge", &challenge),
@@ -232,7 +259,19 @@ impl Provider {
         let names = ["email", "preferred_username", "sub"].into_iter();
         let mut names = names.filter(|key| *key != "email" || !is_doubted);
         let name = names.find_map(|key| claims[key].as_str()).unwrap_or_default();
-        let groups: Vec<&str> = match &claims[&self.config.claim] {
+        let claim = &self.config.claim;
+        let is_left_out = claims[claim].is_null() && !claims["_claim_names"][claim].is_null();
+        // Without the groups, a later `*` could give the user another role than the intended one.
+        if is_left_out && self.config.roles.first().is_some_and(|(group, _)| group != "*") {
+            let reason = format!(
+                "{} left out the {claim} of {name}, as Entra ID does above 200 groups: have it \
+                 send only the groups of this application, or use app roles with oidc-claim: roles",
+                self.name()
+            );
+            tracing::warn!(reason, "rejected a sign-in");
+            return Err(fail(reason));
+        }
+        let groups: Vec<&str> = match &claims[claim] {
             Value::Array(groups) => groups.iter().filter_map(Value::as_str).collect(),
             Value::String(groups) => groups.split([',', ' ']).collect(),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => Vec::new(),
@@ -320,6 +359,7 @@ mod tests {
             authorization_endpoint: String::new(),
             token_endpoint: String::new(),
             userinfo_endpoint: None,
+            scopes_supported: None,
         };
         let good = json!({ "iss": places.issuer, "aud": ["cron"], "exp": 99_999_999_999_i64,
                            "nonce": trip.nonce, "sub": "7" });
@@ -356,6 +396,39 @@ mod tests {
         provider.config.roles.pop();
         let refused = role(&provider, json!([])).unwrap_err().0;
         assert!(refused.contains("ada@example.com has no access"), "{refused}");
+    }
+
+    #[tokio::test]
+    async fn only_scopes_that_the_provider_offers_are_requested() {
+        for (offered, set, right) in [
+            (json!(["openid", "email", "profile", "offline_access"]), None, "openid+profile+email"),
+            (json!(["openid", "groups", "email"]), None, "openid+email+groups"),
+            (Value::Null, None, "openid+profile+email"),
+            (json!(["openid", "email"]), Some("teams openid"), "openid+teams"),
+        ] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let places = json!({ "issuer": url, "authorization_endpoint": url,
+                                 "token_endpoint": url, "scopes_supported": offered });
+            let answer = |headers: axum::http::HeaderMap| async move {
+                assert_eq!(headers["user-agent"], USER_AGENT);
+                axum::Json(places)
+            };
+            tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+            let mut provider = provider().with_scopes(set.into_iter().map(str::to_owned).collect());
+            provider.config.issuer = url;
+            let way = provider.way(&Trip::begin()).await.unwrap();
+            assert!(way.contains(&format!("&scope={right}&")), "{way}");
+        }
+    }
+
+    #[test]
+    fn a_user_with_too_many_groups_gets_the_reason_or_an_app_role() {
+        let mut provider = provider();
+        let claims = json!({ "sub": "7", "_claim_names": { "groups": "src1" }, "roles": ["ops"] });
+        assert!(provider.person(&claims).unwrap_err().0.contains("left out the groups of 7"));
+        provider.config.claim = "roles".to_owned();
+        assert_eq!(provider.person(&claims).unwrap().role, "operator");
     }
 
     #[test]

@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
-use reqwest::Client;
+use reqwest::header::CONTENT_LENGTH;
+use reqwest::{Client, Method, RequestBuilder, Response};
 use tokio::task::spawn_blocking;
 
 use crate::shell::tls::{self, ClientFiles};
@@ -24,8 +25,11 @@ const IDLE_PER_HOST_MAX: usize = 32;
 /// Number of clients with different certificates or authorities that are kept.
 const CLIENTS_MAX: usize = 100;
 
-/// User agent of requests.
-const NAME: &str = concat!("cronclave/", env!("CARGO_PKG_VERSION"));
+/// Size of an answer that is read into memory. Vault stores no larger entries by default.
+const BODY_LEN_MAX: usize = 2 << 20;
+
+/// User agent of all requests. Discord, GitHub and many firewalls reject requests without one.
+pub(crate) const USER_AGENT: &str = concat!("cronclave/", env!("CARGO_PKG_VERSION"));
 
 /// HTTP clients by their certificate files and the times of their last change. The one that was
 /// used last is at the end.
@@ -67,13 +71,38 @@ impl Clients {
 fn make(files: &ClientFiles) -> Result<Client, String> {
     let client = Client::builder()
         .tls_backend_preconfigured(tls::client_of(files)?)
-        .user_agent(NAME)
+        .user_agent(USER_AGENT)
         // As in Dkron, no proxy is used: the job says what to connect to.
         .no_proxy()
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_idle_timeout(IDLE_MAX)
         .pool_max_idle_per_host(IDLE_PER_HOST_MAX);
     client.build().map_err(|error| error.to_string())
+}
+
+/// Adds a body to a request. Methods that expect one also state the length of an empty body, since
+/// some servers answer 411 without it.
+pub(super) fn with_body(request: RequestBuilder, method: &Method, body: &str) -> RequestBuilder {
+    if !body.is_empty() {
+        request.body(body.to_owned())
+    } else if [Method::POST, Method::PUT, Method::PATCH].contains(method) {
+        // This replaces a length among the headers of the job.
+        request.headers([(CONTENT_LENGTH, 0.into())].into_iter().collect())
+    } else {
+        request
+    }
+}
+
+/// Reads the body of an answer, up to [`BODY_LEN_MAX`] bytes.
+pub(super) async fn body(mut answer: Response) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = answer.chunk().await.map_err(tell)? {
+        bytes.extend_from_slice(&chunk);
+        if bytes.len() > BODY_LEN_MAX {
+            return Err(format!("the answer is larger than {} MiB", BODY_LEN_MAX >> 20));
+        }
+    }
+    Ok(bytes)
 }
 
 /// Describes why there is no answer, without the address, which may contain a secret.

@@ -249,6 +249,8 @@ fn http_config(
     notifier: Notifier,
 ) -> Result<HttpConfig, ExitError> {
     let provider = config.services.provider.clone().map(Provider::new).transpose();
+    let scopes = config.integrations().oidc_scopes.clone();
+    let scoped = |provider: Provider| Arc::new(provider.with_scopes(scopes));
     let Observed { feed, counters, resources, .. } = observed.clone();
     Ok(HttpConfig {
         counters,
@@ -258,7 +260,7 @@ fn http_config(
         auth,
         vault,
         notifier: Some(notifier),
-        provider: provider.map_err(ExitError::Environment)?.map(Arc::new),
+        provider: provider.map_err(ExitError::Environment)?.map(scoped),
         has_dkron_names: config.services.telemetry.has_dkron_names,
         ..HttpConfig::new(config.node_name.clone())
     })
@@ -274,7 +276,8 @@ fn notifier(
 ) -> Result<Notifier, ExitError> {
     let (name, mail) = (config.node_name.clone(), config.services.mail.clone());
     let notifier = Notifier::new(name, mail, vault, node, answers, workers.clone());
-    notifier.map_err(ExitError::Environment)
+    let more = config.integrations().clone();
+    Ok(notifier.map_err(ExitError::Environment)?.with(more.page_url, more.secret_stores))
 }
 
 /// Opens the keys and certificates with which this node proves its identity to its peers.
@@ -331,6 +334,7 @@ async fn executor(
 ) -> Executor {
     let kept = OutputFiles::open(data.path().join(OUTPUTS_DIR), config.outputs);
     let executor = Executor::keeping(events, workers.clone(), terms, kept);
+    let executor = executor.with_secret_stores(&config.integrations().secret_stores);
     if data.boot() == FIRST_BOOT {
         executor.end_unknown().await;
     }

@@ -2,6 +2,8 @@
 //! for OpenTelemetry (`traces`), and its state for systemd ([`systemd`]).
 
 mod metrics;
+#[cfg(feature = "grpc")]
+mod otlp;
 pub mod statsd;
 pub mod systemd;
 #[cfg(feature = "grpc")]

@@ -67,10 +67,15 @@ class Logs(http.server.BaseHTTPRequestHandler):
         self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
         child = next(child for uid, child in RUNS.items() if NAMES[uid] == name)
+        is_line_start = True
         with open(f"{DIR}/{name}", "rb") as output:
             while True:
                 has_ended = child.poll() is not None
-                if new := output.read(65536):
+                if new := output.readline():
+                    if is_line_start and "timestamps=true" in self.path:
+                        # All lines are in one second, so sinceTime leaves none out.
+                        new = b"2026-01-01T00:00:00.%09dZ %s" % (output.tell() - len(new), new)
+                    is_line_start = new.endswith(b"\n")
                     self.wfile.write(b"%x\r\n%s\r\n" % (len(new), new))
                     self.wfile.flush()
                 elif has_ended:

@@ -10,6 +10,7 @@ mod disks;
 mod dkron;
 mod forming;
 mod golden;
+mod integrations;
 mod kills;
 mod leftovers;
 mod lives;

@@ -99,9 +99,17 @@ fn attribute<'a>(span: &'a Value, name: &str) -> &'a Value {
 #[test]
 #[ignore = "needs a server: make test-services"]
 fn runs_are_told_as_traces() {
-    let place = std::env::var("CRONCLAVE_TEST_OTLP").expect("make test-services sets it");
+    let http =
+        std::thread::spawn(|| check_traces("CRONCLAVE_TEST_OTLP_HTTP", "http", "/v1/traces"));
+    check_traces("CRONCLAVE_TEST_OTLP", "grpc", "");
+    http.join().unwrap();
+}
+
+#[cfg(test)]
+fn check_traces(variable: &str, protocol: &str, path: &str) {
+    let place = std::env::var(variable).expect("make test-services sets it");
     let (file, port) = place.rsplit_once(':').unwrap();
-    let endpoint = format!("http://127.0.0.1:{port}");
+    let endpoint = format!("http://127.0.0.1:{port}{path}");
     let cluster = Cluster::start_with(1, 0, &["--otel-endpoint", &endpoint]);
     let command = "echo $TRACEPARENT; exit 3";
     cluster.put_job(
@@ -113,7 +121,7 @@ fn runs_are_told_as_traces() {
     let mut spans: Vec<Value> = wait("the call and both attempts to be told", || {
         let lines = fs::read_to_string(file).ok()?;
         let told = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        let spans = told.flat_map(|it| {
+        let spans = told.filter(|it| it["protocol"] == protocol).flat_map(|it| {
             let spans = it["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().cloned();
             spans.unwrap_or_default()
         });

@@ -1,6 +1,6 @@
-"""A mail server for those who say the password over TLS: mail_server.py PORT DIRECTORY CERTIFICATES.
+"""A mail server: mail_server.py PORT DIRECTORY CERTIFICATES PLAIN_PORT. The first port demands TLS and a password.
 
-Each letter becomes a file in the directory."""
+Letters are appended to a file for each recipient. `unknown` is rejected, `full` is always deferred, `grey` once."""
 
 import os
 import signal
@@ -14,11 +14,25 @@ PORT, DIRECTORY, CERTIFICATES = int(sys.argv[1]), sys.argv[2], sys.argv[3]
 
 
 class Letters:
+    is_grey = True
+
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        with open(os.path.join(DIRECTORY, "recipients"), "a") as recipients:
+            print(address, file=recipients)
+        if address.startswith("unknown@"):
+            return "550 5.1.1 No such user"
+        if address.startswith("full@"):
+            return "452 4.2.2 Mailbox full"
+        if address.startswith("grey@") and self.is_grey:
+            self.is_grey = False
+            return "450 4.2.0 Greylisted"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
     async def handle_DATA(self, server, session, envelope):
-        name = os.path.join(DIRECTORY, envelope.rcpt_tos[0])
-        with open(name + ".part", "wb") as letter:
-            letter.write(envelope.content)
-        os.rename(name + ".part", name)
+        for address in envelope.rcpt_tos:
+            with open(os.path.join(DIRECTORY, address), "ab") as letters:
+                letters.write(envelope.content)
         return "250 OK"
 
 
@@ -37,4 +51,5 @@ Controller(
     tls_context=context,
     require_starttls=True,
 ).start()
+Controller(Letters(), hostname="127.0.0.1", port=int(sys.argv[4])).start()
 signal.pause()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::cli::agent_config::Of;
 use crate::jobs::notifications::{Notify, Occasion};
-use crate::shell::notify::{MailConfig, check};
+use crate::shell::notify::{MailConfig, check, check_template};
 
 /// Reads the settings of the mail server, if there is one. As in Dkron, wrong settings do not keep
 /// a node from starting: they cause a warning, and no mail is sent.
@@ -23,6 +23,11 @@ pub(super) fn mail(of: &Of<'_>, warnings: &mut Vec<String>) -> Option<MailConfig
             return None;
         }
     };
+    let mut payload = text("mail-payload");
+    if let Err(cause) = check_template(&payload) {
+        warnings.push(format!("mail-payload is ignored: invalid template: {cause}"));
+        payload.clear();
+    }
     let from = [text("mail-from"), text("mail-username")].into_iter().find(|it| it.contains('@'));
     Some(MailConfig {
         host: text("mail-host"),
@@ -31,8 +36,8 @@ pub(super) fn mail(of: &Of<'_>, warnings: &mut Vec<String>) -> Option<MailConfig
         username: text("mail-username"),
         password: text("mail-password"),
         from: from.unwrap_or_else(|| "cronclave@localhost".to_owned()),
-        prefix: text("mail-subject-prefix"),
-        payload: text("mail-payload"),
+        prefix: of.untrimmed("mail-subject-prefix").to_owned(),
+        payload,
     })
 }
 
@@ -64,6 +69,8 @@ pub(super) fn rules(of: &Of<'_>, warnings: &mut Vec<String>) -> Vec<(String, Arc
         let settings = settings.into_iter().filter(|(_, text)| !text.trim().is_empty());
         let settings = settings.map(|(key, text)| (key.to_owned(), text)).collect();
         if let Err(cause) = check(channel, &settings) {
+            let payload = format!("template in {}", name.replace("endpoint", "payload"));
+            let cause = cause.replace("template in body", &payload);
             warnings.push(format!("{name} sends no notifications: {cause}"));
             continue;
         }

@@ -4,17 +4,18 @@ use crate::cli::agent_config::Of;
 use crate::shell::exit::ExitError;
 use crate::shell::oidc::ProviderConfig;
 
+/// URL of a web UI, for error messages.
+pub(super) const PAGE_EXAMPLE: &str = "https://cron.example.com/";
+
 /// Reads the settings `oidc-*`.
 pub(super) fn read(of: &Of<'_>) -> Result<Option<ProviderConfig>, ExitError> {
     let issuer = of.text("oidc-issuer");
     if issuer.is_empty() {
         return Ok(None);
     }
-    for name in ["oidc-issuer", "oidc-page"] {
-        if !["http://", "https://"].iter().any(|scheme| of.text(name).starts_with(scheme)) {
-            return Err(of.wrong_text(name, "a URL such as https://cron.example.com/"));
-        }
-    }
+    of.url("oidc-issuer", "https://id.example.com")?;
+    let page = ["oidc-page", "page-url"].into_iter().find(|name| of.optional(name).is_some());
+    let page = of.url(page.unwrap_or("oidc-page"), PAGE_EXAMPLE)?;
     if of.text("oidc-client-id").is_empty() {
         return Err(
             of.wrong_text("oidc-client-id", "the client id that is registered with the provider")
@@ -36,7 +37,7 @@ pub(super) fn read(of: &Of<'_>) -> Result<Option<ProviderConfig>, ExitError> {
         issuer: issuer.to_owned(),
         client_id: of.text("oidc-client-id").to_owned(),
         client_secret: of.text("oidc-client-secret").to_owned(),
-        page: format!("{}/", of.text("oidc-page").trim_end_matches('/')),
+        page,
         claim: of.text("oidc-claim").to_owned(),
         roles,
     }))

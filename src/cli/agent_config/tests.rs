@@ -588,3 +588,32 @@ fn how_much_history_is_kept_is_said_in_rows_bytes_and_time() {
     let age = Duration::from_secs(36 * 3_600);
     assert_eq!(history, Limits { rows_per_job: 7, bytes: 64 << 20, age });
 }
+
+#[test]
+fn wrong_templates_are_reported_and_the_retry_settings_of_dkron_are_accepted() {
+    let file = "mail-host: mx\nmail-payload: '{{.Nope}}'\nwebhook-endpoint: http://a\n\
+                webhook-payload: '{{.StartTime.Format}}'\nagent-run-max-retries: 5\n\
+                agent-run-retry-initial-interval: 2s\nagent-run-retry-max-interval: 9s\n";
+    let warnings = bench().server().file("dkron.yml", file).config().warnings;
+    let [mail, hook] = warnings.as_slice() else { panic!("{warnings:?}") };
+    assert!(mail.contains("mail-payload") && mail.contains("Nope"), "{mail}");
+    assert!(hook.contains("webhook-payload") && hook.contains("Format"), "{hook}");
+}
+
+#[test]
+fn incomplete_settings_of_integrations_are_named() {
+    let vault = || bench().flag("secrets-vault-addr", "https://vault.example");
+    for (bench, name) in [
+        (vault(), "secrets-vault-token:"),
+        (vault().flag("secrets-vault-auth", "AppRole"), "secrets-vault-role:"),
+        (vault().flag("secrets-vault-auth", "ldap"), "secrets-vault-auth:"),
+        (bench().flag("secrets-vault-token", "t"), "secrets-vault-addr:"),
+        (bench().flag("secrets-exec", "pass show | head"), "secrets-exec:"),
+        (bench().flag("page-url", "cron.example"), "page-url:"),
+    ] {
+        let error = bench.server().usage();
+        assert!(error.starts_with(name), "{error}");
+    }
+    let config = bench().server().flag("oidc-page", "https://cron.example").config();
+    assert_eq!(config.integrations().page_url.as_deref(), Some("https://cron.example/"));
+}

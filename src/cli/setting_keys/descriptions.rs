@@ -48,6 +48,7 @@ pub(super) const MORE: &[(&str, &str)] = &[
         "Scheme and host, without a path. The web UI of this server needs no entry, except \
          behind a proxy that changes the header Host.",
     ),
+    ("page-url", "Such as https://cron.example.com/. Set it on all servers."),
     ("http-cert-file", "Needs http-key-file. Read again on SIGHUP."),
     ("http-key-file", "Needs http-cert-file. Read again on SIGHUP."),
     ("http-open", "Everybody who can reach http-addr can then run any command."),
@@ -86,6 +87,33 @@ pub(super) const MORE: &[(&str, &str)] = &[
         "The name of a file is the name of the secret. These secrets replace secrets of the \
          cluster with the same name.",
     ),
+    ("secrets-vault-addr", "See security.md."),
+    (
+        "secrets-vault-path",
+        "If the mount has a slash, or a folder is named data, write the path of the API: \
+         team/kv/data/cronclave.",
+    ),
+    (
+        "secrets-vault-auth",
+        "With approle and kubernetes, the node logs in again when its token has expired.",
+    ),
+    ("secrets-vault-auth-path", "For approle and kubernetes."),
+    ("secrets-vault-role", "Required with these methods."),
+    ("secrets-vault-token", "A token is not renewed."),
+    (
+        "secrets-vault-token-file",
+        "Read for each use. For kubernetes, the default is the token of the pod's service \
+         account.",
+    ),
+    ("secrets-vault-namespace", "For the login and the secrets."),
+    ("secrets-vault-ca-file", "Without it, those of the machine are used."),
+    ("secrets-aws-manager", "Such as cronclave/."),
+    ("secrets-aws-parameters", "Such as /cronclave/."),
+    (
+        "secrets-exec",
+        "It runs without a shell, for up to 20 seconds, and has to print less than 64 KiB.",
+    ),
+    ("secrets-cache", "With 0s, each run asks. Errors are not cached."),
     ("output-bytes", "0 to 1TiB. The oldest are deleted first."),
     ("output-age", "At least 1s."),
     (
@@ -133,6 +161,11 @@ pub(super) const MORE: &[(&str, &str)] = &[
         "oidc-page",
         "Such as https://cron.example.com/. The provider has to allow `login/back` below it as a \
          redirect URL.",
+    ),
+    (
+        "oidc-scopes",
+        "Without it: profile, email, groups and the name in oidc-claim, as far as the provider \
+         offers them.",
     ),
     ("oidc-claim", "The claim can be a string or a list of strings."),
     ("oidc-role", "The first matching entry counts. Users without one are rejected."),
@@ -196,8 +229,7 @@ pub(super) const MORE: &[(&str, &str)] = &[
     ("dog-statsd-tags", "For dog-statsd-addr."),
     (
         "otel-endpoint",
-        "OTLP over gRPC: host:port uses TLS, http://host:port does not. \
-         OTEL_EXPORTER_OTLP_INSECURE, OTEL_EXPORTER_OTLP_HEADERS and OTEL_SERVICE_NAME have their \
-         usual meaning. Jobs on a node with this setting get TRACEPARENT in their environment.",
+        "host:port uses TLS, http://host:port does not. See operating.md for the protocol and \
+         headers. Jobs on a node with this setting get TRACEPARENT in their environment.",
     ),
 ];

@@ -1,59 +1,23 @@
 //! Runs a program that prints the addresses of nodes: [`Program`].
 
 use std::net::SocketAddr;
-use std::process::Stdio;
 
-use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::process::Command;
-
-use crate::executors::command_words;
-use crate::executors::command_words::Words;
-use crate::shell::exec::{hide_settings, start_awaited};
+use crate::shell::exec::LookupProgram;
 use crate::shell::net;
-
-/// Number of bytes of the program's output that are read.
-const OUTPUT_LEN_MAX: usize = 64 * 1024;
 
 /// The program and its arguments.
 #[derive(Clone, Debug)]
-pub(super) struct Program(Vec<String>);
+pub(super) struct Program(LookupProgram);
 
 impl Program {
     pub(super) fn new(command: &str) -> Result<Self, String> {
-        let Words { words, operator } = command_words::split(command)
-            .map_err(|error| format!("a command that can be split into words: {error}"))?;
-        if let Some(operator) = operator {
-            let text = "a program and its arguments, or exec=sh -c '...'";
-            return Err(format!(
-                "{text}: the command runs without a shell, which {operator:?} would need"
-            ));
-        }
-        match words.first().is_none_or(String::is_empty) {
-            true => Err("exec= and a program with its arguments".to_owned()),
-            false => Ok(Self(words)),
-        }
+        LookupProgram::new(command).map(Self).map_err(|right| format!("exec= and {right}"))
     }
 
     /// Runs the program, and returns the addresses that it prints. The default port is `port`.
     pub(super) async fn find(&self, port: u16) -> Result<Vec<SocketAddr>, String> {
-        let Self(words) = self;
-        let mut command = Command::new(&words[0]);
-        hide_settings(&mut command);
-        command.args(&words[1..]).kill_on_drop(true);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let started = start_awaited(&mut command);
-        let (mut child, _awaited) =
-            started.map_err(|error| format!("cannot run the program: {error}"))?;
-        let (found, complaint) = (read(child.stdout.take()), read(child.stderr.take()));
-        let (found, complaint, status) = tokio::join!(found, complaint, child.wait());
-        if found.len() >= OUTPUT_LEN_MAX {
-            return Err(format!("the program printed more than {} KiB", OUTPUT_LEN_MAX / 1024));
-        }
-        let status = status.map_err(|error| error.to_string())?;
-        if !status.success() {
-            let reason = complaint.lines().rfind(|line| !line.trim().is_empty());
-            return Err(format!("{status}: {}", reason.unwrap_or("no reason given")));
-        }
+        let found = self.0.output(&[]).await?;
+        let found = String::from_utf8_lossy(&found);
         let (mut addrs, mut unknown) = (Vec::new(), None);
         let names = found.split(|c: char| c.is_whitespace() || c == ',');
         for name in names.filter(|name| !name.is_empty()) {
@@ -67,17 +31,6 @@ impl Program {
             false => Ok(addrs),
         }
     }
-}
-
-/// Reads the output up to [`OUTPUT_LEN_MAX`] bytes. After that, the program gets an error when it
-/// writes.
-async fn read(from: Option<impl AsyncRead + Unpin>) -> String {
-    let mut bytes = Vec::new();
-    if let Some(from) = from {
-        // Output before a read error still counts.
-        let _ = from.take(OUTPUT_LEN_MAX as u64).read_to_end(&mut bytes).await;
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]

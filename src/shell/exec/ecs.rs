@@ -42,6 +42,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(150);
 /// How long the last lines may take to arrive after the end of a task.
 const LAST_LINES: Duration = Duration::from_secs(5);
 
+/// Number of empty pages of a log after which reading pauses until the next query of the task.
+const EMPTY_PAGES_MAX: usize = 100;
+
 /// Number of task definitions that are remembered.
 const DEFINITIONS_MAX: usize = 1_000;
 
@@ -258,6 +261,8 @@ struct Run {
     container: String,
     /// Log group and log stream of that container.
     log: Option<(String, String)>,
+    /// Client for the region of the log group.
+    logs: Aws,
 }
 
 impl Run {
@@ -304,7 +309,9 @@ impl Run {
         let log = log(definition, settings.log_group.as_deref(), &container, arn);
         let (cluster, arn) = (settings.cluster.clone(), arn.to_owned());
         notes.note_soon(task.spec.execution, thing(Some(arn.clone()))).await;
-        Ok(Self { aws, cluster, arn, container, log })
+        let region = definition["logConfiguration"]["options"]["awslogs-region"].as_str();
+        let logs = aws.in_region(region.unwrap_or(aws.region()));
+        Ok(Self { aws, cluster, arn, container, log, logs })
     }
 
     async fn to_its_end(&self, written: &Written<'_>) -> Result<RunResult, String> {
@@ -339,12 +346,13 @@ impl Run {
     /// Copies the new output of the container.
     async fn read(&self, next: &mut Option<String>, written: &Written<'_>) {
         let Some((group, stream)) = &self.log else { return };
-        loop {
+        let mut empty_pages = 0;
+        while empty_pages < EMPTY_PAGES_MAX {
             let call = json!({
                 "logGroupName": group, "logStreamName": stream,
                 "startFromHead": true, "nextToken": next,
             });
-            let answer = match self.aws.ask("logs", "Logs_20140328.GetLogEvents", &call).await {
+            let answer = match self.logs.ask("logs", "Logs_20140328.GetLogEvents", &call).await {
                 Ok(answer) => answer,
                 // There is no log stream before the first line.
                 Err(error) => return tracing::debug!(stream, error, "no log stream yet"),
@@ -354,9 +362,11 @@ impl Run {
                 let line = event["message"].as_str().unwrap_or_default();
                 written.push(format!("{line}\n").as_bytes()).await;
             }
-            *next = answer["nextForwardToken"].as_str().map(str::to_owned).or(next.take());
-            if events.is_empty() {
-                return;
+            empty_pages += usize::from(events.is_empty());
+            // Any page can be empty. At the end, AWS returns the token that it was given.
+            match answer["nextForwardToken"].as_str() {
+                Some(token) if next.as_deref() != Some(token) => *next = Some(token.to_owned()),
+                Some(_) | None => return,
             }
         }
     }

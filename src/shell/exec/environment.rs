@@ -25,10 +25,11 @@ const FOR_PROGRAMS: [&str; 2] = ["CRONCLAVE_ADDR", "CRONCLAVE_CA_FILE"];
 
 /// Variables with other names that are only for the agent: those of its systemd service, and its
 /// settings for traces, whose headers contain a key.
-const FOR_AGENTS: [&str; 6] = [
+const FOR_AGENTS: [&str; 7] = [
     "NOTIFY_SOCKET",
     "OTEL_EXPORTER_OTLP_HEADERS",
     "OTEL_EXPORTER_OTLP_INSECURE",
+    "OTEL_EXPORTER_OTLP_TRACES_HEADERS",
     "OTEL_SERVICE_NAME",
     "WATCHDOG_PID",
     "WATCHDOG_USEC",

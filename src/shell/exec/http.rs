@@ -11,7 +11,7 @@ use super::server_calls::{Written, within};
 use super::{Task, failed};
 use crate::executors::HttpSettings;
 use crate::jobs::execution::RunResult;
-use crate::shell::outbound::{Clients, tell};
+use crate::shell::outbound::{Clients, tell, with_body};
 use crate::shell::tls::ClientFiles;
 
 /// Size of the part of an answer, from its beginning, in which a pattern is searched.
@@ -58,13 +58,11 @@ pub(super) async fn carry_out(
 async fn talk(client: &Client, settings: &HttpSettings, to: &Written<'_>) -> Result<(), String> {
     let method = Method::from_bytes(settings.method.as_bytes());
     let method = method.map_err(|error| format!("method {}: {error}", settings.method))?;
-    let mut request = client.request(method, &settings.url);
+    let mut request = client.request(method.clone(), &settings.url);
     for (name, value) in &settings.headers {
         request = request.header(name, value);
     }
-    if !settings.body.is_empty() {
-        request = request.body(settings.body.clone());
-    }
+    let request = with_body(request, &method, &settings.body);
     if settings.is_verbose {
         to.push(shown_request(settings).as_bytes()).await;
     }

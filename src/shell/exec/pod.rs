@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
+use super::pod_log::PodLog;
 use super::server_calls::{SILENCE_MAX, Written, exited, mark, may_go_on, stop};
 use super::{Task, failed};
 use crate::executors::PodSettings;
@@ -48,6 +49,10 @@ const LAST_LINES: Duration = Duration::from_secs(10);
 
 /// Pause before an interrupted output is requested again.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// Time without output after which the log is requested again. Some kubelets keep following the old
+/// file after a rotation.
+const QUIET_MAX: Duration = Duration::from_secs(30);
 
 /// Number of attempts to create a pod.
 const STARTS_MAX: usize = 3;
@@ -232,7 +237,9 @@ impl<'a> Run<'a> {
             match pods.kube.ask(Method::POST, &path, Some(&settings.pod)).await {
                 Ok(_) => break,
                 // An earlier call has succeeded, although its answer was lost.
-                Err(KubeError::Refused { status: StatusCode::CONFLICT, .. }) if attempt > 1 => {
+                Err(KubeError::Refused { status: StatusCode::CONFLICT, reason })
+                    if reason.ends_with("already exists") =>
+                {
                     break;
                 }
                 Err(error) if error.is_passing() && attempt < STARTS_MAX => {
@@ -313,23 +320,16 @@ impl<'a> Run<'a> {
             let mut ended = ended.clone();
             async move { drop(ended.wait_for(|ended| *ended).await) }
         };
-        let mut taken = 0;
+        let mut log = PodLog::default();
         let whole = async {
             loop {
-                // A dead connection must not hold this up after the container has ended.
-                let stuck = async {
-                    has_ended().await;
-                    sleep(PAUSE).await;
-                    Err(KubeError::Silent("no new output".to_owned()))
-                };
-                let copied = tokio::select! {
-                    copied = self.follow(&mut taken, written) => copied,
-                    stuck = stuck => stuck,
-                };
+                // Only a stream that begins after the end is sure to read the last log file.
+                let is_last = *ended.borrow();
+                let copied = self.follow(&mut log, written, ended.clone()).await;
                 broke_off.notify_one();
                 match copied {
-                    Ok(()) if timeout(PAUSE, has_ended()).await.is_ok() => return,
-                    Ok(()) => {}
+                    Ok(()) if is_last => return,
+                    Ok(()) => timeout(PAUSE, has_ended()).await.unwrap_or_default(),
                     Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => return,
                     Err(error) => {
                         tracing::debug!(
@@ -355,20 +355,30 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Copies the output of the container after the first `taken` bytes, until it ends.
-    async fn follow(&self, taken: &mut usize, written: &Written<'_>) -> Result<(), KubeError> {
-        let place = place(&self.namespace, &self.name);
-        let path = format!("{place}/log?follow=true&container={}", escape(&self.container));
-        let mut log = self.pods.kube.send(Method::GET, &path, None).await?;
-        let mut known = *taken;
-        let broken = |error| KubeError::Silent(tell(error));
-        while let Some(bytes) = log.chunk().await.map_err(broken)? {
-            let new = &bytes[known.min(bytes.len())..];
-            known -= bytes.len() - new.len();
-            *taken += new.len();
-            written.push(new).await;
+    /// Copies the output of the container from the position `log`, until the stream ends.
+    async fn follow(
+        &self,
+        log: &mut PodLog,
+        written: &Written<'_>,
+        mut ended: watch::Receiver<bool>,
+    ) -> Result<(), KubeError> {
+        let (place, container) = (place(&self.namespace, &self.name), escape(&self.container));
+        let path = format!("{place}/log?follow=true&container={container}&{}", log.resume());
+        let mut stream = self.pods.kube.send(Method::GET, &path, None).await?;
+        loop {
+            // A dead connection must not hold this up after the container has ended.
+            let quiet = async {
+                drop(timeout(QUIET_MAX, ended.wait_for(|ended| *ended)).await);
+                sleep(2 * PAUSE).await;
+            };
+            let chunk = tokio::select! {
+                biased;
+                chunk = stream.chunk() => chunk.map_err(tell),
+                () = quiet => Err("no new output".to_owned()),
+            };
+            let Some(bytes) = chunk.map_err(KubeError::Silent)? else { return Ok(()) };
+            written.push(&log.pass(&bytes)).await;
         }
-        Ok(())
     }
 
     async fn delete(&self) {

@@ -2,14 +2,15 @@
 //!
 //! A secret is looked up in the directory `secrets-dir` of the node, then in the environment of the
 //! agent, then among those that the cluster has stored for the job, which come with the order to
-//! run it.
+//! run it, and at last in the [stores](super::secret_stores) outside of the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::path::PathBuf;
 
 use super::mask::Mask;
+use super::secret_stores::{SecretStores, without_line_end};
 use crate::dispatch::launch::LaunchSpec;
 use crate::executors::secret_refs;
 use crate::shell::trust::Vault;
@@ -53,20 +54,27 @@ impl Secrets {
     ///
     /// # Errors
     /// If a secret is not found or cannot be decrypted, with the reason.
-    pub(super) fn of(&self, spec: &LaunchSpec) -> Result<Known, String> {
-        let processors = spec.processors.iter().flat_map(|it| it.config.iter());
-        let texts = processors.map(|(_, text)| text);
-        let texts = texts.chain(spec.config.values().map(String::as_str));
-        let names = texts.flat_map(secret_refs::names);
-        let all = names.map(|name| Ok((name.to_owned(), self.find(name, spec)?)));
-        all.collect::<Result<_, String>>().map(Known)
+    pub(super) async fn of(
+        &self,
+        spec: &LaunchSpec,
+        stores: &SecretStores,
+    ) -> Result<Known, String> {
+        let mut known = BTreeMap::new();
+        for name in names(spec) {
+            known.insert(name.to_owned(), self.find(name, spec, stores).await?);
+        }
+        Ok(Known(known))
     }
 
-    fn find(&self, name: &str, spec: &LaunchSpec) -> Result<String, String> {
-        let in_file = self.dir.as_ref().and_then(|dir| fs::read_to_string(dir.join(name)).ok());
-        if let Some(text) = in_file {
-            let line = text.strip_suffix('\n').unwrap_or(&text);
-            return Ok(line.strip_suffix('\r').unwrap_or(line).to_owned());
+    async fn find(
+        &self,
+        name: &str,
+        spec: &LaunchSpec,
+        stores: &SecretStores,
+    ) -> Result<String, String> {
+        if let Some(bytes) = self.dir.as_ref().and_then(|dir| fs::read(dir.join(name)).ok()) {
+            return without_line_end(&bytes)
+                .map_err(|why| format!("cannot read the secret {name} from secrets-dir: {why}"));
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric();
         let upper = name.to_ascii_uppercase().replace(|c| !is_plain(c), "_");
@@ -74,7 +82,8 @@ impl Secrets {
             return Ok(text);
         }
         let Some(sealed) = spec.secrets.get(name) else {
-            return Err(format!("there is no secret {name} for this job"));
+            return Box::pin(stores.find(name, format!("there is no secret {name} for this job")))
+                .await;
         };
         let Some(vault) = &self.vault else {
             return Err(format!(
@@ -89,4 +98,10 @@ impl Secrets {
             )
         })
     }
+}
+
+/// Returns the names of the secrets in the settings of an execution.
+fn names(spec: &LaunchSpec) -> BTreeSet<&str> {
+    let texts = spec.processors.iter().flat_map(|it| it.config.iter()).map(|(_, text)| text);
+    texts.chain(spec.config.values().map(String::as_str)).flat_map(secret_refs::names).collect()
 }

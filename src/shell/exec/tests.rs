@@ -19,6 +19,7 @@ mod leftover_processes;
 mod message;
 mod outputs;
 mod pod;
+mod secret_stores;
 mod secrets;
 mod sinks;
 

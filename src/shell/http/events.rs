@@ -13,6 +13,7 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::changes::{about, concerns};
 use super::error::ApiError;
+use super::open_calls::UNBUFFERED;
 use super::query::Params;
 use super::{Asked, Backend};
 use crate::id::JobName;
@@ -52,7 +53,7 @@ pub(super) async fn stream<B: Backend>(
         };
         Some((Ok::<_, Infallible>(sent), (listener, None, wanted, asked)))
     });
-    let events = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE));
+    let events = (UNBUFFERED, Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)));
     Ok(open.hold(events.into_response()))
 }
 

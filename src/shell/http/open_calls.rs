@@ -191,6 +191,10 @@ struct Streamed {
     rest: Option<Vec<Result<Bytes, io::Error>>>,
 }
 
+/// Headers of live output and events, with which proxies such as nginx pass on each piece at once.
+pub(super) const UNBUFFERED: [(&str, &str); 2] =
+    [("x-accel-buffering", "no"), ("cache-control", "no-cache")];
+
 /// Aborts a streamed answer when the `caller` loses access to it, or when it has to make room for
 /// another call.
 pub(super) fn end_in_time(response: Response, auth: &Arc<HttpAuth>, caller: &Caller) -> Response {

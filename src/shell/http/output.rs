@@ -26,6 +26,7 @@ use self::reader::{Piece, Reader, Scope};
 use self::text::Decoder;
 use super::error::ApiError;
 use super::open_calls::LAST_WORDS;
+use super::open_calls::UNBUFFERED;
 use super::query::{Params, invalid};
 use super::{Asked, Backend, X_WARNING};
 use crate::dispatch::output::Position;
@@ -114,7 +115,7 @@ fn plain<B: Backend>(reader: Reader<B>) -> Response {
         Some((text, plain))
     });
     let content_type = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
-    (content_type, Body::from_stream(texts)).into_response()
+    (UNBUFFERED, content_type, Body::from_stream(texts)).into_response()
 }
 
 impl<B: Backend> Plain<B> {
@@ -153,7 +154,7 @@ fn events<B: Backend>(reader: Reader<B>) -> Response {
         let (event, waiting) = event(&mut decoder, piece);
         Some((Ok::<_, Infallible>(event), (reader, decoder, waiting)))
     });
-    Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+    (UNBUFFERED, Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE))).into_response()
 }
 
 /// Returns the next event for a piece, and the rest of the piece if it needs another event.

@@ -41,6 +41,15 @@ pub const CHANNELS: [Channel; 10] = [
 const PAGERDUTY: &str = "https://events.pagerduty.com/v2/enqueue";
 const OPSGENIE: &str = "https://api.opsgenie.com/v2/alerts";
 
+/// Longest message for Discord, in bytes. It allows this many characters.
+const DISCORD_LEN_MAX: usize = 2_000;
+
+/// Longest message for Slack, which splits longer ones in the middle of the quoted output.
+const SLACK_LEN_MAX: usize = 4_000;
+
+/// Longest text for Mattermost and Teams, with room below their limits.
+const CHAT_LEN_MAX: usize = 12_000;
+
 /// Returns the required setting of a channel.
 pub fn main_setting(channel: &str) -> Option<&'static str> {
     CHANNELS.iter().find(|known| known.name == channel).map(|known| known.main)
@@ -133,7 +142,6 @@ pub(super) fn call(
 ) -> Result<Call, String> {
     let text = |key: &str| settings.get(key).map_or("", |text| text.trim());
     let own = Some(text("body")).filter(|body| !body.is_empty());
-    let own = own.map(|template| message.fill(template)).transpose()?;
     let or = |key: &str, usual| Some(text(key)).filter(|text| !text.is_empty()).unwrap_or(usual);
     Ok(match channel {
         "webhook" => {
@@ -142,38 +150,43 @@ pub(super) fn call(
             if !headers.iter().any(has_type) {
                 headers.push(json_type());
             }
-            let body = own.unwrap_or_else(|| message.json().to_string());
+            let body = own.map_or_else(|| Ok(message.json().to_string()), |it| message.fill(it))?;
             let method = or("method", "POST").to_ascii_uppercase();
             Call { method, headers, ..Call::post(text("url"), body) }
         }
         "pagerduty" => pagerduty(or("url", PAGERDUTY), text("key"), message),
         "opsgenie" => opsgenie(or("url", OPSGENIE), text("key"), message),
         "healthchecks" | "cronitor" => ping(channel, text("url").trim_end_matches('/'), message),
-        _ => Call::json(text("url"), &chat(channel, own, message)),
+        "teams" => Call::json(text("url"), &card(own, message)?),
+        _ => Call::json(text("url"), &chat(channel, own, message)?),
     })
 }
 
 /// Builds the message for a chat service.
-fn chat(channel: &str, own: Option<String>, message: &Message) -> Value {
-    if channel == "teams" {
-        return card(message, own);
-    }
-    let is_own = own.is_some();
-    let said = own.unwrap_or_else(|| {
+fn chat(channel: &str, template: Option<&str>, message: &Message) -> Result<Value, String> {
+    let most = match channel {
+        "discord" => DISCORD_LEN_MAX,
+        "slack" if template.is_none() => SLACK_LEN_MAX,
+        _ => CHAT_LEN_MAX,
+    };
+    let escaped = |text: String| match channel {
+        "slack" => text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"),
+        _ => text,
+    };
+    let text = if let Some(template) = template {
+        message.fitted(most, |message| message.fill(template))?
+    } else {
+        let title = escaped(message.title().replace('*', ""));
+        let link = message.link().map(|link| format!("<{link}>\n")).unwrap_or_default();
         // Within this quote, the service interprets no mentions or links.
-        let quoted = message.text().replace("```", "'''");
-        format!("*{}*\n```\n{quoted}```", message.title().replace('*', ""))
-    });
-    match channel {
-        "discord" => {
-            json!({ "content": head(&said, 2_000), "allowed_mentions": { "parse": [] } })
-        }
-        "slack" if !is_own => {
-            let said = said.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-            json!({ "text": head(&said, 12_000) })
-        }
-        _ => json!({ "text": head(&said, 12_000) }),
-    }
+        let framed = |quote: &str| format!("*{title}*\n{link}```\n{}\n```", quote.trim_end());
+        let quote = |message: &Message| Ok(escaped(message.text().replace("```", "'''")));
+        framed(&message.fitted(most.saturating_sub(framed("").len()), quote)?)
+    };
+    Ok(match channel {
+        "discord" => json!({ "content": head(&text, most), "allowed_mentions": { "parse": [] } }),
+        _ => json!({ "text": text }),
+    })
 }
 
 /// Builds an event for PagerDuty: an alert for each job, which is resolved when the job succeeds
@@ -195,7 +208,7 @@ fn pagerduty(url: &str, key: &str, message: &Message) -> Call {
     Call::json(url, &event)
 }
 
-/// Builds the same for Opsgenie.
+/// Builds the same for Opsgenie, and for Jira Service Management, which has the same API.
 fn opsgenie(url: &str, key: &str, message: &Message) -> Call {
     let alias = format!("cronclave/{}", message.first().job);
     let mut call = if message.last().occasion.is_bad() {
@@ -237,16 +250,21 @@ fn ping(channel: &str, url: &str, message: &Message) -> Call {
 }
 
 /// Builds a card for Microsoft Teams, in the format of its workflows.
-fn card(message: &Message, own: Option<String>) -> Value {
-    let (title, text) = (message.title(), message.text());
-    let line = |text: &str, weight: &str| {
-        let text = head(text, 12_000);
+fn card(template: Option<&str>, message: &Message) -> Result<Value, String> {
+    let text = message.fitted(CHAT_LEN_MAX, |message| match template {
+        Some(template) => message.fill(template),
+        // Teams joins lines that have no empty line between them.
+        None => Ok(message.text().lines().collect::<Vec<_>>().join("\n\n")),
+    })?;
+    let body = [(message.title(), "Bolder"), (text, "Default")].map(|(text, weight)| {
         json!({ "type": "TextBlock", "text": text, "wrap": true, "weight": weight })
-    };
-    let body = vec![line(&title, "Bolder"), line(&own.unwrap_or(text), "Default")];
-    let content = json!({ "type": "AdaptiveCard", "version": "1.4", "body": body });
+    });
+    let mut content = json!({ "type": "AdaptiveCard", "version": "1.4", "body": body });
+    if let Some(link) = message.link() {
+        content["actions"] = json!([{ "type": "Action.OpenUrl", "title": "Open", "url": link }]);
+    }
     let kind = "application/vnd.microsoft.card.adaptive";
-    json!({ "type": "message", "attachments": [{ "contentType": kind, "content": content }] })
+    Ok(json!({ "type": "message", "attachments": [{ "contentType": kind, "content": content }] }))
 }
 
 /// Returns the error in an answer whose status is a success: Teams, Healthchecks, Slack's API and

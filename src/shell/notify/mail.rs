@@ -2,21 +2,32 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
-use lettre::{AsyncSmtpTransport, AsyncTransport, Message as Letter, Tokio1Executor};
+use lettre::{Address, Message as Letter};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::TIMEOUT;
 use super::message::Message;
+use super::smtp::{Refusal, Server};
+use super::template::Style;
+use crate::state::outlet::KEPT_FOR;
 
 /// Port on which mail servers use TLS from the first byte.
 const TLS_PORT: u16 = 465;
 
-/// Timeout for each step of the mail server.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of letters that wait for recipients which the mail server has deferred.
+const DEFERRED_MAX: usize = 1_000;
+
+/// The first and the longest pause before such a letter is sent again.
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(1_800);
 
 /// Settings of the mail server, as in Dkron.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -52,7 +63,15 @@ impl fmt::Debug for MailConfig {
 pub(super) struct Mail {
     config: MailConfig,
     from: Mailbox,
-    transport: AsyncSmtpTransport<Tokio1Executor>,
+    server: Arc<Server>,
+    deferred: Arc<Semaphore>,
+}
+
+/// A letter, and the recipients that did not get it.
+#[derive(Debug)]
+pub(super) struct Sent {
+    letter: Vec<u8>,
+    pub(super) refusals: Vec<Refusal>,
 }
 
 impl Mail {
@@ -71,50 +90,120 @@ impl Mail {
     }
 
     pub(super) fn with(config: MailConfig, from: Mailbox, tls: Tls) -> Self {
-        let transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&config.host);
-        let mut transport = transport.port(config.port).tls(tls).timeout(Some(TIMEOUT));
-        if !config.username.is_empty() {
-            let login = Credentials::new(config.username.clone(), config.password.clone());
-            transport = transport.credentials(login);
-        }
-        Self { from, transport: transport.build(), config }
+        let login = Credentials::new(config.username.clone(), config.password.clone());
+        let login = (!config.username.is_empty()).then_some(login);
+        let (host, port) = (config.host.clone(), config.port);
+        let server = Arc::new(Server { host, port, tls, login, from: from.email.clone() });
+        Self { config, from, server, deferred: Arc::new(Semaphore::new(DEFERRED_MAX)) }
     }
 
     /// Sends a message to the addresses in the setting `to`, or to the owner of the job.
+    ///
+    /// # Errors
+    /// If nobody got it, for a reason that is not the fault of a recipient.
     pub(super) async fn send(
         &self,
         settings: &BTreeMap<String, String>,
         message: &Message,
-    ) -> Result<(), String> {
+    ) -> Result<Sent, String> {
         let text = |key: &str| Some(settings.get(key)?.trim()).filter(|text| !text.is_empty());
-        let owner = message.first().owner_email.as_str();
-        let to = text("to").unwrap_or(owner);
-        let to = to.split([',', ';']).map(str::trim).filter(|one| !one.is_empty());
-        let mut letter = Letter::builder().from(self.from.clone());
-        let mut count = 0;
-        for one in to {
-            let mailbox = one.parse().map_err(|error| format!("to {one:?}: {error}"))?;
-            letter = letter.to(mailbox);
-            count += 1;
-        }
-        if count == 0 {
+        let (to, mut refusals) = recipients(text("to").unwrap_or(&message.first().owner_email));
+        if to.is_empty() {
             // As in Dkron, there is no mail about a job without an owner.
-            return Ok(());
+            return Ok(Sent { letter: Vec::new(), refusals });
         }
-        let subject = text("subject").map(|template| message.fill(template)).transpose()?;
-        let subject = subject.unwrap_or_else(|| message.title());
-        // A line break would start another header.
-        let subject = format!("{} {subject}", self.config.prefix).replace(['\r', '\n'], " ");
         let payload =
             text("body").or(Some(self.config.payload.as_str()).filter(|it| !it.is_empty()));
         let body = payload.map(|template| message.fill(template)).transpose()?;
-        let id = format!("<{}@cronclave>", message.id().replace('/', "."));
-        let letter = letter
-            .subject(subject.trim())
-            .message_id(Some(id))
+        // Mail servers drop a letter whose ID they have seen, be it from another rule or cluster.
+        let cluster = message.cluster.map(|cluster| format!("{cluster}.")).unwrap_or_default();
+        let (id, unique) = (message.id().replace('/', "."), rand::random::<u64>());
+        let letter = to
+            .into_iter()
+            .fold(Letter::builder(), |letter, one| letter.to(one))
+            .from(self.from.clone())
+            .subject(self.subject(text("subject"), message)?)
+            .message_id(Some(format!("<{id}.{unique:016x}@{cluster}cronclave>")))
             .header(ContentType::TEXT_PLAIN)
-            .body(body.unwrap_or_else(|| message.text()));
-        let letter = letter.map_err(|error| error.to_string())?;
-        self.transport.send(letter).await.map(drop).map_err(|error| error.to_string())
+            .body(body.unwrap_or_else(|| message.text()))
+            .map_err(|error| error.to_string())?;
+        let (to, letter) = (letter.envelope().to(), letter.formatted());
+        refusals.extend(self.server.send(to, &letter).await.map_err(|error| error.to_string())?);
+        Ok(Sent { letter, refusals })
     }
+
+    fn subject(&self, template: Option<&str>, message: &Message) -> Result<String, String> {
+        let prefix = &self.config.prefix;
+        let subject = match (template, message.style) {
+            (Some(template), _) => format!("{} {}", prefix.trim(), message.fill(template)?),
+            (None, Style::Cronclave) => format!("{} {}", prefix.trim(), message.title()),
+            (None, Style::Dkron) => {
+                let status = if message.has_succeeded() { "Success" } else { "Failed" };
+                format!("{prefix}{status} {} execution report", message.first().job)
+            }
+        };
+        // A line break would start another header.
+        Ok(subject.trim().replace(['\r', '\n'], " "))
+    }
+
+    /// Sends a letter again to its deferred recipients. This happens in the background, because in
+    /// the queue of its rule the letter would hold up the mail of everybody else.
+    pub(super) fn follow_up(&self, Sent { letter, refusals }: Sent) {
+        let mut to = deferred(refusals);
+        if to.is_empty() {
+            return;
+        }
+        let Ok(place) = Arc::clone(&self.deferred).try_acquire_owned() else {
+            return tracing::warn!(?to, "dropped a mail: {DEFERRED_MAX} deferred ones are waiting");
+        };
+        let server = Arc::clone(&self.server);
+        tokio::spawn(async move {
+            let (_place, begin, mut pause) = (place, Instant::now(), PAUSE_MIN);
+            while !to.is_empty() {
+                if begin.elapsed() > KEPT_FOR {
+                    return tracing::warn!(?to, "dropped a mail that was deferred for a day");
+                }
+                sleep(pause).await;
+                pause = (pause * 2).min(PAUSE_MAX);
+                if let Ok(Ok(refusals)) = timeout(TIMEOUT, server.send(&to, &letter)).await {
+                    to = deferred(refusals);
+                }
+            }
+        });
+    }
+}
+
+/// Logs refusals, and returns the recipients for which another attempt may succeed.
+fn deferred(refusals: Vec<Refusal>) -> Vec<Address> {
+    let mut again = Vec::new();
+    for Refusal { to, reason, is_final } in refusals {
+        if is_final {
+            tracing::warn!(to, reason, "a mail was rejected, and is not sent again");
+        } else {
+            tracing::warn!(to, reason, "a mail was deferred");
+            again.extend(to.parse::<Address>());
+        }
+    }
+    again
+}
+
+/// Splits a list into its valid addresses, each once, and its invalid ones.
+fn recipients(list: &str) -> (Vec<Mailbox>, Vec<Refusal>) {
+    let (mut valid, mut invalid) = (Vec::<Mailbox>::new(), Vec::new());
+    let mut is_quoted = false;
+    let entries = list.split(|c| {
+        is_quoted ^= c == '"';
+        !is_quoted && matches!(c, ',' | ';' | '\n')
+    });
+    for entry in entries.map(str::trim).filter(|entry| !entry.is_empty()) {
+        match entry.parse::<Mailbox>() {
+            Ok(one) if valid.iter().any(|known| known.email == one.email) => {}
+            Ok(one) => valid.push(one),
+            Err(_) => {
+                let reason = "not a mail address".to_owned();
+                invalid.push(Refusal { to: entry.to_owned(), reason, is_final: true });
+            }
+        }
+    }
+    (valid, invalid)
 }

@@ -1,13 +1,16 @@
 //! Texts of notifications: [`Message`].
 
-use std::collections::HashMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use gtmpl::{Context, FuncError, Template, Value};
+use gotmpl::Value;
 use serde_json::json;
 
+use super::template::{Fields, Style, Timed, render};
+use crate::id::{ClusterId, ExecutionId, JobName, LogIndex};
+use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::notifications::{Notice, Occasion};
+use crate::shell::url::escape;
+use crate::time::Wall;
 
 /// Number of notices that are listed one by one. Further ones are only counted.
 const LISTED_MAX: usize = 20;
@@ -22,13 +25,64 @@ pub(super) struct Message {
     notices: Vec<Arc<Notice>>,
     /// Output of the execution, if there is only one notice.
     pub(super) output: String,
+    /// The executions of the run, as far as they were read, if there is only one notice.
+    pub(super) executions: Vec<Arc<Execution>>,
+    pub(super) style: Style,
+    /// URL of the web UI, ending in `/`.
+    pub(super) page: Option<String>,
+    pub(super) cluster: Option<ClusterId>,
 }
 
 impl Message {
     pub(super) fn new(server: &str, notices: &[Arc<Notice>], output: String) -> Self {
         let from = output.ceil_char_boundary(output.len().saturating_sub(OUTPUT_LEN_MAX));
         let output = output[from..].to_owned();
-        Self { server: server.to_owned(), notices: notices.to_vec(), output }
+        Self {
+            server: server.to_owned(),
+            notices: notices.to_vec(),
+            output,
+            executions: Vec::new(),
+            style: Style::Cronclave,
+            page: None,
+            cluster: None,
+        }
+    }
+
+    /// Returns the URL of the run's page, or of the overview for several runs and for a test.
+    pub(super) fn link(&self) -> Option<String> {
+        let page = self.page.as_ref()?;
+        Some(match self.notices.as_slice() {
+            [one] if one.execution.claim > LogIndex(0) => {
+                format!("{page}jobs/{}/runs/{}", escape(one.job.as_str()), one.execution)
+            }
+            _ => page.clone(),
+        })
+    }
+
+    /// Returns the text that `write` makes of this message, in at most `most` bytes. The front of
+    /// the output is left out first, since errors are at its end.
+    pub(super) fn fitted(
+        &self,
+        most: usize,
+        write: impl Fn(&Self) -> Result<String, String>,
+    ) -> Result<String, String> {
+        let (mut shorter, mut rest) = (self.clone(), self.output.as_str());
+        loop {
+            let mut text = write(&shorter)?;
+            if text.len() <= most || rest.is_empty() {
+                text.truncate(text.floor_char_boundary(most));
+                return Ok(text);
+            }
+            // In steps, since an escaped byte of the output takes several of the text.
+            let cut = (text.len() - most).min(rest.len().div_ceil(4));
+            rest = &rest[rest.ceil_char_boundary(cut)..];
+            shorter.output = format!("...{rest}");
+        }
+    }
+
+    /// Whether the run of the first notice has succeeded.
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(self.first().occasion, Occasion::Success | Occasion::Recovery)
     }
 
     /// Returns the first notice.
@@ -102,39 +156,79 @@ impl Message {
             "text": self.text(),
             "notices": self.notices.iter().map(notice).collect::<Vec<_>>(),
             "output": self.output,
+            "link": self.link(),
         })
     }
 
     /// Fills in a Go template, as in Dkron. Its function `json` encodes a text as JSON.
     ///
+    /// # Errors
     /// If the template is not valid.
     pub(super) fn fill(&self, template: &str) -> Result<String, String> {
-        render(template, self.values())
+        render(template, self.fields(), self.style)
+            .map_err(|why| format!("invalid template: {why}"))
     }
 
-    /// Returns the fields for templates: those of Dkron first, then ours.
-    fn values(&self) -> HashMap<String, Value> {
+    /// Returns the start and the end of the execution of the first notice.
+    fn times(&self) -> [Timed; 2] {
         let first = self.first();
-        let succeeded = matches!(first.occasion, Occasion::Success | Occasion::Recovery);
-        let started = first.started.unwrap_or(first.due).to_string();
+        let own = self.executions.iter().find(|it| it.id == first.execution);
+        let end = match (first.occasion, self.style) {
+            (Occasion::Start, Style::Dkron) => None,
+            _ => own.and_then(|it| it.finished_at).or(Some(first.at)),
+        };
+        [first.started.or(Some(first.due)), end].map(Timed::at)
+    }
+
+    /// Returns the field `Report` with the lines that it has in Dkron.
+    fn dkron_report(&self) -> String {
+        let [start, end] = self.times().map(|time| time.text(Style::Dkron));
+        let own = self.executions.iter().find(|it| it.id == self.first().execution);
+        let group = own.map_or(0, |it| it.claimed_at.as_micros().saturating_mul(1_000));
+        let lines = [
+            ("Executed", self.first().job.to_string()),
+            ("Reporting node", self.server.clone()),
+            ("Start time", start),
+            ("End time", end),
+            ("Success", self.has_succeeded().to_string()),
+            ("Node", self.first().node.clone()),
+            ("Output", self.output.clone()),
+            ("Execution group", group.to_string()),
+        ];
+        let execution = |it: &Arc<Execution>| {
+            let node = it.node.as_ref().map_or("", |node| node.name.as_str());
+            let [start, end] =
+                [it.started_at, it.finished_at].map(|at| Timed::at(at).text(Style::Dkron));
+            let success = it.outcome == Outcome::Succeeded;
+            format!("\t[Node]: {node} [Start]: {start} [End]: {end} [Success]: {success}\n")
+        };
+        let listed = self.executions.iter().filter(|_| self.first().occasion != Occasion::Start);
+        let lines = lines.into_iter().map(|(name, text)| format!("{name}: {text}\n"));
+        lines.chain(listed.map(execution)).collect()
+    }
+
+    /// Returns the fields for templates.
+    fn fields(&self) -> Fields {
+        let (first, [start, end]) = (self.first(), self.times());
+        let times =
+            [("StartTime", start), ("FinishedAt", end), ("Due", Timed::at(Some(first.due)))];
         let texts = [
-            ("Report", self.text()),
+            ("Report", if self.style == Style::Dkron { self.dkron_report() } else { self.text() }),
             ("JobName", first.job.to_string()),
             ("ReportingNode", self.server.clone()),
-            ("StartTime", started),
-            ("FinishedAt", first.at.to_string()),
-            ("Success", succeeded.to_string()),
+            ("Success", self.has_succeeded().to_string()),
             ("NodeName", first.node.clone()),
             ("Output", self.output.clone()),
             ("Title", self.title()),
             ("Occasion", first.occasion.to_string()),
             ("Reason", first.reason.clone()),
             ("Execution", first.execution.to_string()),
-            ("Due", first.due.to_string()),
+            ("Link", self.link().unwrap_or_default()),
             ("Id", self.id()),
             ("Count", self.notices.len().to_string()),
         ];
-        texts.into_iter().map(|(name, text)| (name.to_owned(), Value::from(text))).collect()
+        let texts = texts.map(|(name, text)| (name.into(), Value::String(text.into())));
+        texts.into_iter().chain(times.map(|(name, time)| (name.into(), time.value()))).collect()
     }
 }
 
@@ -142,26 +236,23 @@ fn id_of(notice: &Notice) -> String {
     format!("{}/{}", notice.execution, notice.occasion)
 }
 
-/// Checks whether a text is a valid template.
-pub(super) fn check(template: &str) -> Result<(), String> {
-    Template::default().parse(template).map_err(|error| error.to_string())
-}
-
-fn render(template: &str, values: HashMap<String, Value>) -> Result<String, String> {
-    // The library panics on some invalid templates.
-    let rendered = catch_unwind(AssertUnwindSafe(|| {
-        let mut parsed = Template::default();
-        parsed.add_func("json", as_json);
-        parsed.parse(template).map_err(|error| error.to_string())?;
-        let context = Context::from(Value::Object(values));
-        parsed.render(&context).map_err(|error| error.to_string())
-    }));
-    let broken = |_| Err("it cannot be rendered".to_owned());
-    rendered.unwrap_or_else(broken).map_err(|error| format!("invalid template: {error}"))
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "the library wants functions that can fail")]
-fn as_json(values: &[Value]) -> Result<Value, FuncError> {
-    let text = values.first().map(ToString::to_string).unwrap_or_default();
-    Ok(Value::from(serde_json::Value::from(text).to_string()))
+/// Checks a template by rendering it for an example of each event.
+pub(crate) fn check(template: &str) -> Result<(), String> {
+    for occasion in Occasion::ALL {
+        let (text, at) = (|| "example".to_owned(), Wall::from_secs(0));
+        let notice = Notice {
+            occasion,
+            job: JobName::new("example").map_err(|error| error.to_string())?,
+            execution: ExecutionId { claim: LogIndex(1), slot: 0 },
+            at,
+            due: at,
+            started: Some(at),
+            node: text(),
+            reason: text(),
+            owner_email: text(),
+        };
+        let message = Message::new("example", &[Arc::new(notice)], text());
+        render(template, message.fields(), message.style)?;
+    }
+    Ok(())
 }

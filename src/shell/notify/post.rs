@@ -8,10 +8,8 @@ use tokio::time::timeout;
 
 use super::TIMEOUT;
 use super::channel::{Call, refusal};
+use crate::shell::outbound::{USER_AGENT, with_body};
 use crate::shell::tls;
-
-/// User agent of requests.
-const NAME: &str = concat!("cronclave/", env!("CARGO_PKG_VERSION"));
 
 /// Number of bytes of an answer that are shown as the reason for a rejection.
 const SHOWN_LEN_MAX: usize = 200;
@@ -43,8 +41,7 @@ pub(super) fn client() -> Result<Client, String> {
         _ => attempt.follow(),
     });
     let client = Client::builder().tls_backend_preconfigured(tls::client(None)?).timeout(TIMEOUT);
-    // Discord and GitHub reject requests without a user agent.
-    let client = client.redirect(policy).user_agent(NAME);
+    let client = client.redirect(policy).user_agent(USER_AGENT);
     client.build().map_err(|error| error.to_string())
 }
 
@@ -65,7 +62,7 @@ pub(super) async fn send(
         for (name, value) in &call.headers {
             request = request.header(name, value);
         }
-        let request = request.header("x-cronclave-id", id).body(call.body.clone());
+        let request = with_body(request.header("x-cronclave-id", id), &method, &call.body);
         let answer = request.send().await.map_err(|error| tell(&error))?;
         let status = answer.status();
         if status == StatusCode::MOVED_PERMANENTLY {

@@ -12,10 +12,12 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::id::LogIndex;
+use crate::id::{ExecutionId, LogIndex};
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::shell::tls::recorder::Recorder;
 use crate::time::Wall;
+
+mod texts;
 
 fn notice(job: &str, occasion: Occasion, reason: &str) -> Arc<Notice> {
     Arc::new(Notice {
@@ -186,6 +188,9 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
     assert_eq!(headers["x-cronclave-id"], "7-1/missed");
     let refused = notifier.send(&telling("/no")).await.unwrap_err();
     assert_eq!(refused, "status 403 Forbidden: not you");
+    let empty = channel::Call { body: String::new(), ..hook(&url) };
+    post::send(&post::client().unwrap(), &empty, "7", &[]).await.unwrap();
+    assert_eq!(got.lock().unwrap()[2].1["content-length"], "0");
     let missing = Telling { secrets: BTreeMap::new(), ..telling("/yes") };
     assert!(notifier.send(&missing).await.unwrap_err().contains("the secret token does not exist"));
 }

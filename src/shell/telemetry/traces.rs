@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue};
 use opentelemetry_proto::tonic::resource::v1::Resource;
@@ -15,11 +14,10 @@ use opentelemetry_proto::tonic::trace::v1::span::{Event as Moment, Link, SpanKin
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-use tonic::Request;
-use tonic::metadata::{MetadataKey, MetadataValue};
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
+use super::otlp::Collector;
 use super::status;
 use crate::dispatch::trace::TraceId;
 use crate::executors::redact::without_password;
@@ -36,24 +34,34 @@ const GATHERED_FOR: Duration = Duration::from_secs(5);
 /// Largest number of spans in one message.
 const SPANS_MAX: usize = 512;
 
-/// Timeout for an answer of the receiver.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of messages that wait while the collector is down: five minutes of small ones.
+const QUEUED_MAX: usize = 64;
 
-/// Supported variables of OpenTelemetry, as in Dkron.
-const INSECURE: &str = "OTEL_EXPORTER_OTLP_INSECURE";
-const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
+/// Variable with the name of the service.
 const SERVICE: &str = "OTEL_SERVICE_NAME";
 
 /// Exports all runs that end while `node` is the leader to `endpoint`, for ever.
 pub async fn export(node: Client, feed: Feed, endpoint: String) {
-    let channel = connect(&endpoint);
+    let collector = Collector::new(&endpoint, |name| std::env::var(name).ok());
     let endpoint = without_password(&endpoint);
     let endpoint = endpoint.as_ref();
-    let channel = match channel {
-        Ok(channel) => channel,
+    let collector = match collector {
+        Ok(collector) => collector,
         Err(error) => return tracing::error!(endpoint, error, "cannot send traces"),
     };
-    let mut client = TraceServiceClient::new(channel);
+    let (queue, mut queued) = mpsc::channel(QUEUED_MAX);
+    let send = async {
+        while let Some(request) = queued.recv().await {
+            if let Err(error) = collector.send(&request).await {
+                tracing::warn!(endpoint, error, "cannot send traces");
+            }
+        }
+    };
+    tokio::join!(gather(node, feed, queue), send);
+}
+
+/// Turns the events of a node into messages with spans.
+async fn gather(node: Client, feed: Feed, queue: mpsc::Sender<ExportTraceServiceRequest>) {
     let (mut events, mut calls) = (feed.listen(None).next, feed.calls());
     let (mut own, mut cluster, mut leads) = (String::new(), None, false);
     if let Some(status) = status(&node).await {
@@ -98,7 +106,10 @@ pub async fn export(node: Client, feed: Feed, endpoint: String) {
         }
         let is_due = until.is_some_and(|until| until <= Instant::now());
         if is_due || spans.len() >= SPANS_MAX {
-            send(&mut client, endpoint, &own, std::mem::take(&mut spans)).await;
+            let count = spans.len();
+            if queue.try_send(request(&own, std::mem::take(&mut spans))).is_err() {
+                tracing::warn!(count, "dropped spans, because too many wait for the collector");
+            }
             until = None;
         } else if until.is_none() {
             until = Some(Instant::now() + GATHERED_FOR);
@@ -106,45 +117,7 @@ pub async fn export(node: Client, feed: Feed, endpoint: String) {
     }
 }
 
-/// Sends spans, and logs how many of them the receiver rejects.
-async fn send(
-    client: &mut TraceServiceClient<Channel>,
-    endpoint: &str,
-    own: &str,
-    spans: Vec<Span>,
-) {
-    let count = spans.len();
-    match client.export(request(own, spans)).await {
-        Ok(answer) => {
-            let refused = answer.into_inner().partial_success.unwrap_or_default();
-            if refused.rejected_spans > 0 {
-                let (count, error) = (refused.rejected_spans, refused.error_message);
-                tracing::warn!(endpoint, count, error, "the collector rejected traces");
-            }
-        }
-        Err(error) => {
-            let error = error.message();
-            tracing::warn!(endpoint, count, error, "cannot send traces");
-        }
-    }
-}
-
-/// Connects to an endpoint. Without a scheme it uses TLS, unless [`INSECURE`] is set.
-fn connect(endpoint: &str) -> Result<Channel, String> {
-    let is_open = std::env::var(INSECURE).is_ok_and(|value| value.eq_ignore_ascii_case("true"));
-    let url = match endpoint.contains("://") {
-        true => endpoint.to_owned(),
-        false => format!("{}://{endpoint}", if is_open { "http" } else { "https" }),
-    };
-    let endpoint = Endpoint::from_shared(url).map_err(|error| error.to_string())?.timeout(TIMEOUT);
-    let endpoint = match endpoint.uri().scheme_str() {
-        Some("https") => endpoint.tls_config(ClientTlsConfig::new().with_native_roots()),
-        _ => Ok(endpoint),
-    };
-    Ok(endpoint.map_err(|error| error.to_string())?.connect_lazy())
-}
-
-fn request(node: &str, spans: Vec<Span>) -> Request<ExportTraceServiceRequest> {
+fn request(node: &str, spans: Vec<Span>) -> ExportTraceServiceRequest {
     let service = std::env::var(SERVICE).unwrap_or_else(|_| "cronclave".to_owned());
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let attributes = vec![
@@ -159,16 +132,7 @@ fn request(node: &str, spans: Vec<Span>) -> Request<ExportTraceServiceRequest> {
         scope_spans: vec![ScopeSpans { scope: Some(scope), spans, ..ScopeSpans::default() }],
         ..ResourceSpans::default()
     }];
-    let mut request = Request::new(ExportTraceServiceRequest { resource_spans });
-    for pair in std::env::var(HEADERS).unwrap_or_default().split(',') {
-        if let Some((name, value)) = pair.split_once('=')
-            && let Ok(name) = MetadataKey::from_bytes(name.trim().to_ascii_lowercase().as_bytes())
-            && let Ok(value) = MetadataValue::try_from(value.trim())
-        {
-            request.metadata_mut().insert(name, value);
-        }
-    }
-    request
+    ExportTraceServiceRequest { resource_spans }
 }
 
 /// Returns a run as a span, from its scheduled time to its end.
@@ -285,7 +249,6 @@ fn attribute(key: &str, value: Value) -> KeyValue {
 mod tests {
     use super::*;
     use crate::id::{JobName, LogIndex};
-    use crate::shell::tls::recorder::Recorder;
 
     #[test]
     fn a_call_stands_in_the_trace_of_its_caller_and_points_to_the_run() {
@@ -304,15 +267,5 @@ mod tests {
             let alone = span(broken);
             assert_eq!((alone.trace_id, alone.parent_span_id), (own.bytes().to_vec(), Vec::new()));
         }
-    }
-
-    #[tokio::test]
-    async fn nothing_is_sent_in_clear_to_an_endpoint_without_a_scheme() {
-        let server = Recorder::start("", "HTTP/1.1 200 OK\r\n\r\n").await;
-        for endpoint in [server.address.to_string(), format!("https://{}", server.address)] {
-            let mut client = TraceServiceClient::new(connect(&endpoint).unwrap());
-            client.export(request("s1", Vec::new())).await.unwrap_err();
-        }
-        assert!(server.heard_only_tls().await);
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::shell::exec::process::KILL_GRACE;
 use crate::shell::exec::server_calls::ANSWER_TIMEOUT;
-use crate::shell::outbound::{CONNECT_TIMEOUT, tell};
+use crate::shell::outbound::{CONNECT_TIMEOUT, USER_AGENT, tell};
 use crate::shell::tls::{self, ClientFiles};
 
 /// Default address of the engine.
@@ -180,7 +180,7 @@ fn connect(address: Option<&str>) -> Result<(Client, String), String> {
     // This connection is not encrypted, but the HTTP client needs TLS settings.
     let tls = tls::client_of(&ClientFiles { believes_anybody: true, ..ClientFiles::default() })?;
     let builder = Client::builder().tls_backend_preconfigured(tls).no_proxy();
-    let builder = builder.connect_timeout(CONNECT_TIMEOUT);
+    let builder = builder.connect_timeout(CONNECT_TIMEOUT).user_agent(USER_AGENT);
     let (builder, url) = match address.split_once("://") {
         Some(("unix", path)) => (builder.unix_socket(path.to_owned()), "http://docker".to_owned()),
         Some(("tcp" | "http", host)) => (builder, format!("http://{}", host.trim_end_matches('/'))),

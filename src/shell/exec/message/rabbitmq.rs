@@ -104,6 +104,10 @@ fn read(address: &str) -> Result<(AMQPUri, bool), String> {
     if let Some(host) = url.host_str().and_then(|host| host.strip_prefix('[')) {
         uri.authority.host = host.trim_end_matches(']').to_owned();
     }
+    // For Go's client, which Dkron uses, a slash alone names the default virtual host.
+    if uri.vhost.is_empty() {
+        uri.vhost = "/".to_owned();
+    }
     let is_encrypted = uri.scheme == AMQPScheme::AMQPS;
     uri.scheme = AMQPScheme::AMQP;
     Ok((uri, is_encrypted))

@@ -19,9 +19,7 @@ struct Server {
 impl Server {
     async fn new() -> Self {
         let endpoint = std::env::var("CRONCLAVE_TEST_ECS").expect("make test-services names it");
-        let keys = Keys { id: "a".to_owned(), secret: "b".to_owned(), session: None };
-        let region = Some("eu-west-1".to_owned());
-        let config = AwsConfig { region, keys: Some(keys), endpoint: Some(endpoint) };
+        let config = config(endpoint);
         let server = Self { aws: Aws::find(&config).await.unwrap(), config };
         server.ecs("CreateCluster", json!({ "clusterName": "jobs" })).await;
         server
@@ -50,6 +48,12 @@ impl Server {
         let terms = Terms { ecs, ..Terms::default() };
         (Executor::with(sender, Handle::current(), terms, Outputs::default()), events)
     }
+}
+
+/// Returns the settings for a test server, with which nothing is looked up on this machine.
+pub(super) fn config(endpoint: String) -> AwsConfig {
+    let keys = Keys { id: "a".to_owned(), secret: "b".to_owned(), session: None };
+    AwsConfig { region: Some("eu-west-1".to_owned()), keys: Some(keys), endpoint: Some(endpoint) }
 }
 
 fn task(more: &[(&str, &str)]) -> LaunchSpec {
@@ -150,9 +154,7 @@ async fn a_task_is_followed_while_aws_has_nothing_to_say_of_it() {
     tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
 
     crate::shell::tls::install();
-    let keys = Keys { id: "a".to_owned(), secret: "b".to_owned(), session: None };
-    let region = Some("eu-west-1".to_owned());
-    let config = AwsConfig { region, keys: Some(keys), endpoint: Some(endpoint) };
+    let config = config(endpoint);
     let (sender, events) = mpsc::channel(16);
     let terms = Terms { ecs: Arc::new(Ecs::new(config, "here")), ..Terms::default() };
     let executor = Executor::with(sender, Handle::current(), terms, Outputs::default());
@@ -164,4 +166,42 @@ async fn a_task_is_followed_while_aws_has_nothing_to_say_of_it() {
     let tokens = calls.iter().filter(|(action, _)| action == "RunTask");
     let tokens: Vec<&Value> = tokens.map(|(_, call)| &call["clientToken"]).collect();
     assert!(tokens.len() == 2 && tokens[0] == tokens[1], "{tokens:?}");
+}
+
+#[tokio::test]
+async fn throttled_calls_are_repeated_and_a_log_is_read_past_empty_pages_in_its_region() {
+    let seen = Arc::new(Mutex::new(std::collections::BTreeSet::new()));
+    let answer = |headers: HeaderMap, call: Bytes| async move {
+        let header = |name: &str| headers[name].to_str().unwrap();
+        let action = header("x-amz-target").rsplit_once('.').unwrap().1;
+        if seen.lock().unwrap().insert(action.to_owned()) {
+            return (StatusCode::BAD_REQUEST, Json(json!({ "__type": "ThrottlingException" })));
+        }
+        let options = json!({ "awslogs-group": "g", "awslogs-stream-prefix": "p",
+                              "awslogs-region": "us-east-2" });
+        let all = [json!({ "exitCode": 0, "logConfiguration": { "options": options } })];
+        let answer = match action {
+            "DescribeTaskDefinition" => {
+                json!({ "taskDefinition": { "containerDefinitions": all } })
+            }
+            "GetLogEvents" if header("authorization").contains("/us-east-2/logs/") => {
+                let call: Value = serde_json::from_slice(&call).unwrap();
+                let page: u32 = call["nextToken"].as_str().map_or(0, |it| it.parse().unwrap());
+                let events = Vec::from_iter((page == 30).then(|| json!({ "message": "last" })));
+                json!({ "events": events, "nextForwardToken": (page + 1).min(31).to_string() })
+            }
+            _ => json!({
+                "tasks": [{ "taskArn": "arn:task/7", "lastStatus": "STOPPED", "containers": all }],
+            }),
+        };
+        (StatusCode::OK, Json(answer))
+    };
+    let config = config(secret_stores::serve(Router::new().fallback(answer)).await);
+    let server = Server { aws: Aws::find(&config).await.unwrap(), config };
+    let (executor, events) = server.agent();
+    executor.launch(LaunchSpec { executor: "ecs".to_owned(), ..launch(&[("taskdefName", "a")]) });
+    let (result, _) = finished(events).await;
+    assert_eq!((result.reason.as_str(), result.output.as_str()), ("", "last\n"));
+    let error = server.aws.in_region("eu west").ask("ecs", "a.b", &json!({})).await.unwrap_err();
+    assert!(error.contains("is not valid"), "{error}");
 }

@@ -121,3 +121,14 @@ async fn a_program_can_be_an_executor() {
     assert_eq!((&told["attempt"], &told["config"]["to"]), (&2.into(), &"a \"b\"".into()));
     assert_eq!(output, "half\n");
 }
+
+#[tokio::test]
+async fn an_empty_body_has_a_length_where_a_body_is_expected() {
+    let lengths = |headers: HeaderMap| async move {
+        headers.get_all("content-length").iter().map(|it| it.to_str().unwrap()).collect::<String>()
+    };
+    let url = secret_stores::serve(Router::new().fallback(lengths)).await;
+    for (method, right) in [("POST", "0"), ("PUT", "0"), ("PATCH", "0"), ("GET", "")] {
+        assert_eq!(ask(&[("url", &url), ("method", method)]).await.output, right, "{method}");
+    }
+}

@@ -253,6 +253,11 @@ async fn rabbitmq_gets_messages() {
     config.pop();
     let result = send("rabbitmq", &config).await;
     assert_eq!((result.outcome, result.reason.as_str()), (Outcome::Succeeded, ""));
+    for (vhost, exists) in [("/", true), ("/%2F", true), ("/?heartbeat=9", true), ("/no", false)] {
+        config[0].1 = format!("{url}{vhost}");
+        let result = send("rabbitmq", &config).await;
+        assert_eq!(result.outcome == Outcome::Succeeded, exists, "{vhost}: {result:?}");
+    }
     config[0].1 = url.replace("guest:guest", "guest:wrong");
     let result = send("rabbitmq", &config).await;
     assert!(result.reason.starts_with("login rejected"), "{result:?}");

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Path as Segments, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
@@ -100,6 +100,14 @@ impl Cluster {
     }
 }
 
+/// Returns an output with a timestamp before each line. All are in the same second.
+fn stamped(output: &Path) -> Vec<u8> {
+    let text = fs::read_to_string(output).unwrap();
+    let lines = text.split_inclusive('\n').enumerate();
+    let lines = lines.map(|(at, line)| format!("2026-01-01T00:00:00.{at:09}Z {line}"));
+    lines.collect::<String>().into_bytes()
+}
+
 /// Sends the output of a pod while it runs. The first connection breaks off after some bytes.
 fn log(pod: Arc<Pod>) -> Response {
     let breaks = !pod.was_read.swap(true, Ordering::Relaxed);
@@ -108,7 +116,7 @@ fn log(pod: Arc<Pod>) -> Response {
         async move {
             loop {
                 let has_ended = pod.exit().is_some();
-                let new = fs::read(&pod.output).unwrap().split_off(at);
+                let new = stamped(&pod.output).split_off(at);
                 if breaks && at > 0 {
                     // The pause lets the earlier bytes arrive.
                     sleep(Duration::from_millis(50)).await;
@@ -259,4 +267,39 @@ async fn a_refusal_of_kubernetes_is_the_reason() {
         "{result:?}"
     );
     assert!(!was_started);
+}
+
+#[tokio::test]
+async fn a_pod_outlasts_throttling_a_conflict_and_a_log_rotation() {
+    let posts = Arc::new(Mutex::new(Vec::new()));
+    let times = Arc::clone(&posts);
+    let api = |method: Method, uri: Uri| async move {
+        let query = uri.query().unwrap_or_default();
+        if method == Method::POST {
+            let mut posts = posts.lock().unwrap();
+            posts.push(Instant::now());
+            let conflict = Json(json!({ "reason": "Conflict", "message": "please try again" }));
+            match posts.len() {
+                1 => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "1")]).into_response(),
+                2 => (StatusCode::CONFLICT, conflict).into_response(),
+                _ => answer(Some(json!({}))),
+            }
+        } else if query.ends_with("timestamps=true") {
+            "2026-01-01T00:00:07.5Z in the old file\n".into_response()
+        } else if query.contains("sinceTime=2026-01-01T00:00:07Z") {
+            "2026-01-01T00:00:07.6Z new\n".into_response()
+        } else {
+            let ended = json!({ "name": "job", "state": { "terminated": { "exitCode": 0 } } });
+            answer(Some(json!({ "status": { "containerStatuses": [ended] } })))
+        }
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let (_, account) = server(dir.path()).await;
+    let api = secret_stores::serve(Router::new().fallback(api)).await;
+    let (executor, events) = agent(&(api, account));
+    executor.launch(pod("true"));
+    let (result, _) = finished(events).await;
+    assert_eq!((result.reason.as_str(), result.output.as_str()), ("", "in the old file\nnew\n"));
+    let times = times.lock().unwrap();
+    assert!(times.len() == 3 && times[1] - times[0] >= Duration::from_secs(1), "{times:?}");
 }

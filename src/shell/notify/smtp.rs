@@ -1,0 +1,115 @@
+//! Hands a letter to the mail server, with a result for each recipient: [`Server`].
+
+use std::time::Duration;
+
+use lettre::Address;
+use lettre::transport::smtp::Error;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, Tls};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
+use tokio::time::timeout;
+
+/// Timeout for connecting.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for the reply to `QUIT`, which decides nothing.
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Replies that concern the session, whichever command gets them: the server shuts down, or
+/// demands a login.
+const SESSION_CODES: [u16; 2] = [421, 530];
+
+/// The mail server, and the sender's identity there.
+#[derive(Debug)]
+pub(super) struct Server {
+    pub(super) host: String,
+    pub(super) port: u16,
+    pub(super) tls: Tls,
+    pub(super) login: Option<Credentials>,
+    pub(super) from: Address,
+}
+
+/// A recipient that did not get a letter.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) to: String,
+    pub(super) reason: String,
+    /// Whether the letter must not be sent again: the reply was 5yz (RFC 5321, section 4.2.1).
+    pub(super) is_final: bool,
+}
+
+impl Refusal {
+    /// Returns the refusal in a reply, or `None` if the error concerns the session.
+    fn of(to: &Address, error: &Error) -> Option<Self> {
+        error.status().filter(|code| !SESSION_CODES.contains(&u16::from(*code)))?;
+        Some(Self { to: to.to_string(), reason: error.to_string(), is_final: error.is_permanent() })
+    }
+}
+
+impl Server {
+    /// Sends a letter, and returns the recipients that did not get it.
+    ///
+    /// # Errors
+    /// If the server takes no mail at present: it is down, or rejects the login or the sender.
+    pub(super) async fn send(&self, to: &[Address], letter: &[u8]) -> Result<Vec<Refusal>, Error> {
+        let mut session = self.connect().await?;
+        let sent = self.transfer(&mut session, to, letter).await;
+        let _ = timeout(QUIT_TIMEOUT, session.abort()).await;
+        sent
+    }
+
+    async fn connect(&self) -> Result<AsyncSmtpConnection, Error> {
+        let (name, address) = (ClientId::default(), (self.host.as_str(), self.port));
+        let tls = if let Tls::Wrapper(tls) = &self.tls { Some(tls.clone()) } else { None };
+        let mut session =
+            AsyncSmtpConnection::connect_tokio1(address, Some(CONNECT_TIMEOUT), &name, tls, None)
+                .await?;
+        if let (Tls::Required(tls), _) | (Tls::Opportunistic(tls), true) =
+            (&self.tls, session.can_starttls())
+        {
+            session.starttls(tls.clone(), &name).await?;
+        }
+        if let Some(login) = &self.login {
+            session.auth(DEFAULT_MECHANISMS, login).await?;
+        }
+        Ok(session)
+    }
+
+    async fn transfer(
+        &self,
+        session: &mut AsyncSmtpConnection,
+        to: &[Address],
+        letter: &[u8],
+    ) -> Result<Vec<Refusal>, Error> {
+        let options = [
+            (Extension::SmtpUtfEight, MailParameter::SmtpUtfEight),
+            (Extension::EightBitMime, MailParameter::Body(MailBodyParameter::EightBitMime)),
+        ];
+        let options = options.into_iter().filter_map(|(extension, option)| {
+            let is_offered = session.server_info().supports_feature(extension);
+            (is_offered && !letter.is_ascii()).then_some(option)
+        });
+        let sender = Mail::new(Some(self.from.clone()), options.collect());
+        session.command(sender).await?;
+        let (mut accepted, mut refusals) = (Vec::new(), Vec::new());
+        for one in to {
+            match session.command(Rcpt::new(one.clone(), Vec::new())).await {
+                Ok(_) => accepted.push(one),
+                Err(error) => refusals.push(Refusal::of(one, &error).ok_or(error)?),
+            }
+        }
+        if accepted.is_empty() {
+            return Ok(refusals);
+        }
+        let sent = async {
+            session.command(Data).await?;
+            session.message(letter).await
+        };
+        if let Err(error) = sent.await {
+            let all: Option<Vec<_>> = accepted.iter().map(|to| Refusal::of(to, &error)).collect();
+            refusals.extend(all.filter(|_| error.is_permanent()).ok_or(error)?);
+        }
+        Ok(refusals)
+    }
+}
