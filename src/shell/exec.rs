@@ -26,6 +26,7 @@ mod environment;
 mod execution_notes;
 mod http;
 mod leftover_processes;
+mod lookup_program;
 mod mask;
 mod message;
 mod orphans;
@@ -34,8 +35,10 @@ mod output_tail;
 mod outputs;
 mod plugin;
 mod pod;
+mod pod_log;
 mod process;
 mod program_protocol;
+pub(crate) mod secret_stores;
 mod secrets;
 mod server_calls;
 mod sinks;
@@ -45,7 +48,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::future::pending;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::runtime::Handle;
@@ -57,17 +60,17 @@ pub use self::allowed::Allowed;
 pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
-pub(in crate::shell) use self::environment::hide_settings;
 use self::execution_notes::{Notes, Workload};
 use self::leftover_processes::Leftovers;
+pub(crate) use self::lookup_program::LookupProgram;
 use self::message::Brokers;
 pub use self::orphans::reap as reap_orphans;
-pub(in crate::shell) use self::orphans::start as start_awaited;
 pub use self::output_files::{KeepLimits, OutputFiles};
 use self::outputs::Outputs;
 pub use self::plugin::PluginDirs;
 pub use self::pod::Pods;
 pub use self::process::{DRAIN_TIMEOUT, KILL_GRACE};
+use self::secret_stores::SecretStores;
 use self::secrets::Known;
 pub use self::secrets::Secrets;
 use crate::dispatch::agent::{LEFT_ALONE, lost};
@@ -180,6 +183,7 @@ struct Shared {
     readers: Arc<Semaphore>,
     allowed: Allowed,
     secrets: Secrets,
+    secret_stores: OnceLock<Arc<SecretStores>>,
     has_traces: bool,
     notes: Notes,
     leftovers: Leftovers,
@@ -262,11 +266,18 @@ impl Executor {
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             allowed,
             secrets,
+            secret_stores: OnceLock::new(),
             has_traces,
             notes,
             leftovers: Leftovers::new(agent),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Adds stores for the secrets that neither node nor cluster has, before the first launch.
+    pub(crate) fn with_secret_stores(self, stores: &Arc<SecretStores>) -> Self {
+        self.shared.secret_stores.get_or_init(|| Arc::clone(stores));
+        self
     }
 
     /// Reads the output of an execution, and soon reports one [`ExecEvent::Output`].
@@ -369,7 +380,7 @@ impl Shared {
     }
 
     /// Checks whether this node may run an execution, and looks up its secrets.
-    fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
+    async fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
         if !self.has_traces {
             spec.trace = TraceId::default();
         }
@@ -379,7 +390,7 @@ impl Shared {
         } else {
             self.allowed.check_executor(executor)?;
         }
-        let secrets = self.secrets.of(&spec)?;
+        let secrets = self.secrets.of(&spec, self.secret_stores.get_or_init(Arc::default)).await?;
         Ok(Task { executor, spec, secrets })
     }
 
@@ -489,10 +500,15 @@ async fn carry_out(
     shared: Arc<Shared>,
     spec: LaunchSpec,
     starting: Arc<()>,
-    killed: oneshot::Receiver<String>,
+    mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
     let execution = spec.execution;
-    let task = match shared.prepare(spec) {
+    let prepared = tokio::select! {
+        biased;
+        prepared = shared.prepare(spec) => prepared,
+        reason = cancelled(&mut killed) => Err(reason),
+    };
+    let task = match prepared {
         Ok(task) => task,
         Err(reason) => return failed(reason),
     };

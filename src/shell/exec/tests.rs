@@ -20,6 +20,7 @@ mod message;
 mod outputs;
 mod plugins;
 mod pod;
+mod secret_stores;
 mod secrets;
 mod sinks;
 

@@ -238,6 +238,7 @@ impl Model {
                         && let Some(job) = self.jobs.get_mut(&row.job)
                     {
                         job.counts.on_end(Outcome::Cancelled, context.stamp, false);
+self.days.on_end(Outcome::Cancelled, context.stamp, None);
                     }
                 }
                 _ => self.end(context, &row, &not_run(Outcome::Failed, reason)),
