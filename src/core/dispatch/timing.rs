@@ -74,7 +74,8 @@ impl<'a> Rest<'a> {
         let names = spec.rules().calendars.iter();
         let calendars = names.filter_map(|name| state.calendar(name)).map(|it| &**it).collect();
         let zone = || {
-            let name = if spec.timezone.is_empty() { state.timezone() } else { &spec.timezone };
+            let is_default = crate::schedule::is_default_zone(&spec.timezone);
+            let name = if is_default { state.timezone() } else { &spec.timezone };
             crate::schedule::parse_zone(name).unwrap_or(Tz::UTC)
         };
         Self { calendars, zone: schedule.zone().unwrap_or_else(zone) }

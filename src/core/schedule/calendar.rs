@@ -2,7 +2,7 @@
 //! months.
 //!
 //! All matching days of a month are computed at once, as a [`Set`]. So a search examines at most 72
-//! months, even if there is no match.
+//! months, even if there is no match, or 348 if both a date and a weekday have to match.
 
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime};
 

@@ -13,6 +13,9 @@ pub(super) const SEARCH_START_SECS: i64 = -2 * 86_400;
 /// 2101-01-02T00:00:00Z: the latest start of a search, since the calendar ends with 2100.
 pub(super) const SEARCH_END_SECS: i64 = 4_134_067_200;
 
+/// Most years after which a date falls on the same weekday again: February 29, up to 2100.
+const WEEKDAY_CYCLE_YEARS: i32 = 28;
+
 /// A cron expression and the clock of its time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cron {
@@ -35,13 +38,18 @@ impl Cron {
         next.map(Wall::from_secs)
     }
 
+    /// Returns the number of years that are searched for a match.
+    pub(super) fn search_years(&self) -> i32 {
+        if self.fields.is_intersection() { WEEKDAY_CYCLE_YEARS } else { SEARCH_YEARS_MAX }
+    }
+
     /// Returns the next time if the schedule means local times, each of which counts once.
     ///
     /// The moment at which the clock first reaches a local time grows with that time. So the next
     /// match is the first one later than anything that the clock has already shown.
     fn next_shown(&self, after: i64) -> Option<i64> {
         let mut shown = self.clock.latest_shown(after)?;
-        let year_max = shown.year()? + SEARCH_YEARS_MAX;
+        let year_max = shown.year()? + self.search_years();
         loop {
             shown = self.fields.match_after(shown, year_max)?;
             let due = self.clock.reach(shown)?;
@@ -59,7 +67,7 @@ impl Cron {
     /// offset, in which the clock runs evenly.
     fn next_real(&self, after: i64) -> Option<i64> {
         let mut start = after + 1;
-        let year_max = self.clock.show(start)?.year()? + SEARCH_YEARS_MAX;
+        let year_max = self.clock.show(start)?.year()? + self.search_years();
         loop {
             let shown = self.clock.show(start)?;
             let matched = self.fields.match_after(Civil(shown.0 - 1), year_max)?;

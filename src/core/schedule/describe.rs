@@ -156,6 +156,12 @@ fn day_text(fields: &Fields) -> String {
     };
     match fields.day_rule {
         Days::Either => format!("{} and {}", dates(), weekdays()),
+        Days::Both if fields.is_intersection() => {
+            let (each, some) = weekday_text(&fields.weekdays);
+            let all: Vec<String> =
+                each.map(|each| format!("a {each}")).into_iter().chain(some).collect();
+            format!("{} if that is {}", dates(), all.join(" or ").replace(" and ", " or "))
+        }
         Days::Both if !fields.is_every_date() => dates(),
         Days::Both if !fields.is_every_weekday() => weekdays(),
         Days::Both => months.map_or_else(String::new, |months| format!("every day in {months}")),

@@ -132,7 +132,7 @@ const FIELD_COUNT: usize = 6;
 /// How the two day fields are combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Days {
-    /// At least one of them is `*` or `?`: a day must match both.
+    /// At least one of them is `*` or `?`, or the weekdays begin with `+`: a day must match both.
     Both,
     /// Both are restricted: a day must match one of them. `*/2` counts as a restriction, as in
     /// robfig/cron.
@@ -224,6 +224,8 @@ impl Fields {
             return Err(ScheduleError::field_count(&text.split_whitespace().collect::<Vec<_>>()));
         }
         let [second, minute, hour, day, month, weekday] = parts;
+        let after_plus = weekday.strip_prefix('+');
+        reader.is_after_0_3 |= after_plus.is_some();
         let mut read = |unit: &Unit, text: &str| {
             reader.list(unit, text).map_err(|(item, problem)| ScheduleError::Field {
                 field: unit.name,
@@ -233,7 +235,7 @@ impl Fields {
             })
         };
         let days = read(&DAY, day)?;
-        let weekdays = read(&WEEKDAY, weekday)?;
+        let weekdays = read(&WEEKDAY, after_plus.unwrap_or(weekday))?;
         let star = days.star == Star::Yes || weekdays.star == Star::Yes;
         Ok(Self {
             seconds: read(&SECOND, second)?.numbers,
@@ -242,7 +244,7 @@ impl Fields {
             days: month_days(&days),
             months: read(&MONTH, month)?.numbers,
             weekdays: week_days(&weekdays),
-            day_rule: if star { Days::Both } else { Days::Either },
+            day_rule: if star || after_plus.is_some() { Days::Both } else { Days::Either },
         })
     }
 
@@ -255,6 +257,11 @@ impl Fields {
     /// Returns whether the expression covers every month.
     pub(super) fn is_every_month(&self) -> bool {
         self.months == full(&MONTH)
+    }
+
+    /// Returns whether days and weekdays are both restricted, and a day must match both.
+    pub(super) fn is_intersection(&self) -> bool {
+        self.day_rule == Days::Both && !self.is_every_date() && !self.is_every_weekday()
     }
 
     /// Returns whether the field for days allows every day.
@@ -300,13 +307,15 @@ impl fmt::Display for Fields {
             Days::Both => plain(unit, set),
             Days::Either => list_text(unit, set),
         };
+        let plus = if self.is_intersection() { "+" } else { "" };
+        let weekdays = with_words(day(&WEEKDAY, self.weekdays.all), weekday_words(&self.weekdays));
         let texts: [String; FIELD_COUNT] = [
             plain(&SECOND, self.seconds),
             plain(&MINUTE, self.minutes),
             plain(&HOUR, self.hours),
             with_words(day(&DAY, self.days.dates), day_words(&self.days)),
             plain(&MONTH, self.months),
-            with_words(day(&WEEKDAY, self.weekdays.all), weekday_words(&self.weekdays)),
+            format!("{plus}{weekdays}"),
         ];
         f.write_str(&texts.join(" "))
     }

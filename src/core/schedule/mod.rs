@@ -61,6 +61,7 @@ pub use duration::{DurationError, GO_DURATION_NANOS_MAX, format_go_duration, par
 pub use error::ScheduleError;
 pub use read::FieldProblem;
 pub use series::Series;
+pub use text::is_default_zone;
 pub use upcoming::{ClockChange, Upcoming};
 
 use rule::Rule;
@@ -121,6 +122,11 @@ impl Schedule {
         text::parse(text, "", Tz::UTC, name).is_ok_and(|parsed| parsed.is_newer)
     }
 
+    /// Returns whether `text` and `timezone` are valid here but are rejected by version 0.3.0.
+    pub(crate) fn is_after_0_3(text: &str, timezone: &str, name: &JobName) -> bool {
+        text::parse(text, timezone, Tz::UTC, name).is_ok_and(|parsed| parsed.is_after_0_3)
+    }
+
     /// Returns the time zone of the schedule; `None` if it does not depend on one.
     pub fn zone(&self) -> Option<Tz> {
         self.rules.iter().find_map(|rule| match rule {
@@ -130,9 +136,9 @@ impl Schedule {
     }
 
     /// Returns the first scheduled time strictly after `after`; `None` if there is none, none
-    /// within five years, or none by 2100. `anchor` matters only for two kinds: `@every d` runs at
-    /// `anchor` + k * d, with k from 1, and `@after` takes `anchor` for the time at which the job
-    /// was stored.
+    /// within five years (28 for weekdays with `+`), or none by 2100. `anchor` matters only for two
+    /// kinds: `@every d` runs at `anchor` + k * d, with k from 1, and `@after` takes `anchor` for
+    /// the time at which the job was stored.
     ///
     /// With several schedules, the earliest time counts. A time that two of them have in common is
     /// a single one.

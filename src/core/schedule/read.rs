@@ -109,6 +109,8 @@ pub(super) struct Reader {
     hash: u64,
     /// Whether the parsed text contains anything that the first release, commit `8cb54e6`, rejects.
     pub(super) is_newer: bool,
+    /// Whether the parsed text contains anything that version 0.3.0 rejects.
+    pub(super) is_after_0_3: bool,
 }
 
 /// Consecutive numbers of a field. After the greatest one, they continue with the smallest.
@@ -126,7 +128,7 @@ impl Reader {
         let hash = name.as_str().bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
         });
-        Self { sum, hash, is_newer: false }
+        Self { sum, hash, is_newer: false, is_after_0_3: false }
     }
 
     /// Parses one field.

@@ -8,7 +8,7 @@ use super::calendar::{Civil, DAY_SECS, parts};
 use super::cron::{Cron, SEARCH_END_SECS, SEARCH_START_SECS};
 use super::fields::Fields;
 use super::rule::{Rule, next_step};
-use super::{SEARCH_YEARS_MAX, Schedule, union};
+use super::{Schedule, union};
 use crate::time::Wall;
 
 /// Consecutive scheduled times.
@@ -109,7 +109,7 @@ impl Cron {
     fn count_matches(&self, after: Civil, until: Civil) -> Option<(u64, Option<Civil>)> {
         let (mut count, mut last, mut shown) = (0, None, after);
         loop {
-            let year_max = shown.year()? + SEARCH_YEARS_MAX;
+            let year_max = shown.year()? + self.search_years();
             let matched =
                 self.fields.match_after(shown, year_max).filter(|matched| *matched <= until);
             let Some(matched) = matched else { return Some((count, last)) };

@@ -23,6 +23,10 @@ use crate::time::Wall;
 const LOCAL_FORMATS: [&str; 4] =
     ["%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M", "%Y-%m-%d %H:%M:%S", "%Y-%m-%d %H:%M"];
 
+/// Go's name for the time zone of the machine. Here it is that of the cluster, so that all servers
+/// agree.
+const LOCAL: &str = "Local";
+
 /// Result of parsing a text.
 #[derive(Debug)]
 pub(super) struct Parsed {
@@ -30,6 +34,8 @@ pub(super) struct Parsed {
     pub(super) rules: Vec<Rule>,
     /// Whether the first release, commit `8cb54e6`, rejects the text.
     pub(super) is_newer: bool,
+    /// Whether version 0.3.0 rejects the text.
+    pub(super) is_after_0_3: bool,
 }
 
 /// Parses `text`; see [`Schedule::parse`](super::Schedule::parse).
@@ -43,30 +49,46 @@ pub(super) fn parse(
         return Err(ScheduleError::TooLong(text.len()));
     }
     // `timezone` is checked even if a prefix overrides it, as Dkron does.
-    let zone = if timezone.is_empty() { default_zone } else { parse_zone(timezone)? };
-    let mut parser = Parser { zone, reader: Reader::new(name) };
+    let zone = if is_default_zone(timezone) { default_zone } else { parse_zone(timezone)? };
+    let new_parser = || {
+        let mut reader = Reader::new(name);
+        reader.is_after_0_3 = timezone == LOCAL;
+        Parser { zone, default_zone, reader }
+    };
+    let single = || {
+        let mut parser = new_parser();
+        parser.schedule(text.trim()).map(|rule| parser.finish(vec![rule]))
+    };
     if !text.contains(['\n', ';', '#']) {
-        let rules = vec![parser.schedule(text.trim())?];
-        return Ok(Parsed { rules, is_newer: parser.reader.is_newer });
+        return single();
     }
+    let mut parser = new_parser();
     match parser.schedules(text) {
-        Ok(rules) => Ok(Parsed { rules, is_newer: true }),
+        Ok(rules) => Ok(Parsed { is_newer: true, ..parser.finish(rules) }),
         // If the lines are not valid schedules by themselves, a line break counts as a space.
-        Err(error) => {
-            let mut parser = Parser { zone, reader: Reader::new(name) };
-            let rules = vec![parser.schedule(text.trim()).map_err(|_| error)?];
-            Ok(Parsed { rules, is_newer: parser.reader.is_newer })
-        }
+        Err(error) => single().map_err(|_| error),
     }
+}
+
+/// Returns whether the field `timezone` of a job stands for the time zone of the cluster.
+pub fn is_default_zone(timezone: &str) -> bool {
+    timezone.is_empty() || timezone == LOCAL
 }
 
 struct Parser {
     /// Time zone of schedules without a prefix.
     zone: Tz,
+    /// Time zone of the cluster.
+    default_zone: Tz,
     reader: Reader,
 }
 
 impl Parser {
+    fn finish(&self, rules: Vec<Rule>) -> Parsed {
+        let Reader { is_newer, is_after_0_3, .. } = self.reader;
+        Parsed { rules, is_newer: is_newer || is_after_0_3, is_after_0_3 }
+    }
+
     fn schedules(&mut self, text: &str) -> Result<Vec<Rule>, ScheduleError> {
         let parts = text.lines().flat_map(|line| without_comment(line).split(';'));
         let parts = parts.map(str::trim).filter(|part| !part.is_empty()).collect::<Vec<_>>();
@@ -88,7 +110,12 @@ impl Parser {
             return Err(ScheduleError::TooLong(text.len()));
         }
         let (prefix, spec) = split_prefix(text)?;
-        let zone = prefix.map_or(Ok(self.zone), parse_zone)?;
+        self.reader.is_after_0_3 |= prefix == Some(LOCAL);
+        let zone = match prefix {
+            None => self.zone,
+            Some(LOCAL) => self.default_zone,
+            Some(name) => parse_zone(name)?,
+        };
         if spec.starts_with('@') {
             return self.descriptor(spec, zone);
         }
@@ -153,7 +180,12 @@ impl Parser {
 
     /// Parses a time with its offset. Without one, it is a local time in `zone`.
     fn time(&mut self, text: &str, zone: Tz) -> Result<Wall, String> {
-        let error = match DateTime::parse_from_rfc3339(text) {
+        let parsed = DateTime::parse_from_rfc3339(text).or_else(|error| {
+            let time = DateTime::parse_from_rfc3339(&strict_time(text)).map_err(|_| error);
+            self.reader.is_after_0_3 |= time.is_ok();
+            time
+        });
+        let error = match parsed {
             // With its offset, the time may fall outside of the four-digit years, which RFC 3339
             // cannot express.
             Ok(time) if !(0..=9_999).contains(&time.to_utc().year()) => {
@@ -170,6 +202,15 @@ impl Parser {
         self.reader.is_newer = true;
         let at = Clock { zone }.reach(Civil(shown.and_utc().timestamp()));
         at.map(Wall::from_secs).ok_or(error)
+    }
+}
+
+/// Rewrites what Go accepts beyond RFC 3339: an hour of one digit, and a decimal comma.
+fn strict_time(text: &str) -> String {
+    let text = text.replace(',', ".");
+    match text.split_once(['T', 't', ' ']) {
+        Some((date, time)) if time.find(':') == Some(1) => format!("{date}T0{time}"),
+        Some(_) | None => text,
     }
 }
 

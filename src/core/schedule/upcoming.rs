@@ -4,10 +4,10 @@ use std::fmt;
 
 use chrono::{LocalResult, NaiveDateTime, Offset, TimeZone};
 
+use super::Schedule;
 use super::calendar::Civil;
 use super::cron::Cron;
 use super::rule::Rule;
-use super::{SEARCH_YEARS_MAX, Schedule};
 use crate::time::Wall;
 
 /// A future scheduled time.
@@ -74,7 +74,7 @@ impl Cron {
     fn change(&self, at: i64) -> Option<ClockChange> {
         let (before, shown) = (self.clock.show(at - 1)?, self.clock.show(at)?);
         if shown.0 > before.0 + 1 && !self.fields.is_every_hour() {
-            let named = self.fields.match_after(before, before.year()? + SEARCH_YEARS_MAX)?;
+            let named = self.fields.match_after(before, before.year()? + self.search_years())?;
             if named < shown {
                 return Some(ClockChange::Skipped { named: named.to_naive()? });
             }

@@ -80,7 +80,8 @@ impl State {
         let rests =
             |spec: &JobSpec| self.level >= Level::ACCESS && !spec.rules().calendars.is_empty();
         let follows = |job: &&Arc<Job>| {
-            job.spec.timezone.is_empty() && (!is_interval(&job.spec) || rests(&job.spec))
+            crate::schedule::is_default_zone(&job.spec.timezone)
+                && (!is_interval(&job.spec) || rests(&job.spec))
         };
         let jobs: Vec<Arc<Job>> = self.jobs.values().filter(follows).cloned().collect();
         for job in jobs {

@@ -75,6 +75,9 @@ impl Level {
 impl Level {
     /// Returns the level that a cluster must have before this job can be saved.
     pub(super) fn of_job(spec: &JobSpec) -> Self {
+        if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
+            return Self::KNOWN;
+        }
         let is_old = matches!(spec.concurrency, Concurrency::Allow | Concurrency::Forbid);
         let is_newest =
             spec.executor != Executor::Shell.name() || !spec.rules().processors.is_empty();

@@ -270,11 +270,39 @@ fn words_of_one_field_are_refused_in_the_others() {
             assert_eq!(is_read, place.to_string() == home, "{word} in place {place}");
         }
     }
-    for item in ["+5", "-5", "5-", "*-5", "1/", "H-5", "H()", "H(5)", "H(1-2", "fr", "L5", "#1"] {
+    for item in ["++5", "-5", "5-", "*-5", "1/", "H-5", "H()", "H(5)", "H(1-2", "fr", "L5", "#1"] {
         for place in 0..5 {
             let mut parts = ["*"; 5];
             parts[place] = item;
             assert!(Schedule::check(&parts.join(" "), "", Tz::UTC, &name()).is_err(), "{item}");
         }
     }
+}
+
+#[test]
+fn with_a_plus_day_and_weekday_both_have_to_match() {
+    fields("0 0 13 * +fri", "0 0 0 13 * +5");
+    fields("0 0 1-31 * +fri", "0 0 0 * * 5");
+    let fridays = ["2026-02-13T00:00:00", "2026-03-13T00:00:00", "2026-11-13T00:00:00"];
+    check("", "0 0 13 * +fri", "2026-01-01T00:00:00", &fridays);
+    // The longest gap in the calendar.
+    check("", "0 0 29 2 +mon", "2016-03-01T00:00:00", &["2044-02-29T00:00:00"]);
+    let words = parse("0 0 13 * +mon,fri", "").describe();
+    assert!(words.contains("the 13th of every month if that is a Monday or Friday"), "{words}");
+}
+
+#[test]
+fn times_and_zones_of_go_are_accepted() {
+    means("@at 2027-01-02T3:04:05+01:00", "@at 2027-01-02T02:04:05Z");
+    assert_eq!(parse("@at 2027-01-02T3:04:05,5Z", ""), parse("@at 2027-01-02T03:04:05.5Z", ""));
+    for (text, zone) in
+        [("TZ=Local @daily", ""), ("CRON_TZ=Local @daily", "UTC"), ("@daily", "Local")]
+    {
+        let schedule = Schedule::parse(text, zone, Tz::Asia__Tokyo, &name()).unwrap();
+        assert_eq!(schedule.zone(), Some(Tz::Asia__Tokyo), "{text}");
+        assert!(Schedule::is_after_0_3(text, zone, &name()), "{text}");
+    }
+    let is_new = |text| Schedule::is_after_0_3(text, "", &name());
+    assert!(is_new("@daily; 0 0 1 * +1") && is_new("@at 2027-01-02T3:04:05Z"));
+    assert!(!is_new("0 0 1 * 1") && !is_new("@at 2027-01-02 3:04"));
 }
