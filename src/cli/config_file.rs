@@ -126,25 +126,6 @@ pub(crate) fn read_value(path: &Path, len_max: u64) -> Result<Value, ExitError> 
     }
 }
 
-/// Reads the documents of a file: one in JSON or TOML, one or more in YAML.
-///
-/// # Errors
-/// As [`read`].
-pub(crate) fn read_values(path: &Path, len_max: u64) -> Result<Vec<Value>, ExitError> {
-    let is_yaml = path.extension().is_none_or(|ending| ending != "json");
-    let text = std::fs::read(path).map(|bytes| text_encoding::plain(&bytes).into_owned());
-    let text = text.ok().and_then(|text| String::from_utf8(text).ok()).unwrap_or_default();
-    if is_yaml && text.len() as u64 <= len_max && text.lines().any(|line| line.trim_end() == "---")
-    {
-        return serde_saphyr::from_multiple(&text).map_err(|error| {
-            let text = error.without_snippet().to_string();
-            ExitError::Environment(format!("{}: {text}", path.display()))
-        });
-    }
-    // This also reports what is wrong with the file.
-    Ok(vec![read_value(path, len_max)?])
-}
-
 struct Fault {
     line: u64,
     column: u64,

@@ -1,36 +1,42 @@
-//! `cronclave import`: imports jobs from Dkron, a crontab or Kubernetes.
+//! `cronclave import`: imports jobs from Dkron, crontabs, systemd timers or Kubernetes.
 //!
-//! A [`Plan`] works out the result for each job, with and without `--apply`.
+//! `files` reads the source. The function `read` of each importer converts it to jobs, without any
+//! I/O. A [`Plan`] works out the result for each job, with and without `--apply`.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use self::crontab::Kind;
+use self::files::{LIST_LEN_MAX, TEXT_LEN_MAX};
+use self::found::{Found, Machine};
 use self::kubernetes::Way;
 use self::plan::{Fate, Plan, Source};
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
-use crate::cli::http_client::{http, wait_for};
+use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, Format, plain, table, text};
 use crate::cli::job_definitions::{check_owner, store, stored};
-use crate::cli::{complain, config_file, say};
-use crate::executors::Executor;
+use crate::cli::{complain, machine_timezone, say};
+use crate::executors::redact::without_password;
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
-use crate::shell::text_encoding;
 
 mod crontab;
+mod decode;
+mod dkron;
+mod files;
+mod found;
 mod kubernetes;
 mod plan;
+mod systemd;
 
 /// The label of jobs that were imported with `--paused`. Its value identifies the import.
 const LABEL: &str = "imported";
 
-/// Maximum length of a saved list of jobs, in bytes.
-const LIST_LEN_MAX: u64 = 256 << 20;
-
-/// Maximum number of characters shown of a job's command.
-const RUNS_LEN_MAX: usize = 100;
+/// Maximum number of characters in a cell of the table, except for the notes.
+const CELL_LEN_MAX: usize = 100;
 
 /// The subcommands of `cronclave import`.
 #[derive(Clone, Debug, Subcommand)]
@@ -39,19 +45,45 @@ pub(crate) enum ImportCommand {
     Dkron {
         /// The address of Dkron, such as http://HOST:8080, or a file
         from: String,
+        /// Run commands that contain >, <, |, & or ; in a shell (default: without the setting
+        /// `shell` they end at that sign, as in Dkron)
+        #[arg(long)]
+        shell: bool,
         #[command(flatten)]
         how: How,
     },
-    /// Import a crontab of a user, or of the system (with a column for the user)
+    /// Import a crontab of a user or of the system, or an anacrontab
     Crontab {
         /// The crontab
         file: PathBuf,
-        /// Time zone of the schedules, unless the crontab sets CRON_TZ
-        #[arg(long, visible_alias = "tz", value_name = "ZONE")]
-        timezone: Option<String>,
-        /// Run the jobs on one node with this tag; repeatable (default: any one node)
-        #[arg(long, value_name = "KEY=VALUE")]
-        tag: Vec<String>,
+        /// The lines have a column for the user (default for /etc/crontab and files in cron.d)
+        #[arg(long, group = "kind")]
+        system: bool,
+        /// The crontab belongs to this user, who runs the jobs (default in /var/spool/cron: the
+        /// name of the file; elsewhere the account of the agent)
+        #[arg(long, group = "kind", value_name = "NAME")]
+        user: Option<String>,
+        /// The file has the columns of anacron (default for a file named anacrontab)
+        #[arg(long, group = "kind")]
+        anacron: bool,
+        #[command(flatten)]
+        placement: Placement,
+        #[command(flatten)]
+        how: How,
+    },
+    /// Import systemd timers with their services
+    Systemd {
+        /// Directories with unit files; of two files with the same name the first one counts
+        #[arg(required = true, value_name = "DIR")]
+        directories: Vec<PathBuf>,
+        /// Import only this timer; repeatable
+        #[arg(long, value_name = "NAME")]
+        timer: Vec<String>,
+        /// The units belong to `systemctl --user` of this user, who runs the jobs
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+        #[command(flatten)]
+        placement: Placement,
         #[command(flatten)]
         how: How,
     },
@@ -64,7 +96,7 @@ pub(crate) enum ImportCommand {
         processes: bool,
         /// Run the jobs, or start their pods, from one node with this tag; repeatable (default: any
         /// one node, or with --processes one that matches the nodeSelector of the CronJob)
-        #[arg(long, value_name = "KEY=VALUE")]
+        #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
         tag: Vec<String>,
         #[command(flatten)]
         how: How,
@@ -88,81 +120,135 @@ pub(crate) struct How {
     owner: Option<String>,
 }
 
-/// A job that was read from a source, with notes on what will be different here.
-#[derive(Debug)]
-pub(super) struct Found {
-    pub(super) job: Value,
-    pub(super) notes: Vec<String>,
-    /// An alternative name, for when several jobs of the source have the same name.
-    pub(super) other_name: Option<String>,
-    /// What the job runs, as text for the user.
-    pub(super) runs: String,
+/// The flags for sources that belong to one machine.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Placement {
+    /// Time zone of the schedules that name none (default: that of the cluster)
+    #[arg(long, visible_alias = "tz", value_name = "ZONE")]
+    timezone: Option<String>,
+    /// Run the jobs on one node with this tag; repeatable (default: any one node)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
+    tag: Vec<String>,
 }
 
-impl Found {
-    /// The names that the job can get, the preferred one first.
-    fn names(&self, is_alone: bool) -> impl Iterator<Item = String> {
-        let own = self.job["name"].as_str().unwrap_or_default().to_owned();
-        let other = self.other_name.clone();
-        let first = other.clone().filter(|_| !is_alone);
-        let base = first.clone().unwrap_or_else(|| own.clone());
-        let rest = (2_u32..).map(move |number| format!("{base}-{number}"));
-        let last = if is_alone { other } else { None };
-        first.or(Some(own)).into_iter().chain(last).chain(rest)
+impl Placement {
+    /// Returns the machine that the flags describe, and warns if its time zone may be missing.
+    fn machine(&self) -> Machine {
+        if self.timezone.is_none()
+            && let Some(zone) = machine_timezone::of_machine(None)
+        {
+            complain(&format!("to keep the local times of this machine, add --tz {zone}\n"));
+        }
+        let name = match self.tag.first().and_then(|tag| tag.split_once('=')) {
+            Some((_, value)) => value.to_owned(),
+            None => host_name().split('.').next().unwrap_or_default().to_owned(),
+        };
+        Machine { name, zone: self.timezone.clone(), tags: self.tag.clone() }
     }
+}
 
-    /// Whether an earlier import may have given the job this name.
-    fn may_be(&self, name: &str) -> bool {
-        let own = self.job["name"].as_str();
-        own.into_iter().chain(self.other_name.as_deref()).any(|base| {
-            let is_number = |text: &str| text.chars().all(|c| c.is_ascii_digit());
-            let rest = name.strip_prefix(base);
-            rest.is_some_and(|rest| {
-                rest.is_empty() || rest.strip_prefix('-').is_some_and(is_number)
-            })
-        })
-    }
+fn parse_tag(text: &str) -> Result<String, &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as host=web1")?;
+    Ok(format!("{}={}", key.trim(), value.trim()))
+}
+
+/// Returns the jobs that each importer would save for `bytes`, or its error, without any I/O. For
+/// systemd, `bytes` is both the timer and its service. This is the entry for fuzz targets.
+#[doc(hidden)]
+pub fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> {
+    let machine = Machine::default();
+    let units = ["a@b.timer", "a@.service"].map(|name| (name.to_owned(), Ok(bytes.to_vec())));
+    let results = [
+        dkron::read(bytes, false),
+        crontab::read(bytes, "a", &Kind::User(None), &machine),
+        crontab::read(bytes, "a", &Kind::System, &machine),
+        crontab::read(bytes, "a", &Kind::Anacron, &machine),
+        systemd::read(&units.into(), &[], None, &machine),
+        kubernetes::read(bytes, Way::Pods, &[]),
+        kubernetes::read(bytes, Way::Processes, &[]),
+    ];
+    let (source, stored) = (source("file", "a", true, &[]), BTreeMap::new());
+    let jobs = |found| Plan::new(found, &source, &stored, None).jobs().cloned().collect();
+    results.into_iter().map(|found| found.map(jobs)).collect()
 }
 
 /// Runs a subcommand of `cronclave import`.
 pub(crate) fn run(command: &ImportCommand, asking: &Asking) -> Result<(), ExitError> {
     match command {
-        ImportCommand::Dkron { from, how } => {
-            let is_file = !from.contains("://");
-            let place = if is_file { place(Path::new(from), &[]) } else { from.clone() };
-            let source = source("dkron", &place, false, &[]);
-            take(of_dkron(from)?, source, how, asking)
+        ImportCommand::Dkron { from, shell, how } => {
+            let (bytes, place) = match from.contains("://") {
+                true => (files::download_jobs(from)?, without_password(from).to_string()),
+                false => (files::read(Path::new(from), LIST_LEN_MAX)?, place(Path::new(from), &[])),
+            };
+            let found = dkron::read(&bytes, *shell).map_err(error_in(from))?;
+            take(found, source("dkron", &place, false, &[]), how, asking)
         }
-        ImportCommand::Crontab { file, timezone, tag, how } => {
-            let text = std::fs::read(file).map_err(|cause| {
-                ExitError::Environment(format!("cannot read {}: {cause}", file.display()))
-            })?;
-            let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or("crontab");
-            let text = String::from_utf8_lossy(&text_encoding::plain(&text)).into_owned();
-            let found = crontab::read(&text, stem, timezone.as_deref(), tag)
-                .map_err(|text| ExitError::Environment(format!("{}: {text}", file.display())))?;
-            let source = source("crontab", &place(file, tag), true, crontab::TRAITS);
-            take(found, source, how, asking)
+        ImportCommand::Crontab { file, system, user, anacron, placement, how } => {
+            let kind = match (user, system, anacron) {
+                (Some(_), ..) => Kind::User(user.clone()),
+                (None, true, _) => Kind::System,
+                (None, false, true) => Kind::Anacron,
+                (None, false, false) => Kind::of_path(&files::absolute(file)),
+            };
+            let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+            let (stem, bytes) = (user.as_deref().unwrap_or(stem), files::read(file, TEXT_LEN_MAX)?);
+            let found = crontab::read(&bytes, stem, &kind, &placement.machine());
+            let place = of_user(place(file, &placement.tag), user.as_deref());
+            let source = source("crontab", &place, true, crontab::TRAITS);
+            take(found.map_err(error_in(file.display()))?, source, how, asking)
+        }
+        ImportCommand::Systemd { directories, timer, user, placement, how } => {
+            let is_of_user = |path: &&PathBuf| files::absolute(path).ends_with("systemd/user");
+            if let (Some(path), None) = (directories.iter().find(is_of_user), user) {
+                let text = format!("{} has units of a user: add --user NAME", path.display());
+                return Err(ExitError::Usage(text));
+            }
+            let (first, units) = (&directories[0], files::units(directories)?);
+            let found = systemd::read(&units, timer, user.as_deref(), &placement.machine());
+            let place = of_user(place(first, &placement.tag), user.as_deref());
+            let mut source = source("systemd", &place, true, systemd::TRAITS);
+            source.is_whole = timer.is_empty();
+            take(found.map_err(error_in(first.display()))?, source, how, asking)
         }
         ImportCommand::Kubernetes { file, processes, tag, how } => {
-            let documents = config_file::read_values(file, LIST_LEN_MAX)?;
-            let found = kubernetes::read(documents, Way::of(*processes), tag);
+            let found =
+                kubernetes::read(&files::read(file, LIST_LEN_MAX)?, Way::of(*processes), tag);
             let source = source("kubernetes", &place(file, tag), true, kubernetes::TRAITS);
-            take(found, source, how, asking)
+            take(found.map_err(error_in(file.display()))?, source, how, asking)
         }
         ImportCommand::Start => start(asking),
     }
 }
 
+/// Returns a function that puts the name of a source before an error in it.
+fn error_in(source: impl Display) -> impl Fn(String) -> ExitError {
+    move |error| ExitError::Environment(plain(&format!("{source}: {error}")))
+}
+
+fn host_name() -> String {
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Adds the user to the name of a source, because files of several users may be copied to the same
+/// path, one after the other. A file that has the name of its user needs no addition.
+fn of_user(place: String, user: Option<&str>) -> String {
+    match user {
+        Some(user) if !format!("{place} ").contains(&format!("/{user} ")) => {
+            format!("{place} of {user}")
+        }
+        Some(_) | None => place,
+    }
+}
+
 fn source(kind: &str, place: &str, is_free: bool, traits: &'static [&'static str]) -> Source {
     let owner: String = plain(&format!("{kind} {place}")).chars().take(MANAGER_LEN_MAX).collect();
-    Source { owner, is_free, traits }
+    Source { owner, is_free, traits, is_whole: true }
 }
 
 /// Names a file on this machine as a source. The tags are a part of it, because crontabs of several
 /// machines may be copied to the same path, one after the other.
 fn place(file: &Path, tags: &[String]) -> String {
-    let host = nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned();
+    let host = host_name();
     let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let tags: String = tags.iter().map(|tag| format!(" {tag}")).collect();
     format!("{host}:{}{tags}", path.display())
@@ -186,56 +272,6 @@ fn start(asking: &Asking) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn of_dkron(from: &str) -> Result<Vec<Found>, ExitError> {
-    let jobs = if from.contains("://") {
-        let url = format!("{}/v1/jobs", from.trim_end_matches('/').trim_end_matches("/v1/jobs"));
-        let fail = |cause: reqwest::Error| {
-            ExitError::Environment(format!("cannot get the jobs from {url}: {cause}"))
-        };
-        let client = http()?;
-        wait_for(async {
-            let answer = client.get(&url).timeout(ANSWER_TIMEOUT * 6).send().await.map_err(fail)?;
-            answer.error_for_status().map_err(fail)?.json::<Value>().await.map_err(fail)
-        })?
-    } else {
-        config_file::read_value(&PathBuf::from(from), LIST_LEN_MAX)?
-    };
-    let Value::Array(jobs) = jobs else {
-        return Err(ExitError::Environment(format!("{from} does not contain a list of jobs")));
-    };
-    Ok(jobs.into_iter().map(as_it_ran).collect())
-}
-
-/// Returns a job of Dkron with the settings that it lacks to run here as it ran there.
-fn as_it_ran(mut job: Value) -> Found {
-    let notes = notes_of(&job);
-    let executor = job["executor"].as_str().and_then(|name| name.parse::<Executor>().ok());
-    let added = executor.and_then(Executor::added_to_dkron).unwrap_or_default();
-    if let Some(config) = job["executor_config"].as_object_mut() {
-        for (key, value) in added {
-            config.entry(*key).or_insert_with(|| json!(value));
-        }
-    }
-    let main = executor.map_or("command", Executor::main_setting);
-    let runs = text(&job["executor_config"], main);
-    Found { job, notes, other_name: None, runs }
-}
-
-/// Returns notes on what a job of Dkron does differently here.
-fn notes_of(job: &Value) -> Vec<String> {
-    let mut notes = Vec::new();
-    let text = |field: &str| job[field].as_str().unwrap_or_default();
-    if text("schedule").starts_with('@') && !text("timezone").is_empty() {
-        notes.push(format!("uses the time zone {}, not that of the server", text("timezone")));
-    } else if text("timezone").is_empty() && !text("schedule").starts_with("@every") {
-        notes.push("uses the time zone of the cluster".to_owned());
-    }
-    if job["concurrency"] == "forbid" {
-        notes.push("forbid also applies to runs by hand".to_owned());
-    }
-    notes
-}
-
 fn take(
     found: Vec<Found>,
     mut source: Source,
@@ -249,7 +285,7 @@ fn take(
         Ok(stored) => Some(stored),
         // A dry run works without a cluster.
         Err(error) if !how.apply => {
-            say(&format!("cannot compare with the jobs of the cluster: {error}\n\n"));
+            complain(&format!("cannot compare with the jobs of the cluster: {error}\n\n"));
             None
         }
         Err(error) => return Err(error),
@@ -258,11 +294,13 @@ fn take(
     // running.
     let label = how.paused.then(|| chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
     let plan = Plan::new(found, &source, &stored.unwrap_or_default(), label.as_deref());
-    show(&plan, &source);
+    let report = report(&plan);
+    asking.show(&report, || report_text(&report, &source));
+    let sum_up = if asking.format() == Format::Table { say } else { complain };
     let (left_out, jobs) = (plan.left_out(), plan.jobs().cloned().collect::<Vec<_>>());
     let taken = plan.entries.len() - left_out;
     if !how.apply {
-        say(&format!(
+        sum_up(&format!(
             "\n{taken} jobs can be imported, {left_out} cannot; to import them, add --apply\n"
         ));
         return Ok(());
@@ -276,18 +314,18 @@ fn take(
         }
         store(asking, jobs)?;
     }
-    say(&format!("\n{new} jobs imported, {same} unchanged\n"));
-    if left_out > 0 {
-        complain(&format!("cronclave: {left_out} jobs were not imported: see their notes\n"));
+    sum_up(&format!("\n{new} jobs imported, {same} unchanged, {left_out} left out\n"));
+    match left_out {
+        0 => Ok(()),
+        _ => Err(ExitError::Environment(format!("{left_out} jobs were left out: see their notes"))),
     }
-    Ok(())
 }
 
-/// Prints the result for each entry.
-fn show(plan: &Plan, source: &Source) {
-    let rows = plan.entries.iter().map(|entry| {
+/// Returns the result for each entry, as `--json` prints it.
+fn report(plan: &Plan) -> Value {
+    let entries = plan.entries.iter().map(|entry| {
         let mut notes = entry.notes.clone();
-        let fate = match &entry.fate {
+        let result = match &entry.fate {
             Fate::New => "new",
             Fate::Updated => "updated",
             Fate::Same => "unchanged",
@@ -296,68 +334,66 @@ fn show(plan: &Plan, source: &Source) {
                 "left out"
             }
         };
-        let runs: String = entry.runs.chars().take(RUNS_LEN_MAX).collect();
-        let (name, schedule) = (text(&entry.job, "name"), text(&entry.job, "schedule"));
-        vec![name, schedule, fate.to_owned(), runs, notes.join("; ")]
+        json!({ "result": result, "runs": entry.runs, "notes": notes, "job": entry.job })
     });
-    say(&table(&["JOB", "SCHEDULE", "RESULT", "RUNS", "NOTE"], rows));
-    for name in &plan.gone {
-        let from = &source.owner;
-        say(&format!("{name} was imported earlier from {from}, which no longer has it\n"));
+    json!({ "jobs": entries.collect::<Vec<_>>(), "gone": plan.gone })
+}
+
+/// Formats a [`report`] as a table.
+fn report_text(report: &Value, source: &Source) -> String {
+    fn texts(list: &Value) -> Vec<&str> {
+        list.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     }
+    let short = |value: &Value, field| {
+        let text = text(value, field);
+        let cut =
+            text.char_indices().nth(CELL_LEN_MAX).map(|(at, _)| format!("{}...", &text[..at]));
+        cut.unwrap_or(text)
+    };
+    let rows = report["jobs"].as_array().into_iter().flatten().map(|entry| {
+        let job = &entry["job"];
+        vec![
+            short(job, "name"),
+            short(job, "schedule"),
+            text(entry, "result"),
+            short(&job["executor_config"], "su"),
+            short(entry, "runs"),
+            texts(&entry["notes"]).join("; "),
+        ]
+    });
+    let mut all = table(&["JOB", "SCHEDULE", "RESULT", "USER", "RUNS", "NOTE"], rows);
+    for name in texts(&report["gone"]) {
+        all.push_str(&format!(
+            "{name} was imported earlier from {}, which no longer has it; it runs until you \
+             delete it\n",
+            source.owner
+        ));
+    }
+    all
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::json::parse_job;
-
-    /// The settings of a job for each executor that Dkron has, from the docs of Dkron, and what the
-    /// list of jobs shows of it.
-    fn samples() -> [(&'static str, Value, &'static str); 9] {
-        [
-            ("shell", json!({ "shell": "true", "command": "date" }), "date"),
-            ("http", json!({ "method": "GET", "url": "http://a.example/b" }), "http://a.example/b"),
-            ("grpc", json!({ "url": "127.0.0.1:9000/demo.Hi/Say", "body": "{}" }), "127.0.0.1"),
-            ("docker", json!({ "image": "alpine", "command": "echo, Hello from dkron" }), "alpine"),
-            ("ecs", json!({ "taskdefName": "family", "cluster": "default" }), "family"),
-            (
-                "kafka",
-                json!({ "brokerAddress": "a:9092", "topic": "orders", "debug": "1" }),
-                "orders",
-            ),
-            (
-                "nats",
-                json!({ "url": "nats://a:4222", "subject": "orders", "message": "a" }),
-                "orders",
-            ),
-            ("rabbitmq", json!({ "url": "amqp://a:5672/", "queue.name": "orders" }), "orders"),
-            ("gcppubsub", json!({ "project": "p", "topic": "orders", "data": "YQ==" }), "orders"),
-        ]
-    }
 
     #[test]
-    fn jobs_of_dkron_are_taken_with_each_executor_that_it_has() {
-        for executor in Executor::ALL {
-            let name = executor.name();
-            let sample = samples().into_iter().find(|(of, ..)| *of == name);
-            assert_eq!(sample.is_some(), executor.added_to_dkron().is_some(), "{name}");
-            let Some((_, config, runs)) = sample else { continue };
-            let job = json!({ "name": "a", "executor": name, "executor_config": config });
-            let found = as_it_ran(job);
-            assert!(found.runs.starts_with(runs), "{name}: {}", found.runs);
-            let spec = parse_job(found.job.to_string().as_bytes(), &|_| Ok(()));
-            assert!(spec.is_ok(), "{name}: {spec:?}");
+    fn no_damaged_file_stops_an_importer() {
+        let samples = [
+            "# a\nA='b'\n1~5 * */2 * 1 me curl x://y \\% %z",
+            "7 5 a b",
+            "[Timer]\nOnCalendar=Mon *-1~2/1 3:4\nOnUnitActiveSec=1h\n[Service]\n\
+             ExecStart=-a '\\x41' ${A} %I",
+            r#"[{"name":"a","schedule":"@daily","executor":"shell",
+                "executor_config":{"command":"a 2>b"}}]"#,
+        ];
+        for sample in samples {
+            let jobs = read_with_each_importer(sample.as_bytes()).into_iter().flatten().flatten();
+            assert!(jobs.count() > 0, "{sample}");
+            for (before, after) in (0..sample.len()).map(|at| sample.split_at(at)) {
+                for damage in ["", "\u{e9}", "\n", "99999999999"] {
+                    read_with_each_importer([before, damage, &after[1..]].concat().as_bytes());
+                }
+            }
         }
-    }
-
-    #[test]
-    fn a_command_of_dkron_ends_with_its_output_unless_it_says_otherwise() {
-        let waits = |config: Value| {
-            let job = as_it_ran(json!({ "executor": "shell", "executor_config": config })).job;
-            text(&job["executor_config"], "wait_for")
-        };
-        assert_eq!(waits(json!({ "command": "a" })), "output");
-        assert_eq!(waits(json!({ "command": "a", "wait_for": "process" })), "process");
     }
 }

@@ -27,7 +27,7 @@
 //! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
 //! | `demo` | `demo`: a cluster on this machine |
-//! | `import` | `import`: jobs from Dkron, a crontab or Kubernetes |
+//! | `import` | `import`: jobs from Dkron, a crontab, systemd or Kubernetes |
 //! | `init` | `init`, `keygen` |
 //! | `job` | `job`: shows, changes and runs jobs |
 //! | `leave` | `leave` |
@@ -88,6 +88,7 @@ mod timezone;
 mod version;
 
 pub use agent_config::{BOOTSTRAP_EXPECT_MAX, JOIN_COUNT_MAX};
+pub use import::read_with_each_importer;
 
 /// Longest time that the process waits at its end for the reader of stderr.
 const COMPLAINT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -139,7 +140,7 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::Asking,
     },
-    /// Import jobs from Dkron, a crontab or Kubernetes
+    /// Import jobs from Dkron, a crontab, systemd timers or Kubernetes
     Import {
         #[command(subcommand)]
         command: import::ImportCommand,

@@ -165,10 +165,50 @@ fn the_cluster_is_looked_at_paused_and_left_for_another() {
     // Another machine has a crontab with the same lines, and the first one is imported again.
     write(&cluster.path("cron2"), "root", "*/5 * * * * /bin/true\n@daily /bin/backup %x\n");
     let second = cluster.path("cron2/root").display().to_string();
-    let said = there.say(&["import", "crontab", &second, "--tz", "UTC", "--apply"]);
-    assert!(said.contains("root-backup-2") && said.contains("2 jobs imported"), "{said}");
+    let said = there.say(&["import", "crontab", &second, "--tag", "host=web2", "--apply"]);
+    assert!(said.contains("root-backup-web2") && said.contains("2 jobs imported"), "{said}");
     let again = there.say(&["import", "crontab", &crontab, "--tz", "UTC", "--apply"]);
     assert!(again.contains("0 jobs imported, 2 unchanged"), "{again}");
+}
+
+#[test]
+fn an_import_keeps_the_status_and_fails_if_it_leaves_out_a_job() {
+    let cluster = Cluster::start(1, 0);
+    let shell = Shell::of(&cluster);
+    let job = |name: &str, schedule: &str, status: &str| {
+        serde_json::json!({
+            "name": name, "schedule": schedule, "status": status, "error_count": 1,
+            "last_success": "2026-01-01T00:00:00Z", "last_error": "2026-01-02T00:00:00Z",
+            "executor": "shell", "executor_config": { "command": "echo a | tr a b" },
+        })
+    };
+    let jobs = [
+        job("a", "TZ=Local @yearly", "failed"),
+        job("b", "@at 2099-01-01T3:00:00Z", "running"),
+        job("c", "@manually", "success"),
+        job("d", "@reboot", "failed"),
+    ];
+    write(&cluster.path("old"), "jobs.json", &Value::from(jobs).to_string());
+    let file = cluster.path("old/jobs.json").display().to_string();
+    for (flag, output) in [("--json", "a\n"), ("--shell", "b\n")] {
+        let said = shell.fail(&["import", "dkron", &file, "--apply", flag], 1);
+        assert!(said.contains("1 jobs were left out"), "{said}");
+        let failed = cluster.get(0, "/v1/jobs?status=failed").unwrap().json();
+        let names: Vec<&Value> = failed.as_array().unwrap().iter().map(|it| &it["name"]).collect();
+        assert_eq!(names, ["a", "b"]);
+        shell.say(&["job", "run", "c", "--wait", "30s"]);
+        assert_eq!(shell.say(&["job", "logs", "c"]), output);
+    }
+
+    let (etc, lib) = (cluster.path("etc"), cluster.path("lib"));
+    write(&lib, "tidy.timer", "[Timer]\nOnCalendar=daily\n");
+    write(&lib, "tidy.service", "[Service]\nExecStart=true\n");
+    write(&etc, "tidy.timer", "[Timer]\nOnCalendar=Fri *-*-13\n");
+    write(&etc.join("tidy.service.d"), "user.conf", "[Service]\nUser=nobody\n");
+    let import = ["import", "systemd", etc.to_str().unwrap(), lib.to_str().unwrap(), "--apply"];
+    let said = shell.say(&import);
+    assert!(said.contains("0 0 13 * +fri") && said.contains("nobody"), "{said}");
+    assert!(shell.say(&import).ends_with("0 jobs imported, 1 unchanged, 0 left out\n"));
 }
 
 #[test]

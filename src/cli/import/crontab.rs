@@ -1,15 +1,33 @@
-//! Converts crontabs, of users and of the system, to jobs.
+//! Converts crontabs and anacrontabs to jobs that behave as with cronie and Debian's cron.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
+use base64::Engine as _;
 use serde_json::json;
 
-use super::Found;
+use super::decode;
+use super::found::{Found, Machine, is_variable, quoted};
 
-/// Maximum length of a job's name, in characters.
-const NAME_LEN_MAX: usize = 40;
+mod names;
+mod schedules;
+#[cfg(test)]
+mod tests;
 
-/// The fields by which an entry is told from others with the same program name, as JSON pointers.
+/// Maximum number of jobs in a crontab. Each is compared with the others to find its name.
+const JOBS_MAX: usize = 2_000;
+
+/// Maximum length of all variables, in bytes. Each job gets a copy of them.
+const VARIABLES_LEN_MAX: usize = 16 << 10;
+
+/// The default shell of cron, which is also that of the executor.
+const SHELL: &str = "/bin/sh";
+
+/// Changes to the home directory. Accounts such as `nobody` have none: their commands start in a
+/// directory where relative paths do no harm.
+const GO_HOME: &str = "cd || cd /proc";
+
+/// The fields by which an entry is recognized at the next import, as JSON pointers.
 pub(super) const TRAITS: &[&str] = &[
     "/schedule",
     "/timezone",
@@ -18,86 +36,105 @@ pub(super) const TRAITS: &[&str] = &[
     "/executor_config/su",
 ];
 
-/// The variables that a crontab sets for the lines after them.
-#[derive(Clone, Debug, Default)]
-struct Environment {
-    variables: Vec<(String, String)>,
-    zone: Option<String>,
+/// The kinds of crontabs. Their content does not tell them apart: `php` may be a user or a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Schedule and command, with the name of the user if it is known.
+    User(Option<String>),
+    /// Schedule, user and command.
+    System,
+    /// Period, delay, name and command.
+    Anacron,
 }
+
+impl Kind {
+    /// Returns the kind of crontab that cron expects at this absolute path.
+    pub(super) fn of_path(path: &Path) -> Self {
+        let is_in = |directory: &str| path.parent().is_some_and(|it| it.ends_with(directory));
+        if path.ends_with("etc/crontab") || is_in("cron.d") {
+            Self::System
+        } else if path.ends_with("anacrontab") {
+            Self::Anacron
+        } else {
+            let spools = ["spool/cron", "cron/crontabs", "cron/tabs", "etc/crontabs"];
+            let name = path.file_name().filter(|_| spools.into_iter().any(is_in));
+            Self::User(name.map(|name| name.to_string_lossy().into_owned()))
+        }
+    }
+}
+
+/// The variables that a crontab sets for the lines after them.
+type Variables<'a> = BTreeMap<&'a str, &'a str>;
 
 /// Reads a crontab. `stem` is the first part of the names of its jobs.
 ///
 /// # Errors
 /// If a line is neither a comment, nor a variable, nor a job. The text has the number of the line.
 pub(super) fn read(
-    text: &str,
+    bytes: &[u8],
     stem: &str,
-    zone: Option<&str>,
-    tags: &[String],
+    kind: &Kind,
+    machine: &Machine,
 ) -> Result<Vec<Found>, String> {
-    let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().map(str::trim).collect();
-    let has_users = lines.iter().filter(|line| is_job(line)).all(|line| has_user(line));
-    let mut environment = Environment { zone: zone.map(str::to_owned), ..Environment::default() };
-    let mut found: Vec<Found> = Vec::new();
-    for (number, line) in lines.iter().enumerate() {
-        if line.is_empty() || line.starts_with('#') {
+    let lines = lines(&decode::text(bytes, b"#")?, kind);
+    let mut variables = Variables::from([("SHELL", SHELL)]);
+    let (mut all, mut comments) = (Vec::new(), Vec::new());
+    for (number, line) in &lines {
+        let line = line.trim();
+        if line.starts_with('#') {
+            comments.push(line);
             continue;
         }
-        if !is_job(line) {
-            let (key, value) = line.split_once('=').ok_or_else(|| {
-                format!("line {}: {line:?} is neither a job nor a variable", number + 1)
+        let above = std::mem::take(&mut comments);
+        if let Some((key, value)) = variable(line) {
+            variables.insert(key, value);
+            let len: usize = variables.iter().map(|(key, value)| key.len() + value.len()).sum();
+            if len > VARIABLES_LEN_MAX {
+                return Err(format!(
+                    "line {number}: the variables exceed {VARIABLES_LEN_MAX} bytes"
+                ));
+            }
+        } else if !line.is_empty() {
+            if all.len() == JOBS_MAX {
+                return Err(format!("line {number}: more than {JOBS_MAX} jobs: split the file"));
+            }
+            let (found, columns) = match kind {
+                Kind::User(_) => (cron_job(line, kind, &above), "schedule, command"),
+                Kind::System => (cron_job(line, kind, &above), "schedule, user, command"),
+                Kind::Anacron => (anacron_job(line, &variables), "period, delay, name, command"),
+            };
+            let mut found = found.ok_or_else(|| {
+                format!("line {number}: {line:?} is neither a job ({columns}) nor a variable")
             })?;
-            set(&mut environment, key.trim(), unquoted(value.trim()));
-            continue;
-        }
-        let wrong = || format!("line {}: {line:?} has no command", number + 1);
-        let mut job = job(line, has_users, &environment, tags).ok_or_else(wrong)?;
-        let name = name_of(stem, job.job["executor_config"]["command"].as_str().unwrap_or(""));
-        job.job["name"] = json!(name);
-        found.push(job);
-    }
-    Ok(found)
-}
-
-/// Whether a line is a job. A job begins with a schedule, a variable with a letter.
-fn is_job(line: &str) -> bool {
-    line.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '*' | '@' | '~'))
-        || line.split_whitespace().next().is_some_and(|word| {
-            !word.contains('=') && line.split_whitespace().count() > 5 && !line.starts_with('#')
-        })
-}
-
-/// Splits a line into the schedule and the text after it.
-fn split(line: &str) -> Option<(String, &str)> {
-    let fields = if line.starts_with('@') { 1 } else { 5 };
-    let mut rest = line;
-    let mut schedule = Vec::new();
-    for _ in 0..fields {
-        let (field, more) = rest.split_once(char::is_whitespace)?;
-        schedule.push(field);
-        rest = more.trim_start();
-    }
-    Some((schedule.join(" "), rest)).filter(|(_, rest)| !rest.is_empty())
-}
-
-/// Whether the word before the command is the name of a user, as in system crontabs.
-fn has_user(line: &str) -> bool {
-    let Some((_, rest)) = split(line) else { return false };
-    let Some((user, command)) = rest.split_once(char::is_whitespace) else { return false };
-    let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '_' | '-');
-    let commands =
-        ["cd", "test", "sh", "bash", "echo", "sleep", "nice", "exec", "env", "run-parts"];
-    !command.trim().is_empty() && user.chars().all(is_name) && !commands.contains(&user)
-}
-
-fn set(environment: &mut Environment, key: &str, value: &str) {
-    match key {
-        "CRON_TZ" | "TZ" => environment.zone = Some(value.to_owned()),
-        _ => {
-            environment.variables.retain(|(known, _)| known != key);
-            environment.variables.push((key.to_owned(), value.to_owned()));
+            add_command(&mut found, &variables);
+            machine.place(&mut found);
+            all.push(found);
         }
     }
+    names::assign(&mut all, stem, machine);
+    Ok(all)
+}
+
+/// Returns the lines with their numbers. Only anacron continues a line after a backslash.
+fn lines(text: &str, kind: &Kind) -> Vec<(usize, String)> {
+    let mut lines: Vec<(usize, String)> = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        match lines.last_mut() {
+            Some((_, last)) if *kind == Kind::Anacron && last.ends_with('\\') => {
+                last.pop();
+                last.push_str(line);
+            }
+            Some(_) | None => lines.push((number, line.to_owned())),
+        }
+    }
+    lines
+}
+
+/// Returns name and value if the line sets a variable.
+fn variable(line: &str) -> Option<(&str, &str)> {
+    let (key, value) = line.split_once('=')?;
+    let key = unquoted(key.trim());
+    (!key.is_empty() && !key.contains(char::is_whitespace)).then(|| (key, unquoted(value.trim())))
 }
 
 fn unquoted(value: &str) -> &str {
@@ -105,54 +142,109 @@ fn unquoted(value: &str) -> &str {
     inner('"').or_else(|| inner('\'')).unwrap_or(value)
 }
 
-fn job(line: &str, has_users: bool, environment: &Environment, tags: &[String]) -> Option<Found> {
-    let (schedule, mut rest) = split(line)?;
-    let mut notes = Vec::new();
-    let mut config = BTreeMap::from([("shell", "true".to_owned())]);
-    if has_users {
-        let (user, command) = rest.split_once(char::is_whitespace)?;
-        config.insert("su", user.to_owned());
-        rest = command.trim_start();
+/// Removes the first `N` columns from `rest` and returns them, if more text follows.
+fn columns<'a, const N: usize>(rest: &mut &'a str) -> Option<[&'a str; N]> {
+    let mut columns = [""; N];
+    for column in &mut columns {
+        let (word, more) = rest.split_once(char::is_whitespace)?;
+        (*column, *rest) = (word, more.trim_start());
     }
-    let (command, input) = split_input(rest);
+    Some(columns)
+}
+
+/// Reads a line of a crontab, with the `comments` directly above it.
+fn cron_job(line: &str, kind: &Kind, comments: &[&str]) -> Option<Found> {
+    // In cronie a `-` before the schedule turns off logging, and `-n` before the command mail.
+    let mut rest = line.strip_prefix('-').unwrap_or(line);
+    let mut found = Found::default();
+    found.job["schedule"] = match rest.starts_with('@') {
+        true => json!(columns::<1>(&mut rest)?[0]),
+        false => json!(schedules::of_cron(columns(&mut rest)?, &mut found.notes)),
+    };
+    let first = rest.split_whitespace().next()?;
+    if first.starts_with(['*', '?']) {
+        found.refusal = Some("its schedule has more than the five fields of cron".to_owned());
+    }
+    match kind {
+        Kind::User(Some(user)) => found.job["executor_config"]["su"] = json!(user),
+        Kind::User(None) if ["root", "www-data", "nobody"].contains(&first) => {
+            found.refusal = Some(format!(
+                "its command is {first}: add --system if that is a user, otherwise --user NAME"
+            ));
+        }
+        Kind::User(None) => found.notes.push("runs as the agent's account (see --user)".to_owned()),
+        Kind::System | Kind::Anacron => {
+            let [user] = columns(&mut rest).filter(|_| !first.contains('/'))?;
+            found.job["executor_config"]["su"] = json!(user);
+        }
+    }
+    let (command, input) = split_input(rest.strip_prefix("-n ").unwrap_or(rest));
     if !input.is_empty() {
-        use base64::Engine as _;
         let input = base64::engine::general_purpose::STANDARD.encode(input);
-        config.insert("payload", input);
+        found.job["executor_config"]["payload"] = json!(input);
+        found.notes.insert(0, "the text after % is standard input, as in cron".to_owned());
     }
+    if command.contains(r"\\") {
+        found.notes.push(r"\\ stays as in cronie; Debian's cron makes it \".to_owned());
+    }
+    if let Some(title) = names::title(comments) {
+        found.job["displayname"] = json!(title);
+    }
+    Some(Found { runs: command, ..found })
+}
+
+/// Reads a line of an anacrontab.
+fn anacron_job(mut line: &str, variables: &Variables<'_>) -> Option<Found> {
+    let [period, delay, name] = columns(&mut line)?;
+    let hours = variables.get("START_HOURS_RANGE").copied();
+    let (schedule, days) = schedules::of_anacron(period, delay.parse().ok()?, hours)?;
+    let job = json!({
+        "displayname": name,
+        "schedule": schedule,
+        "concurrency": "forbid",
+        "misfire": "latest",
+        "misfire_grace": format!("{}h", u32::from(days) * 24),
+        "executor_config": { "su": "root" },
+    });
+    let notes = vec!["runs at fixed times, and late if it has missed one".to_owned()];
+    Some(Found { job, notes, runs: line.to_owned(), ..Found::default() })
+}
+
+/// Sets the command of a job: the text of its line, with the variables, the directory and the shell
+/// that cron gives it.
+fn add_command(found: &mut Found, variables: &Variables<'_>) {
     let mut exports = String::new();
-    for (key, value) in &environment.variables {
-        match key.as_str() {
-            "MAILTO" | "MAILFROM" => notes.push(format!("{key} has no effect")),
-            "SHELL" if value != "/bin/sh" => {
-                notes.push(format!("runs with /bin/sh, not with {value}"));
+    for (&key, &value) in variables {
+        match key {
+            "CRON_TZ" if !value.is_empty() => found.job["timezone"] = json!(value),
+            "MAILTO" if !value.is_empty() => found.notes.push("MAILTO sends no mail".to_owned()),
+            "RANDOM_DELAY" => found.notes.push("RANDOM_DELAY has no effect".to_owned()),
+            "TZ" if !variables.contains_key("CRON_TZ") => {
+                found.notes.push("TZ applies to the command, not to the schedule".to_owned());
             }
-            "SHELL" => {}
-            _ => exports.push_str(&format!("export {key}={}; ", quoted(value))),
+            // Cron does not let a crontab change this one.
+            "LOGNAME" => continue,
+            _ if !is_variable(key) => {
+                found
+                    .notes
+                    .push(format!("the variable {key} is not set: a shell rejects its name"));
+                continue;
+            }
+            _ => {}
         }
+        exports.push_str(&format!(" {key}={}", quoted(value)));
     }
-    config.insert("command", format!("{exports}{command}"));
-    let mut job = json!({ "schedule": schedule, "executor": "shell", "executor_config": config });
-    if let Some(zone) = &environment.zone {
-        job["timezone"] = json!(zone);
-    } else {
-        notes.push("uses the time zone of the cluster".to_owned());
+    if found.runs.contains("/run/systemd/system") {
+        found.notes.insert(0, "may do nothing on a node with systemd: import its timer".to_owned());
     }
-    let mut chosen = BTreeMap::new();
-    for tag in tags {
-        if let Some((key, value)) = tag.split_once('=') {
-            chosen.insert(key.to_owned(), format!("{value}:1"));
-        }
-    }
-    if chosen.is_empty() {
-        // A job without tags would run on all nodes, and a crontab runs on one.
-        chosen.insert("role".to_owned(), "cronclave:1".to_owned());
-        notes.push("runs on any one node".to_owned());
-    }
-    job["tags"] = json!(chosen);
-    let user = job["executor_config"]["su"].as_str().map(|user| format!("{user}: "));
-    let runs = user.unwrap_or_default() + &command;
-    Some(Found { job, notes, other_name: None, runs })
+    let command = match variables.get("SHELL").filter(|shell| !["", SHELL].contains(shell)) {
+        Some(shell) => format!("exec {} -c {}", quoted(shell), quoted(&found.runs)),
+        None => found.runs.clone(),
+    };
+    found.job["executor"] = json!("shell");
+    found.job["executor_config"]["shell"] = json!("true");
+    found.job["executor_config"]["command"] =
+        json!(format!("export{exports}; {GO_HOME}; {command}"));
 }
 
 /// Splits a line into the command and its standard input, which begins after the first `%`. Each
@@ -160,98 +252,21 @@ fn job(line: &str, has_users: bool, environment: &Environment, tags: &[String]) 
 fn split_input(text: &str) -> (String, String) {
     let (mut command, mut input) = (String::new(), String::new());
     let mut is_input = false;
-    let mut chars = text.chars().peekable();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         let to = if is_input { &mut input } else { &mut command };
         match c {
-            '\\' if chars.peek() == Some(&'%') => to.extend(chars.next()),
+            '\\' => match chars.next() {
+                Some('%') => to.push('%'),
+                next => to.extend(['\\'].into_iter().chain(next)),
+            },
             '%' if is_input => input.push('\n'),
             '%' => is_input = true,
             other => to.push(other),
         }
     }
-    if is_input {
+    if !input.is_empty() && !input.ends_with('\n') {
         input.push('\n');
     }
-    (command.trim_end().to_owned(), input)
-}
-
-/// Quotes a value as one word for a shell.
-pub(super) fn quoted(value: &str) -> String {
-    format!("'{}'", value.replace('\'', r"'\''"))
-}
-
-/// Makes a job name from `stem` and the program that the command starts.
-fn name_of(stem: &str, command: &str) -> String {
-    let command = command.rsplit("; ").next().unwrap_or(command);
-    let program = command.split_whitespace().find(|word| !word.contains('=')).unwrap_or("job");
-    let program = program.rsplit('/').next().unwrap_or(program);
-    let legal = |c: char| {
-        let c = c.to_ascii_lowercase();
-        if c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_' { c } else { '-' }
-    };
-    let name: String = format!("{stem}-{program}").chars().take(NAME_LEN_MAX).map(legal).collect();
-    name.trim_matches('-').to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::Value;
-
-    use super::*;
-
-    const USERS: &str = "
-# m h dom mon dow command
-SHELL=/bin/bash
-PATH=\"/usr/local/bin:/usr/bin\"
-MAILTO=ops@example.com
-CRON_TZ=Europe/Vienna
-*/15 * * * * /opt/backup.sh --all > /dev/null 2>&1
-@daily cd /srv && ./clean 10\\% %first%second
-0 2 * * 1-5 /opt/backup.sh
-";
-
-    #[test]
-    fn a_users_crontab_becomes_jobs_with_its_variables() {
-        let found = read(USERS, "root", None, &[]).unwrap();
-        let names: Vec<&str> = found.iter().filter_map(|it| it.job["name"].as_str()).collect();
-        assert_eq!(names, ["root-backup-sh", "root-cd", "root-backup-sh"]);
-        let first = &found[0].job;
-        assert_eq!(first["timezone"], "Europe/Vienna");
-        let command = first["executor_config"]["command"].as_str().unwrap();
-        assert!(command.starts_with("export PATH='/usr/local/bin:/usr/bin'; /opt/backup.sh --all"));
-        assert!(
-            found[0].notes.iter().any(|note| note.contains("/bin/bash")),
-            "{:?}",
-            found[0].notes
-        );
-        let second = &found[1].job["executor_config"];
-        assert!(second["command"].as_str().unwrap().ends_with("./clean 10%"), "{second}");
-        assert_eq!(second["payload"], "Zmlyc3QKc2Vjb25kCg==");
-        for it in &found {
-            let text = it.job.to_string();
-            let check = crate::jobs::valid::check_schedule;
-            crate::jobs::json::parse_job(text.as_bytes(), &check).unwrap();
-        }
-    }
-
-    #[test]
-    fn a_crontab_of_the_system_names_accounts() {
-        let text = "17 * * * * root cd / && run-parts --report /etc/cron.hourly\n\
-                    25 6 * * * www-data /usr/bin/php /srv/cron.php\n";
-        let tags = ["host=web".to_owned()];
-        let found = read(text, "crontab", Some("UTC"), &tags).unwrap();
-        let accounts: Vec<&Value> =
-            found.iter().map(|it| &it.job["executor_config"]["su"]).collect();
-        assert_eq!(accounts, ["root", "www-data"]);
-        assert_eq!(found[1].job["executor_config"]["command"], "/usr/bin/php /srv/cron.php");
-        assert_eq!(found[1].job["tags"], json!({"host": "web:1"}));
-    }
-
-    #[test]
-    fn what_is_no_crontab_is_refused_with_its_line() {
-        let error = read("# jobs\n\nhello world\n", "x", None, &[]).err().unwrap();
-        assert_eq!(error, "line 3: \"hello world\" is neither a job nor a variable");
-        assert!(read("0 2 * * *\n", "x", None, &[]).is_err());
-    }
+    (command.trim().to_owned(), input)
 }

@@ -9,11 +9,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::Found;
-use super::crontab::quoted;
+use super::decode;
+use super::found::{Found, is_variable, quoted, targets};
 
 /// Default of Kubernetes for `backoffLimit`: how often a failed job is retried.
 const BACKOFF_LIMIT: u64 = 6;
+
+/// Maximum length of a command with its variables, in bytes: the longest argument that Linux takes.
+const COMMAND_LEN_MAX: usize = 128 << 10;
 
 /// The fields by which a CronJob is told from others of the same name, as JSON pointers.
 pub(super) const TRAITS: &[&str] = &["/displayname"];
@@ -31,18 +34,31 @@ impl Way {
     }
 }
 
-/// Reads the documents of a manifest file. Objects other than CronJobs are ignored.
-pub(super) fn read(documents: Vec<Value>, way: Way, tags: &[String]) -> Vec<Found> {
+/// Reads a manifest file. Objects other than CronJobs are ignored.
+///
+/// # Errors
+/// If `bytes` is neither YAML nor JSON, or has neither a CronJob nor a list.
+pub(super) fn read(bytes: &[u8], way: Way, tags: &[String]) -> Result<Vec<Found>, String> {
+    let documents = decode::documents(bytes)?;
+    let has_list = documents.iter().any(|document| document["items"].is_array());
+    let found = jobs(documents, way, tags);
+    if found.is_empty() && !has_list {
+        return Err("no object has \"kind: CronJob\"".to_owned());
+    }
+    Ok(found)
+}
+
+fn jobs(documents: Vec<Value>, way: Way, tags: &[String]) -> Vec<Found> {
     let mut found = Vec::new();
     for document in documents {
-        match document["kind"].as_str() {
-            Some("CronJob") => found.push(job(&document, way, tags)),
-            Some("List") => {
+        match document["kind"].as_str().map(str::to_ascii_lowercase).as_deref() {
+            Some("cronjob") => found.push(job(&document, way, tags)),
+            Some("list") => {
                 let items = document["items"].as_array().cloned().unwrap_or_default();
-                found.extend(read(items, way, tags));
+                found.extend(jobs(items, way, tags));
             }
             // In a CronJobList the items have no `kind` of their own.
-            Some("CronJobList") => {
+            Some("cronjoblist") => {
                 let items = document["items"].as_array().into_iter().flatten();
                 found.extend(items.map(|item| job(item, way, tags)));
             }
@@ -56,7 +72,9 @@ fn job(manifest: &Value, way: Way, tags: &[String]) -> Found {
     let (meta, spec) = (&manifest["metadata"], &manifest["spec"]);
     let run = &spec["jobTemplate"]["spec"];
     let pod = &run["template"]["spec"];
-    let mut notes = Vec::new();
+    let (mut notes, mut refusal) = (differences(run, way), wrong_type(spec, run));
+    // A timeout applies to one attempt, so a job with a deadline for all of them gets only one.
+    let has_deadline = run["activeDeadlineSeconds"].is_u64();
     let secs = |value: &Value| value.as_u64().map(|secs| format!("{secs}s"));
     let policy = spec["concurrencyPolicy"].as_str().unwrap_or("Allow").to_ascii_lowercase();
     let own_name = meta["name"].as_str().unwrap_or_default();
@@ -69,17 +87,12 @@ fn job(manifest: &Value, way: Way, tags: &[String]) -> Found {
         "schedule": spec["schedule"],
         "disabled": spec["suspend"].as_bool().unwrap_or(false),
         "concurrency": policy,
-        "retries": run["backoffLimit"].as_u64().unwrap_or(BACKOFF_LIMIT),
+        "retries": if has_deadline { 0 } else { retries(run) },
         "retry_backoff": "10s",
         "retry_max_interval": "6m",
         // Of several missed runs only the latest is caught up, as in Kubernetes.
         "misfire": "latest",
     });
-    if let Some(zone) = spec["timeZone"].as_str() {
-        job["timezone"] = json!(zone);
-    } else {
-        notes.push("uses the time zone of the cluster".to_owned());
-    }
     if let Some(grace) = secs(&spec["startingDeadlineSeconds"]) {
         job["misfire_grace"] = json!(grace);
     }
@@ -99,10 +112,18 @@ fn job(manifest: &Value, way: Way, tags: &[String]) -> Found {
             config.extend(meta["namespace"].as_str().map(|name| ("namespace", json!(name))));
             ("kubernetes", config)
         }
-        Way::Processes => ("shell", process(pod, &mut notes)),
+        Way::Processes => {
+            let config = process(pod, if has_deadline { retries(run) } else { 0 }, &mut notes);
+            ("shell", config.map_err(|why| refusal = Some(why)).unwrap_or_default())
+        }
     };
     config.extend(secs(&run["activeDeadlineSeconds"]).map(|limit| ("timeout", json!(limit))));
     (job["executor"], job["executor_config"]) = (json!(executor), json!(config));
+    if let Some(zone) = spec["timeZone"].as_str() {
+        job["timezone"] = json!(zone);
+    } else {
+        notes.push("uses the time zone of the cluster".to_owned());
+    }
     let (selector, any) = match way {
         // Kubernetes decides where a pod runs.
         Way::Pods => (&Value::Null, "any one node creates its pods"),
@@ -113,16 +134,64 @@ fn job(manifest: &Value, way: Way, tags: &[String]) -> Found {
     job["tags"] = json!(tags);
     let image = pod["containers"][0]["image"].as_str().unwrap_or_default();
     let runs = format!("{namespace}/{own_name}: {image}");
-    Found { job, notes, other_name, runs }
+    Found { job, notes, other_name, runs, refusal }
 }
 
-/// Returns the settings of a process that runs the command of the only container.
-fn process(pod: &Value, notes: &mut Vec<String>) -> BTreeMap<&'static str, Value> {
-    let mut config = BTreeMap::new();
-    // Without a command the job is rejected with an error that names the setting `command`.
-    if let Some(command) = command(pod, notes) {
-        config.extend([("shell", json!("true")), ("command", json!(command))]);
+/// Returns an error for a number or a flag of the wrong type, which Kubernetes rejects too.
+fn wrong_type(spec: &Value, run: &Value) -> Option<String> {
+    if !spec["suspend"].is_null() && !spec["suspend"].is_boolean() {
+        return Some(format!("suspend is {}: expected true or false", spec["suspend"]));
     }
+    let fields = ["backoffLimit", "activeDeadlineSeconds", "completions", "parallelism"];
+    let mut all =
+        fields.map(|field| (run, field)).into_iter().chain([(spec, "startingDeadlineSeconds")]);
+    let (of, field) = all.find(|(of, field)| !of[field].is_null() && !of[field].is_u64())?;
+    Some(format!("{field} is {}: expected a whole number without quotes", of[field]))
+}
+
+/// Returns how often a Job of Kubernetes is retried.
+fn retries(run: &Value) -> u64 {
+    run["backoffLimit"].as_u64().unwrap_or(BACKOFF_LIMIT)
+}
+
+/// Returns notes on the settings of a Job of Kubernetes that work differently here, the most
+/// important first.
+fn differences(run: &Value, way: Way) -> Vec<String> {
+    let mut notes = Vec::new();
+    for field in ["completions", "parallelism"] {
+        let count = run[field].as_u64().filter(|count| *count != 1);
+        notes.extend(count.map(|count| format!("runs once, in spite of {field}: {count}")));
+    }
+    if run["completionMode"] == "Indexed" {
+        notes.push("JOB_COMPLETION_INDEX is not set".to_owned());
+    }
+    if way == Way::Pods && run["activeDeadlineSeconds"].is_u64() && retries(run) > 0 {
+        notes.push("is not retried, so that it ends within activeDeadlineSeconds".to_owned());
+    }
+    for field in ["podFailurePolicy", "successPolicy", "backoffLimitPerIndex"] {
+        notes.extend((!run[field].is_null()).then(|| format!("{field} has no effect")));
+    }
+    notes
+}
+
+/// Returns the settings of a process that runs the command of the only container, and itself
+/// repeats it up to `retries` times.
+fn process(
+    pod: &Value,
+    retries: u64,
+    notes: &mut Vec<String>,
+) -> Result<BTreeMap<&'static str, Value>, String> {
+    let mut command = command(pod, notes)?;
+    if retries > 0 {
+        command = format!(
+            "left={retries} pause=10; until ({command}); do code=$?; \
+             [ $((left -= 1)) -ge 0 ] || exit $code; \
+             sleep $pause; pause=$((pause < 180 ? pause * 2 : 360)); done"
+        );
+    }
+    let mut config = BTreeMap::from([("shell", json!("true")), ("command", json!(command))]);
+    let limit = pod["activeDeadlineSeconds"].as_u64();
+    config.extend(limit.map(|secs| ("timeout", json!(format!("{secs}s")))));
     let container = &pod["containers"][0];
     config.extend(container["workingDir"].as_str().map(|dir| ("cwd", json!(dir))));
     let limits = &container["resources"]["limits"];
@@ -131,32 +200,24 @@ fn process(pod: &Value, notes: &mut Vec<String>) -> BTreeMap<&'static str, Value
     let number = processors.as_f64().map(|number| number.to_string());
     let processors = processors.as_str().map(str::to_owned).or(number);
     config.extend(processors.map(|max| ("cpu_limit", json!(max))));
-    config
+    Ok(config)
 }
 
 /// Returns the command of the only container and its variables, as text for a shell.
-fn command(pod: &Value, notes: &mut Vec<String>) -> Option<String> {
-    let containers = pod["containers"].as_array()?;
-    if containers.len() != 1 || pod["initContainers"].as_array().is_some_and(|all| !all.is_empty())
-    {
-        notes.push("has several containers".to_owned());
-        return None;
+fn command(pod: &Value, notes: &mut Vec<String>) -> Result<String, String> {
+    let count = |field: &str| pod[field].as_array().map_or(0, Vec::len);
+    if count("containers") + count("initContainers") > 1 {
+        return Err("has several containers: import it without --processes".to_owned());
     }
-    let container = &containers[0];
+    let container = &pod["containers"][0];
     let words = |field: &str| {
-        let words = container[field].as_array().cloned().unwrap_or_default();
-        words.into_iter().filter_map(|word| word.as_str().map(str::to_owned)).collect::<Vec<_>>()
+        container[field].as_array().into_iter().flatten().map(word).collect::<Vec<_>>()
     };
     let (program, arguments) = (words("command"), words("args"));
     if program.is_empty() {
-        notes.push(
-            "has no command: set one, because the default command of its image is not known"
-                .to_owned(),
-        );
-        return None;
+        return Err("runs what its image starts, which is not known: give it a command".to_owned());
     }
-    let image = container["image"].as_str().unwrap_or("an image");
-    notes.push(format!("runs on the node, not in {image}"));
+    let mut room = COMMAND_LEN_MAX;
     let mut text = String::new();
     let mut known: Vec<(String, String)> = Vec::new();
     for variable in container["env"].as_array().into_iter().flatten() {
@@ -167,8 +228,13 @@ fn command(pod: &Value, notes: &mut Vec<String>) -> Option<String> {
             ));
             continue;
         }
-        let value = expand(variable["value"].as_str().unwrap_or_default(), &known);
-        text.push_str(&format!("export {name}={}; ", quoted(&value)));
+        let value = expand(&word(&variable["value"]), &known, &mut room)?;
+        match is_variable(name) {
+            true => text.push_str(&format!("export {name}={}; ", quoted(&value))),
+            false => {
+                notes.push(format!("the variable {name} is not set: a shell rejects its name"))
+            }
+        }
         known.push((name.to_owned(), value));
     }
     if container["envFrom"].as_array().is_some_and(|all| !all.is_empty()) {
@@ -177,14 +243,25 @@ fn command(pod: &Value, notes: &mut Vec<String>) -> Option<String> {
     if container["volumeMounts"].as_array().is_some_and(|all| !all.is_empty()) {
         notes.push("its volumes are missing".to_owned());
     }
-    let words = program.iter().chain(&arguments).map(|word| quoted(&expand(word, &known)));
-    text.push_str("exec ");
-    text.push_str(&words.collect::<Vec<_>>().join(" "));
-    Some(text)
+    let image = container["image"].as_str().unwrap_or("an image");
+    notes.push(format!("runs on the node, not in {image}"));
+    text.push_str("exec");
+    for word in program.iter().chain(&arguments) {
+        text.push_str(&format!(" {}", quoted(&expand(word, &known, &mut room)?)));
+    }
+    Ok(text)
 }
 
-/// Replaces `$(NAME)` by the value of a known variable, and `$$` by a dollar sign.
-fn expand(text: &str, known: &[(String, String)]) -> String {
+/// Returns a value as text, also if it is a number without quotes.
+fn word(value: &Value) -> String {
+    let other = || if value.is_null() { String::new() } else { value.to_string() };
+    value.as_str().map_or_else(other, str::to_owned)
+}
+
+/// Replaces `$(NAME)` by the value of a known variable, and `$$` by a dollar sign. The length of
+/// the inserted values is subtracted from `room`.
+fn expand(text: &str, known: &[(String, String)], room: &mut usize) -> Result<String, String> {
+    let too_long = || format!("its command and variables are longer than {COMMAND_LEN_MAX} bytes");
     let (mut rest, mut out) = (text, String::new());
     while let Some(at) = rest.find('$') {
         out.push_str(&rest[..at]);
@@ -194,6 +271,7 @@ fn expand(text: &str, known: &[(String, String)]) -> String {
             known.iter().rfind(|(key, _)| key == name).map(|(_, value)| (value, after))
         });
         rest = if let Some((value, after)) = value {
+            *room = room.checked_sub(value.len()).ok_or_else(too_long)?;
             out.push_str(value);
             after
         } else {
@@ -202,15 +280,15 @@ fn expand(text: &str, known: &[(String, String)]) -> String {
         };
     }
     out.push_str(rest);
-    out
+    Ok(out)
 }
 
 /// Converts a memory limit to bytes. Units with an `i` are powers of two, others powers of ten.
 fn memory(limit: &Value) -> Option<String> {
-    let text = limit.as_str()?;
-    let len = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number: u64 = text[..len].parse().ok()?;
-    let factor = match &text[len..] {
+    let text = word(limit);
+    let len = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+    let number: f64 = text[..len].parse().ok()?;
+    let factor: u32 = match &text[len..] {
         "" => 1,
         "k" => 1_000,
         "M" => 1_000_000,
@@ -220,25 +298,7 @@ fn memory(limit: &Value) -> Option<String> {
         "Gi" => 1 << 30,
         _ => return None,
     };
-    Some(number.checked_mul(factor)?.to_string())
-}
-
-/// Returns the tags that select the node: the given ones, or else those of a node selector. The
-/// second value is true if neither has any, so that any node can run the job.
-fn targets(selector: &Value, tags: &[String]) -> (BTreeMap<String, String>, bool) {
-    let given = tags.iter().filter_map(|tag| tag.split_once('='));
-    let mut chosen: BTreeMap<String, String> =
-        given.map(|(key, value)| (key.to_owned(), format!("{value}:1"))).collect();
-    if chosen.is_empty() {
-        let selector = selector.as_object().into_iter().flatten();
-        let pairs = selector.filter_map(|(key, value)| Some((key.clone(), value.as_str()?)));
-        chosen.extend(pairs.map(|(key, value)| (key, format!("{value}:1"))));
-    }
-    let is_any = chosen.is_empty();
-    if is_any {
-        chosen.insert("role".to_owned(), "cronclave:1".to_owned());
-    }
-    (chosen, is_any)
+    Some((number * f64::from(factor)).ceil().to_string())
 }
 
 #[cfg(test)]
@@ -270,16 +330,17 @@ mod tests {
     #[test]
     fn a_cron_job_becomes_a_job_that_says_what_it_lacks() {
         let found =
-            read(vec![json!({ "kind": "List", "items": [manifest()] })], Way::Processes, &[]);
+            jobs(vec![json!({ "kind": "List", "items": [manifest()] })], Way::Processes, &[]);
         let [Found { job, notes, .. }] = found.as_slice() else { panic!("one job") };
         let spec = crate::jobs::json::parse_job(
             job.to_string().as_bytes(),
             &crate::jobs::valid::check_schedule,
         )
         .unwrap();
-        assert_eq!((spec.name.as_str(), spec.retries), ("db-backup", 2));
+        assert_eq!((spec.name.as_str(), spec.retries), ("db-backup", 0));
         let config = &job["executor_config"];
-        assert_eq!(config["command"], r"export HOST='db'; exec 'pg_dump' '--host' 'db' 'it'\''s'");
+        let command = r"(export HOST='db'; exec 'pg_dump' '--host' 'db' 'it'\''s')";
+        assert!(config["command"].as_str().unwrap().contains(command), "{config}");
         assert_eq!(
             (&config["timeout"], &config["mem_limit"], &config["cpu_limit"]),
             (&json!("3600s"), &json!("268435456"), &json!("0.5"))
@@ -292,9 +353,12 @@ mod tests {
     #[test]
     fn a_cron_job_goes_on_as_the_pod_that_it_was() {
         let list = json!({ "kind": "CronJobList", "items": [manifest()] });
-        let found = read(vec![list], Way::Pods, &["cluster=a".to_owned()]);
+        let found = jobs(vec![list], Way::Pods, &["cluster=a".to_owned()]);
         let [Found { job, notes, .. }] = found.as_slice() else { panic!("one job") };
-        assert_eq!(notes.as_slice(), [] as [&str; 0]);
+        assert_eq!(
+            notes.as_slice(),
+            ["is not retried, so that it ends within activeDeadlineSeconds"]
+        );
         let spec = crate::jobs::json::parse_job(
             job.to_string().as_bytes(),
             &crate::jobs::valid::check_schedule,
@@ -312,9 +376,42 @@ mod tests {
         let containers = &mut two["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"];
         let other = containers[0].clone();
         containers.as_array_mut().unwrap().push(other);
-        let found = read(vec![two, json!({ "kind": "Service" })], Way::Processes, &[]);
+        let found = jobs(vec![two, json!({ "kind": "Service" })], Way::Processes, &[]);
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].job["executor_config"].get("command"), None);
-        assert_eq!(found[0].notes[0], "has several containers");
+        assert!(found[0].refusal.as_ref().unwrap().starts_with("has several containers"));
+    }
+
+    #[test]
+    fn all_attempts_of_a_process_share_the_deadline() {
+        let mut manifest = manifest();
+        let run = &mut manifest["spec"]["jobTemplate"]["spec"];
+        run["template"]["spec"]["containers"][0]["command"] = json!(["sh", "-c", "echo a; exit 3"]);
+        let found = job(&manifest, Way::Processes, &[]);
+        let command = found.job["executor_config"]["command"].as_str().unwrap();
+        let script = format!("sleep() {{ echo $1; }}; {command}");
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
+        assert_eq!((output.status.code(), &*output.stdout), (Some(3), &b"a\n10\na\n20\na\n"[..]));
+    }
+
+    #[test]
+    fn work_that_is_not_done_is_noted_first() {
+        let mut manifest = manifest();
+        manifest["spec"]["timeZone"].take();
+        let run = &mut manifest["spec"]["jobTemplate"]["spec"];
+        (run["completions"], run["activeDeadlineSeconds"]) = (json!(5), Value::Null);
+        let found = job(&manifest, Way::Processes, &[]);
+        assert_eq!(found.notes[0], "runs once, in spite of completions: 5");
+        assert_eq!(found.job["retries"], 2);
+        assert_eq!(memory(&json!("1.5Gi")).unwrap(), "1610612736");
+    }
+
+    #[test]
+    fn slips_in_a_manifest_are_not_ignored() {
+        let text = manifest().to_string().replace("CronJob", "Cronjob").replace("3600", "\"1h\"");
+        let found = read(text.as_bytes(), Way::Pods, &[]).unwrap();
+        assert!(found[0].refusal.as_ref().unwrap().starts_with("activeDeadlineSeconds is \"1h\""));
+        assert!(read(b"kind: Job", Way::Pods, &[]).is_err());
+        assert!(read(b"kind: List\nitems: []", Way::Pods, &[]).unwrap().is_empty());
     }
 }

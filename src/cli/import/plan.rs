@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::{Found, LABEL};
+use super::LABEL;
+use super::found::Found;
 use crate::cli::job_definitions::{is_same, owner};
 use crate::jobs::json::parse_job;
 use crate::jobs::valid;
@@ -20,8 +21,10 @@ pub(super) struct Source {
     pub(super) owner: String,
     /// Whether entries can get another name than their own.
     pub(super) is_free: bool,
-    /// The fields by which an entry is told from others of the same name, as JSON pointers.
+    /// The fields by which an entry is recognized at the next import, as JSON pointers.
     pub(super) traits: &'static [&'static str],
+    /// Whether all entries of the source are imported, and not a selection.
+    pub(super) is_whole: bool,
 }
 
 /// The result for one entry.
@@ -64,23 +67,30 @@ impl Plan {
     ) -> Self {
         let names = names(&found, source, stored);
         let used: BTreeSet<&String> = names.iter().flatten().collect();
-        let is_gone =
-            |(name, job): &(&String, &Value)| owner(job) == source.owner && !used.contains(name);
+        let is_gone = |(name, job): &(&String, &Value)| {
+            source.is_whole && owner(job) == source.owner && !used.contains(name)
+        };
         let gone = stored.iter().filter(is_gone).map(|(name, _)| name.clone()).collect();
         let entries = found.into_iter().zip(names).map(|(found, name)| {
-            let Found { mut job, mut notes, runs, .. } = found;
+            let Found { mut job, mut notes, runs, refusal, .. } = found;
             let own = job["name"].as_str().unwrap_or_default().to_owned();
-            let fate = match &name {
-                None => {
+            let fate = match (refusal, &name) {
+                (Some(why), _) => Fate::LeftOut(why),
+                (None, None) => {
                     let of = match stored.get(&own).map_or("", owner) {
                         "" => "that this import did not create".to_owned(),
                         owner => format!("of {owner}"),
                     };
                     Fate::LeftOut(format!("the cluster already has a job {own} {of}"))
                 }
-                Some(name) => {
-                    if *name != own {
-                        notes.insert(0, format!("renamed, because another job has the name {own}"));
+                (None, Some(name)) => {
+                    if source.is_free && stored.get(name).is_some_and(|job| owner(job).is_empty()) {
+                        notes.insert(
+                            0,
+                            "exists without an owner: delete it to import it anew".to_owned(),
+                        );
+                    } else if *name != own && !stored.contains_key(name) {
+                        notes.push(format!("renamed, because another job has the name {own}"));
                     }
                     job["name"] = json!(name);
                     complete(&mut job, source, stored.get(name), label)
@@ -187,14 +197,24 @@ fn names(
     let mut used: BTreeSet<String> = BTreeSet::new();
     let mut names: Vec<Option<String>> = vec![None; found.len()];
     let is_own = |name: &str| stored.get(name).is_some_and(|job| owner(job) == source.owner);
-    // Jobs of an earlier import keep their names, even if the order of the entries has changed.
-    let has_traits = |it: &Found, name: &str| {
-        let same = |place: &&str| stored[name].pointer(place) == it.job.pointer(place);
-        source.is_free && is_own(name) && source.traits.iter().all(same)
+    // Jobs of an earlier import keep their names, even if entries have moved or got other comments.
+    let traits = |job: &Value| {
+        json!(source.traits.iter().map(|place| job.pointer(place)).collect::<Vec<_>>()).to_string()
     };
+    let mut earlier: BTreeMap<String, Vec<&String>> = BTreeMap::new();
+    for (name, job) in stored.iter().rev().filter(|(name, _)| source.is_free && is_own(name)) {
+        earlier.entry(traits(job)).or_default().push(name);
+    }
     for (it, given) in found.iter().zip(&mut names) {
-        let known = stored.keys().filter(|name| it.may_be(name) && !used.contains(*name));
-        *given = known.filter(|name| has_traits(it, name)).min_by_key(|name| name.len()).cloned();
+        *given = earlier.get_mut(&traits(&it.job)).and_then(Vec::pop).cloned();
+        used.extend(given.clone());
+    }
+    let is_open =
+        |(name, job): &(&String, &Value)| source.is_free && (is_own(name) || owner(job).is_empty());
+    let open: Vec<_> = stored.iter().filter(is_open).collect();
+    for (it, given) in found.iter().zip(&mut names).filter(|(_, given)| given.is_none()) {
+        let same = open.iter().find(|(name, job)| !used.contains(*name) && runs_it(it, job));
+        *given = same.map(|(name, _)| (*name).clone());
         used.extend(given.clone());
     }
     for (it, given) in found.iter().zip(&mut names).filter(|(_, given)| given.is_none()) {
@@ -212,6 +232,28 @@ fn names(
         used.extend(given.clone());
     }
     names
+}
+
+/// Whether an existing job runs the command of this entry at the same times and on the same nodes,
+/// perhaps with other variables. Version 0.3.0 gave lines of crontabs other names and no owner, and
+/// took the first word of some commands for the user.
+fn runs_it(found: &Found, stored: &Value) -> bool {
+    fn text<'a>(job: &'a Value, place: &str) -> &'a str {
+        job.pointer(place).and_then(Value::as_str).unwrap_or_default()
+    }
+    let user = text(stored, "/executor_config/su");
+    let own_user = text(&found.job, "/executor_config/su");
+    let ends_with = |line: &str| {
+        let before = text(stored, "/executor_config/command").strip_suffix(line);
+        !line.is_empty() && before.is_some_and(|it| it.is_empty() || it.ends_with("; "))
+    };
+    let misread = found.runs.strip_prefix(user).and_then(|rest| rest.strip_prefix(' '));
+    let schedule = |job| text(job, "/schedule").replace('+', "");
+    (((user.is_empty() || user == own_user) && ends_with(&found.runs))
+        || misread.is_some_and(ends_with))
+        && schedule(stored) == schedule(&found.job)
+        && stored["tags"] == found.job["tags"]
+        && stored["executor_config"]["payload"] == found.job["executor_config"]["payload"]
 }
 
 /// Whether an existing job is this entry although it has no owner of this source: earlier versions
@@ -241,7 +283,7 @@ mod tests {
     fn found(name: &str, command: &str) -> Found {
         let job = json!({ "name": name, "schedule": "0 3 * * *", "executor": "shell",
                           "executor_config": { "command": command } });
-        Found { job, notes: Vec::new(), other_name: None, runs: String::new() }
+        Found { job, ..Found::default() }
     }
 
     fn after(parent: &str, found: Found) -> Found {
@@ -251,7 +293,12 @@ mod tests {
     }
 
     fn source(owner: &str, is_free: bool) -> Source {
-        Source { owner: owner.to_owned(), is_free, traits: if is_free { CRONTAB } else { &[] } }
+        Source {
+            owner: owner.to_owned(),
+            is_free,
+            is_whole: true,
+            traits: if is_free { CRONTAB } else { &[] },
+        }
     }
 
     /// Imports the entries into `stored`. Returns their names and results.
@@ -356,5 +403,19 @@ mod tests {
         assert_eq!(fates[0].1, Fate::Same);
         let label = |name: &str| stored[name]["metadata"][LABEL].as_str().unwrap().to_owned();
         assert_eq!((label("a"), label("b")), ("one".to_owned(), "two".to_owned()));
+    }
+
+    #[test]
+    fn a_line_that_gets_another_name_does_not_run_twice() {
+        let (mut stored, source) = (BTreeMap::new(), source("tab", true));
+        take(&mut stored, &source, None, vec![found("a", "true")]);
+        assert!(are(&take(&mut stored, &source, None, vec![found("b", "true")]), "a", &Fate::Same));
+        // Version 0.3.0 took php for a user.
+        let mut old = found("tab-artisan", "export A='b'; artisan run").job;
+        old["executor_config"]["su"] = json!("php");
+        stored.insert(name_of(&old), old);
+        let line = Found { runs: "php artisan run".to_owned(), ..found("c", "php artisan run") };
+        assert!(are(&take(&mut stored, &source, None, vec![line]), "tab-artisan", &Fate::Same));
+        assert_eq!(stored.len(), 2);
     }
 }
