@@ -9,7 +9,7 @@
 //! | 5 | `04bed19` | more executors, [secrets], [notifications] |
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
-//! | 8 | 0.4.0 | none; a `group` for each run, cancelled waiting runs count as errors |
+//! | 8 | 0.4.0 | none; `+mon`, `Local`, plugins, a `group` for each run, more counted errors |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -80,6 +80,9 @@ impl Level {
 impl Level {
     /// Returns the level that a cluster must have before this job can be saved.
     pub(super) fn of_job(spec: &JobSpec) -> Self {
+        if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
+            return Self::KNOWN;
+        }
         let is_old = matches!(spec.concurrency, Concurrency::Allow | Concurrency::Forbid);
         let is_newest =
             spec.executor != Executor::Shell.name() || !spec.rules().processors.is_empty();
