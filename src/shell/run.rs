@@ -1,18 +1,20 @@
 //! Runs a node in production, from reading its data directory to shutdown.
 
+mod disk_space;
 mod server_storage;
 mod signals;
 mod sockets;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rand::RngExt;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use self::disk_space::{FULL_PAUSE, StepError, keep_filled, with_space};
 use self::signals::{Signals, Stop, patience};
 use self::sockets::{HttpServers, Sockets};
 use crate::codec::record::Recovered;
@@ -28,7 +30,9 @@ use crate::node::{BootError, Node};
 use crate::shell::aws::AwsConfig;
 use crate::shell::client::{Client, QUEUE_LEN_MAX};
 use crate::shell::config::{AgentConfig, Mode};
-use crate::shell::disk::{DataDir, DataDirError, Disk, DiskEvent, LogFiles, recover_by_peers_file};
+use crate::shell::disk::{
+    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
+};
 use crate::shell::event_feed::Feed;
 use crate::shell::exec::{self, Engine, ExecEvent, Executor, OutputFiles, Secrets, Terms};
 use crate::shell::exit::ExitError;
@@ -110,16 +114,13 @@ enum Life {
 async fn live(
     config: &AgentConfig,
     workers: &Handle,
-    signals: Signals,
+    mut signals: Signals,
     known: &[String],
     limits: &Inherited,
 ) -> Result<Life, ExitError> {
     let sockets = Sockets::bind(config).await?;
-    recover_if_told(config)?;
-    let data = DataDir::open(&config.data_dir, &config.node_name);
-    let data = data.map_err(|error| open_error(config, error))?;
-    let mut data = data.with_log_limits(config.log_limits);
-    let (recovered, files) = data.recover()?;
+    let reserve = Reserve::of(&config.data_dir);
+    let (mut data, recovered, files) = open_data(config, &reserve, &mut signals).await?;
     let counters = files.counters();
     let (disk_done, disk) = mpsc::channel(QUEUE_LEN_MAX);
     let (net_events, net) = mpsc::channel(QUEUE_LEN_MAX);
@@ -129,9 +130,10 @@ async fn live(
     let writer = start_disk(files, disk_done)?;
     let (archive_events, archive) = mpsc::channel(QUEUE_LEN_MAX);
     let (snapshot_events, snapshots) = mpsc::channel(QUEUE_LEN_MAX);
-    let kept = config.history;
-    let start = || server_storage::start(&data, kept, &recovered, archive_events, snapshot_events);
-    let storage = config.server.then(start).transpose()?;
+    let (kept, dir, log) = (config.history, &data, &recovered);
+    let start = move || server_storage::start(dir, kept, log, &archive_events, &snapshot_events);
+    let start = move || config.server.then(&start).transpose();
+    let storage = with_space(&reserve, &mut signals, start).await?;
     let history = storage.as_ref().and_then(|storage| storage.archive.found());
     let trust = Arc::new(trust(config, &data).await?);
     let resources = Arc::new(resources(config, &trust, storage.as_ref())?);
@@ -145,7 +147,7 @@ async fn live(
     let running = executor.clone();
     let world = TokioWorld::new(inputs, links, writer, storage, executor, Arc::clone(&counters));
     let (node, feed) = (Client::new(calls_in), Feed::default());
-    let auth = Arc::new(http_auth(config, &data)?);
+    let auth = Arc::new(with_space(&reserve, &mut signals, || http_auth(config, &data)).await?);
     let notifier = notifier(config, vault.clone(), node.clone(), control_in.clone(), workers)?;
     let mut world = world
         .with_feed(feed.clone())
@@ -163,7 +165,8 @@ async fn live(
     let tls = resources.https.clone().map(tls::acceptor);
     let servers = HttpServers::start(sockets.http, tls, node, http, workers);
     // Dropping this set aborts all its tasks.
-    let reports = report_to_others(config, observed, workers);
+    let mut reports = report_to_others(config, observed, workers);
+    reports.spawn_on(keep_filled(reserve), workers);
     // Signal handlers for a next incarnation. They record signals from here on, so that none is
     // missed.
     let next = Signals::new()?;
@@ -180,6 +183,24 @@ async fn live(
     // A watcher that is aborted here has seen no second signal.
     let stop = watcher.await.unwrap_or(Stop::Patient);
     what_follows(end, stop, data, next)
+}
+
+/// Locks the data directory, and reads its log.
+async fn open_data(
+    config: &AgentConfig,
+    reserve: &Reserve,
+    signals: &mut Signals,
+) -> Result<(DataDir, Recovered, LogFiles), ExitError> {
+    recover_if_told(config)?;
+    let open = || {
+        DataDir::open(&config.data_dir, &config.node_name).map_err(|error| StepError {
+            is_full: error.is_full(),
+            error: open_error(config, error),
+        })
+    };
+    let data = with_space(reserve, signals, open).await?.with_log_limits(config.log_limits);
+    let (recovered, files) = with_space(reserve, signals, || Ok(data.recover()?)).await?;
+    Ok((data, recovered, files))
 }
 
 /// Starts the tasks that report to other systems: the service manager, statsd, and a trace
@@ -355,12 +376,13 @@ async fn renew(trust: Arc<Trust>, data_dir: std::path::PathBuf, config: AgentCon
 }
 
 /// Creates the check of HTTP callers. Agents serve no HTTP API.
-fn http_auth(config: &AgentConfig, data: &DataDir) -> Result<HttpAuth, ExitError> {
+fn http_auth(config: &AgentConfig, data: &DataDir) -> Result<HttpAuth, StepError> {
     if !config.server || config.http_open {
         return Ok(HttpAuth::default());
     }
-    HttpAuth::guarded(data.path()).map_err(|error| {
-        ExitError::Environment(format!("data-dir {}: {error}", data.path().display()))
+    HttpAuth::guarded(data.path()).map_err(|error| StepError {
+        is_full: is_full(&error),
+        error: ExitError::Environment(format!("data-dir {}: {error}", data.path().display())),
     })
 }
 
@@ -401,6 +423,7 @@ fn start_disk(files: LogFiles, events: mpsc::Sender<DiskEvent>) -> Result<Disk, 
 
 /// Runs the driver's loop until the node ends. This task alone owns the node.
 async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir) -> End {
+    let mut found_full: Option<Instant> = None;
     loop {
         let next = turn(node, world);
         world.counters().node.turns.add(1);
@@ -408,14 +431,13 @@ async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir) -> E
         if let Some(end) = world.end() {
             return end.clone();
         }
-        if let (None, Some(cluster)) = (data.cluster(), node.cluster()) {
-            if let Err(error) = data.set_cluster(cluster) {
-                return End::Halted(error.to_string());
-            }
-            world.set_cluster(cluster);
-        }
-        if let Err(error) = node.level().map_or(Ok(()), |level| data.set_level(level)) {
-            return End::Halted(error.to_string());
+        if found_full.is_none_or(|at| at.elapsed() >= FULL_PAUSE) {
+            found_full = match save_facts(node, world, data) {
+                Ok(()) => None,
+                // The log has both facts as well, so they can wait for space.
+                Err(error) if error.is_full() => Some(Instant::now()),
+                Err(error) => return End::Halted(error.to_string()),
+            };
         }
         match next {
             Turn::Again => tokio::task::yield_now().await,
@@ -427,6 +449,15 @@ async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir) -> E
             }
         }
     }
+}
+
+/// Saves the cluster of the node and its level in the data directory, if they are new.
+fn save_facts(node: &Node, world: &mut TokioWorld, data: &mut DataDir) -> Result<(), DataDirError> {
+    if let (None, Some(cluster)) = (data.cluster(), node.cluster()) {
+        data.set_cluster(cluster)?;
+        world.set_cluster(cluster);
+    }
+    node.level().map_or(Ok(()), |level| data.set_level(level))
 }
 
 fn greet(config: &AgentConfig) {

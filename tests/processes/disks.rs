@@ -18,6 +18,9 @@ const SMALL_SEGMENTS: [&str; 2] = ["--log-segment-size", "1MiB"];
 /// The size of a small disk, in mebibytes.
 const DISK_LEN: usize = 24;
 
+/// The file that takes space for a start on a full disk, in the directory of a node.
+const RESERVE: &str = "data/reserved-space";
+
 /// The text of a job that soon fills what is left of a segment.
 const TEXT_LEN: usize = 60_000;
 
@@ -172,14 +175,67 @@ fn a_server_without_space_stops_when_it_is_told_to_and_starts_when_there_is_some
     let asked = Instant::now();
     assert_eq!(cluster.wait_exit(0).code(), Some(0));
     assert!(asked.elapsed() <= STOPPED_WITHIN, "{:?}", asked.elapsed());
+    // As in a directory of a version without a reserve.
+    fs::write(cluster.nodes[0].dir.join(RESERVE), "").expect("the directory is ours");
+    disk.fill();
+    let waits = |cluster: &Cluster| cluster.log(0).matches("starts as soon as there is").count();
     cluster.spawn(0);
+    wait("the server to wait for space", || (waits(&cluster) == 1).then_some(()));
+    cluster.signal(0, Signal::SIGTERM);
     assert_eq!(cluster.wait_exit(0).code(), Some(1));
     let log = cluster.log(0);
     assert!(log.contains("No space left on device"), "{log}");
-    disk.free();
     cluster.spawn(0);
+    wait("the server to wait again", || (waits(&cluster) == 2).then_some(()));
+    disk.free();
     cluster.settle(1, 0);
     told.check(&cluster);
+}
+
+#[test]
+fn a_server_starts_on_a_full_disk_again_and_again_and_answers_reads() {
+    if !has_own_mounts("disks::a_server_starts_on_a_full_disk_again_and_again_and_answers_reads") {
+        return;
+    }
+    let flags = ["--log-segment-size", "1MiB", "--snapshot-after", "16KiB"];
+    let mut cluster = Cluster::prepare(1, 0, &flags);
+    let dir = cluster.nodes[0].dir.clone();
+    let disk = SmallDisk::mount(&dir.join("data"), 2 * DISK_LEN);
+    cluster.spawn(0);
+    cluster.settle(1, 0);
+    let mut told = Told::default();
+    told.acknowledged.insert("first".into(), "x".repeat(TEXT_LEN));
+    cluster.put_job(0, &job("first", &told.acknowledged["first"]));
+    wait("the reserve", || fs::metadata(dir.join(RESERVE)).ok().filter(|file| file.len() > 0));
+    wait("a snapshot", || {
+        let mut files = fs::read_dir(dir.join("data/snapshots")).ok()?.flatten();
+        files.find(|file| file.path().extension().is_some_and(|it| it == "snap"))
+    });
+    for start in 0..3 {
+        disk.fill();
+        told.write_until_refused(&cluster, &format!("before-{start}"));
+        cluster.kill(0);
+        match start {
+            // With smaller segments the last one is complete, so the election needs a new one.
+            1 => {
+                let size = cluster.nodes[0].args.iter_mut().find(|arg| *arg == "1MiB");
+                *size.expect("it is one of the flags") = "768KiB".into();
+            }
+            // The execution history has to be restored from the snapshot.
+            2 => fs::remove_dir_all(dir.join("data/history")).expect("the directory is ours"),
+            _ => {}
+        }
+        disk.fill();
+        cluster.spawn(0);
+        cluster.settle(1, 0);
+        told.check(&cluster);
+        wait("a list of executions", || cluster.rows(0, "first"));
+    }
+    disk.free();
+    wait("a write to be accepted again", || {
+        let answer = cluster.post(0, "/v1/jobs", &job("after", "after").to_string())?;
+        (answer.status == 201).then_some(())
+    });
 }
 
 #[test]
@@ -221,8 +277,15 @@ fn a_cluster_goes_on_without_the_leader_whose_disk_is_full() {
     assert_eq!(shown.map(|member| &member["disk"]), Some(&Value::from("full")), "{members:?}");
     load.check(&cluster, successor);
 
-    disks[full].free();
+    assert_eq!(cluster.get(full, "/v1/jobs?stale&_end=1").map(|answer| answer.status), Some(200));
     load.stop();
+    // A read that fails for lack of a leader does not blame the disk.
+    others.into_iter().for_each(|server| cluster.kill(server));
+    let answer = wait("an answer", || cluster.get(full, "/v1/jobs?_end=1"));
+    assert_eq!(answer.json()["code"], "no_leader", "{answer:?}");
+    others.into_iter().for_each(|server| cluster.spawn(server));
+
+    disks[full].free();
     wait("a fresh read on the server that has space again", || {
         (cluster.get(full, "/v1/jobs?_end=1")?.status == 200).then_some(())
     });

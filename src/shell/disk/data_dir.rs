@@ -305,8 +305,11 @@ pub(super) fn lock(path: &Path) -> Result<File, DataDirError> {
         Err(TryLockError::Error(error)) => return Err(io(error)),
     }
     file.set_len(0).map_err(io)?;
-    file.write_all(format!("{}\n", std::process::id()).as_bytes()).map_err(io)?;
-    Ok(file)
+    match file.write_all(format!("{}\n", std::process::id()).as_bytes()) {
+        Err(error) if !files::is_full(&error) => Err(io(error)),
+        // The lock holds without the ID, which only messages show.
+        Ok(()) | Err(_) => Ok(file),
+    }
 }
 
 /// Writes and removes a file, so that a full or read-only disk is noticed at the start and not at

@@ -105,6 +105,11 @@ fn repair(dir: Option<&Path>) -> String {
 }
 
 impl DataDirError {
+    /// Returns whether only disk space is missing.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Io(error) if super::files::is_full(error))
+    }
+
     /// Returns the exit class of this error.
     pub fn exit_class(&self) -> ExitClass {
         match self {

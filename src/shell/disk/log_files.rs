@@ -21,6 +21,10 @@ use crate::shell::counters::Counters;
 /// Extension of files that were segments, or are prepared to become one. Their content is ignored.
 pub(super) const SPARE: &str = "spare";
 
+/// Bytes that the log takes once after a start if the disk has no space for a whole segment. They
+/// are enough for an election, without which a server could not answer reads.
+const ADVANCE_LEN: u64 = 64 << 10;
+
 /// The files of a log, and the writer that continues it.
 #[derive(Debug)]
 pub struct LogFiles {
@@ -30,6 +34,10 @@ pub struct LogFiles {
     steps: VecDeque<Step>,
     /// The segment that was last written.
     open: Option<(SegmentNumber, File)>,
+    /// A segment, and a length that its file is known to have.
+    allocated: Option<(SegmentNumber, u64)>,
+    /// Whether [`ADVANCE_LEN`] was not taken yet.
+    has_advance: bool,
     spares: Spares,
     counters: Arc<Counters>,
     /// Held as long as something may be written.
@@ -81,7 +89,17 @@ impl LogFiles {
     ) -> io::Result<Self> {
         let spares = Spares { count_max: limits.spare_segments, ..Spares::default() };
         let (steps, open, counters) = (VecDeque::new(), None, Arc::default());
-        let mut new = Self { log_dir, writer, steps, open, spares, counters, _lock: lock };
+        let mut new = Self {
+            log_dir,
+            writer,
+            steps,
+            open,
+            allocated: None,
+            has_advance: true,
+            spares,
+            counters,
+            _lock: lock,
+        };
         for path in files::list(&new.log_dir, SPARE)?.into_values() {
             new.spares.renamed.push_back(path);
         }
@@ -177,13 +195,14 @@ impl LogFiles {
     fn perform_one(&mut self, step: &Step) -> io::Result<()> {
         match step {
             Step::Create { segment, len, header } => {
-                self.create(*segment, *len)?;
+                self.take_space(*len, 0, |files, len| files.create(*segment, len))?;
                 self.on_file(*segment, |file| file.write_all_at(header, 0))
             }
             // One buffer and one call: a group has hundreds of records with some hundred bytes
             // each. Their checksums read all bytes anyway, so copying them into one buffer costs
             // less than a system call with so many slices.
             Step::Write { segment, at, bytes } => {
+                self.extend(*segment, at + bytes.len() as u64)?;
                 self.on_file(*segment, |file| file.write_all_at(bytes, *at))?;
                 self.counters.log.bytes.add(bytes.len() as u64);
                 Ok(())
@@ -199,6 +218,38 @@ impl LogFiles {
             Step::SyncDir => self.sync_dir(),
             Step::Remove { segment } => self.remove(*segment),
         }
+    }
+
+    /// Calls `take` with the length `whole`. If the disk is too full for that, tries the advance
+    /// beyond the length `least`.
+    fn take_space(
+        &mut self,
+        whole: u64,
+        least: u64,
+        take: impl Fn(&mut Self, u64) -> io::Result<()>,
+    ) -> io::Result<()> {
+        match take(self, whole) {
+            Err(error) if is_full(&error) && self.has_advance => {
+                take(self, whole.min(least + ADVANCE_LEN))?;
+                self.has_advance = false;
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Allocates the rest of a segment that was begun on a full disk, if it ends before `end`.
+    fn extend(&mut self, segment: SegmentNumber, end: u64) -> io::Result<()> {
+        if self.allocated.is_some_and(|(known, len)| known == segment && len >= end) {
+            return Ok(());
+        }
+        let len = self.on_file(segment, File::metadata)?.len();
+        self.allocated = Some((segment, len));
+        if len >= end {
+            return Ok(());
+        }
+        let whole = self.writer.limits().segment_len.max(end);
+        self.take_space(whole, end, |files, len| files.on_file(segment, |file| allocate(file, len)))
     }
 
     /// Opens the segment. If it does not exist, creates it from a spare or as a new file.
@@ -228,11 +279,11 @@ impl LogFiles {
         Ok(())
     }
 
-    fn on_file(
+    fn on_file<T>(
         &mut self,
         segment: SegmentNumber,
-        run: impl FnOnce(&File) -> io::Result<()>,
-    ) -> io::Result<()> {
+        run: impl FnOnce(&File) -> io::Result<T>,
+    ) -> io::Result<T> {
         let path = file_path(&self.log_dir, segment.0, SEGMENT);
         let file = match self.open.take() {
             Some((number, file)) if number == segment => file,

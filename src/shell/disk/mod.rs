@@ -5,6 +5,7 @@
 //! | `node.json` | format, id, incarnation, name, cluster, version, boot |
 //! | `lock` | locked while a process uses the directory, and contains its ID |
 //! | `log/NUMBER.log` | segments of the log, see [`codec::log`](crate::codec::log) |
+//! | `reserved-space` | space for a start on a full disk, see [`Reserve`] |
 //! | `moves.json` | unfinished renames of a repair |
 //! | `replaced-BOOT-INCARNATION/` | data of earlier incarnations whose disk was set back |
 //! | `log/NUMBER.spare` | files that will become segments; their content is ignored |
@@ -42,16 +43,19 @@ mod node_file;
 mod offline;
 mod replaced_data;
 mod rescue;
+mod reserve;
 mod snapshot_files;
 mod snapshots;
 
 pub use self::data_dir::DataDir;
 pub use self::error::DataDirError;
+pub(crate) use self::files::is_full;
 pub use self::inspect::{At, FileView, Held, Inspection, Listed, Place};
 pub use self::log_files::LogFiles;
 pub use self::log_writer::{Completion, Disk, DiskEvent, DiskStopped};
 pub use self::offline::{Offline, ToolError, parse_cluster};
 pub use self::rescue::{RecoverPlan, RepairPlan, recover_by_peers_file, show};
+pub use self::reserve::Reserve;
 pub use self::snapshot_files::{Blocks, PutBlock, SnapshotFiles};
 pub use self::snapshots::{History, SnapshotEvent, Snapshots, SnapshotsStopped};
 

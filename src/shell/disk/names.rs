@@ -8,6 +8,8 @@ pub(super) const NEXT_FILE: &str = "next-node.json";
 pub(super) const LOCK_FILE: &str = "lock";
 /// File that is written to check whether the disk is writable.
 pub(super) const PROBE_FILE: &str = "probe.tmp";
+/// File that takes space for a start on a full disk.
+pub(super) const RESERVE_FILE: &str = "reserved-space";
 /// Directory of the log.
 pub(super) const LOG_DIR: &str = "log";
 /// Directory of the snapshots.

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
+use super::disk_space::StepError;
 use crate::codec::record::{Recovered, Snapshot};
 use crate::history::retention::Limits;
-use crate::history::store::Store;
+use crate::history::store::{HistoryError, Store};
 use crate::shell::disk::history::{self, Archive, ArchiveEvent};
-use crate::shell::disk::{DataDir, SnapshotEvent, Snapshots};
+use crate::shell::disk::{DataDir, DataDirError, SnapshotEvent, Snapshots, is_full};
 use crate::shell::exit::ExitError;
 use crate::shell::node_io::ServerStorage;
 
@@ -17,10 +18,11 @@ pub(super) fn start(
     data: &DataDir,
     limits: Limits,
     recovered: &Recovered,
-    archive_events: mpsc::Sender<ArchiveEvent>,
-    snapshot_events: mpsc::Sender<SnapshotEvent>,
-) -> Result<ServerStorage, ExitError> {
-    let archive = start_archive(data, limits, recovered, archive_events)?;
+    archive_events: &mpsc::Sender<ArchiveEvent>,
+    snapshot_events: &mpsc::Sender<SnapshotEvent>,
+) -> Result<ServerStorage, StepError> {
+    let archive = start_archive(data, limits, recovered, archive_events.clone())?;
+    let snapshot_events = snapshot_events.clone();
     let report = Arc::new(move |event| {
         // It fails only if the node is gone, and then nobody waits for the result.
         let _ = snapshot_events.blocking_send(event);
@@ -37,7 +39,7 @@ fn start_archive(
     limits: Limits,
     recovered: &Recovered,
     events: mpsc::Sender<ArchiveEvent>,
-) -> Result<Archive, ExitError> {
+) -> Result<Archive, StepError> {
     let (mut store, space) = history::open(data.path(), limits)?;
     if let Some(snapshot) = &recovered.snapshot
         && store.upto() < Some(snapshot.index())
@@ -53,6 +55,7 @@ fn start_archive(
         ExitError::Environment(format!(
             "cannot start the thread for the execution history: {error}"
         ))
+        .into()
     })
 }
 
@@ -63,7 +66,7 @@ fn take_history_of(
     data: &DataDir,
     snapshot: &Snapshot,
     store: &mut Store,
-) -> Result<(), ExitError> {
+) -> Result<(), StepError> {
     let before = store.upto();
     let blocks = data.history_of(snapshot.file)?;
     let failed = |reason: String| {
@@ -74,7 +77,12 @@ fn take_history_of(
         ))
     };
     let upto = blocks.upto().ok_or_else(|| failed("it contains no history".to_owned()))?;
-    store.replace(upto, blocks).map_err(|error| failed(error.to_string()))?;
+    match store.replace(upto, blocks) {
+        Err(HistoryError::Io(error)) if is_full(&error) => {
+            return Err(DataDirError::Io(error).into());
+        }
+        result => result.map_err(|error| failed(error.to_string()))?,
+    }
     tracing::warn!(
         ?before,
         %upto,

@@ -101,11 +101,18 @@ impl Signals {
         }
     }
 
-    /// Ends the process at one more signal, or if it is still there after [`HURRY_MAX`].
-    async fn insist(mut self) {
+    /// Waits for SIGTERM or SIGINT.
+    pub(super) async fn stop(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
+        }
+    }
+
+    /// Ends the process at one more signal, or if it is still there after [`HURRY_MAX`].
+    async fn insist(mut self) {
+        tokio::select! {
+            () = self.stop() => {}
             () = tokio::time::sleep(HURRY_MAX) => {}
         }
         tracing::warn!("exiting at once");

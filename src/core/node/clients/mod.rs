@@ -172,12 +172,19 @@ impl Clients {
         if open.what == What::Leave {
             self.effects.push_back(ClientsEffect::Stay);
         }
-        let error = match (open.may_have_acted(), peers.full_disk(), peers.leader()) {
+        // A full disk stops a read only if this server lacks entries because of it.
+        let is_behind = matches!(open.stage, Stage::Applying(_));
+        let needs_disk = !matches!(open.what, What::Read(_)) || (is_behind && peers.me().disk_full);
+        let full = peers.full_disk().filter(|_| needs_disk);
+        let error = match (open.may_have_acted(), full, peers.leader()) {
             (false, _, _) if open.awaits_store(replica.applied()) => {
                 RequestError::HistoryUnavailable("it was not read in time".to_owned())
             }
             (true, Some(full), _) => RequestError::UnknownDiskFull(full),
             (true, None, _) => RequestError::Unknown,
+            (false, Some(full), _) if is_behind => RequestError::DiskFull(format!(
+                "{full}, so it lacks the latest changes: ask another server, or read with ?stale"
+            )),
             (false, Some(full), _) => RequestError::DiskFull(format!("{full}: ask another server")),
             (false, None, Some(leader)) => {
                 let name = peers.name_of(leader);
