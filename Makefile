@@ -5,6 +5,7 @@
 #   make demo-kill                   the same, and its leader is killed now and then
 #   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
 #   make hunt MINUTES=30             seed after seed, under every fault; 2 runs at a time
+#   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
 #   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
 #   make mutants                     plants known faults, each of which a checker has to find
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
@@ -116,6 +117,18 @@ sim:
 hunt:
 	$(CHECKED)
 	$(SIM) hunt --minutes $(MINUTES) --jobs $(JOBS) --checked target/checked/cronclave-sim
+
+# With the programs of `test`. The options of tests/robustness/run.sh go into WITH.
+.PHONY: robustness test-robustness
+robustness: MINUTES = 10
+robustness:
+	$(CARGO) test --locked -q --features sim --no-run --test processes --test guard
+	tests/robustness/run.sh --minutes $(MINUTES) $(WITH)
+
+# Each fault once, and the proof that the judge can fail. Where the system does not allow namespaces,
+# it says NOT RUN and succeeds.
+test-robustness:
+	ROBUSTNESS_MAY_SKIP=1 $(MAKE) robustness MINUTES=1 WITH="--seed 1 --rate 5 --falsify"
 
 lattice:
 	$(SIM) lattice --jobs $(JOBS) --page docs/internals/quorum.md

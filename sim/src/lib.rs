@@ -16,6 +16,7 @@
 //! | `mailbox` | a queue between two tasks of madsim |
 //! | `both` | runs a plan in both worlds, which have to agree |
 //! | [`check`] | the checkers, and the reference model of jobs and runs |
+//! | [`recording`] | shows a recorded run of real processes to the checkers |
 //! | `campaign` | the totals of many runs, and whether they prove anything |
 //! | `shrink` | makes a failing plan smaller |
 //! | [`story`] | the log of a run, as text and as a page |
@@ -44,6 +45,7 @@ pub mod mutant;
 pub mod mutants;
 pub mod plan;
 mod random;
+pub mod recording;
 pub mod run;
 #[cfg(all(feature = "sim", madsim))]
 pub mod shrink;

@@ -1,5 +1,7 @@
 //! Runs all checkers on what a simulation shows: [`Checkers`].
 
+mod recorded;
+
 use std::collections::BTreeMap;
 
 use cronclave::codec::decode;

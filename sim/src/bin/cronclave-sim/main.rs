@@ -11,6 +11,7 @@ macro_rules! println {
 }
 
 mod hunt;
+mod judge;
 mod mutants;
 mod one;
 
@@ -105,6 +106,11 @@ enum Command {
         #[command(flatten)]
         show: Show,
     },
+    /// Judges a run of real processes that `make robustness` has recorded.
+    Judge {
+        /// The directory of the recording.
+        dir: PathBuf,
+    },
     /// Prints the plan of a seed.
     Plan {
         /// The seed.
@@ -172,6 +178,7 @@ fn main() -> ExitCode {
     let code = match Arguments::parse().command {
         Command::Run { seed, mutant, show } => one::run(seed, mutant, &show),
         Command::Replay { plan, seed, show } => one::replay(&plan, seed, &show),
+        Command::Judge { dir } => judge::judge(&dir),
         Command::Plan { seed } => {
             // A reader that stops early closes the pipe.
             drop(write!(stdout(), "{}", cronclave_sim::plan::generate(seed)));
