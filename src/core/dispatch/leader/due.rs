@@ -278,7 +278,10 @@ impl Leader {
             return Some(claim(job, oldest.first, next, why.plan(span)));
         }
         let too_late = oldest.first + grace + TICK;
-        wake_at(step, now.mono + too_late.saturating_since(now.wall));
+        // At the last time that a clock can show, the sum is not in the future.
+        if now.wall < too_late {
+            wake_at(step, now.mono + too_late.saturating_since(now.wall));
+        }
         if state.runs_late(job) {
             return None;
         }
