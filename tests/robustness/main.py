@@ -116,6 +116,9 @@ def exercise(cluster, options):
     if options.plant == "no-syncs":
         for machine in cluster.machines:
             machine.preload.append(library("libeatmydata.so*"))
+            machine.stop()
+            machine.start()
+        cluster.recover()
     cluster.clients.start(options.seed, options.rate)
     chance, recoveries = random.Random(options.seed), collections.defaultdict(list)
     for together, seconds in plan(names, chance, now() + options.minutes * 60):
