@@ -9,7 +9,7 @@
 #   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
 #   make mutants                     plants known faults, each of which a checker has to find
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
-#   make fuzz T=node_inputs S=60     one fuzz target for S seconds (needs cargo-fuzz)
+#   make fuzz T=node_inputs S=60     one fuzz target for S seconds, and the code that it reaches
 #   make transcripts                 writes the expected output of all examples anew
 #   make page                        the page of three servers, tried in Chromium
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
@@ -39,13 +39,7 @@ JOBS ?= 2
 DEMO = $(CARGO) run --locked --profile quick -p cronclave --no-default-features --features server -- demo
 SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 CHECKED = $(CARGO) build --locked --profile checked -q -p cronclave-sim --features sim
-TARGETS := node_inputs wire_decode log_recover schedule_parse
 WASM := wasm32-unknown-unknown
-# An optimised build of the fuzz targets must not share a directory with the sanitizer's.
-FUZZ_DIR ?= fuzz/target
-# A run begins with both, and writes what it finds of interest into the first, which is not committed.
-SEEDS = fuzz/found/$(T) fuzz/corpus/$(T)
-HOST := $(shell rustc -vV | sed -n 's/^host: //p')
 
 .PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes transcripts sim systemd hunt lattice mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
 
@@ -164,22 +158,16 @@ shipped:
 
 # On the stable toolchain. What a fuzzer finds is written to fuzz/artifacts: copy it into
 # fuzz/corpus/$(T) under a name that says what it is, and `cargo test --test corpus` replays it.
-fuzz: | fuzz/found/$(T)
-	$(CARGO) fuzz run --sanitizer none --target-dir $(FUZZ_DIR) $(T) $(SEEDS) -- \
-	  -max_total_time=$(S) -timeout=20 -max_len=4096
+fuzz:
+	fuzz/run.py $(T) --seconds $(S)
 
 # The same with the address sanitizer, which the stable compiler has but does not show.
-fuzz-asan: | fuzz/found/$(T)
-	RUSTC_BOOTSTRAP=1 $(CARGO) fuzz run --sanitizer address --target $(HOST) \
-	  --target-dir $(FUZZ_DIR)-asan $(T) $(SEEDS) -- -max_total_time=$(S) -timeout=60 -max_len=4096
+fuzz-asan:
+	fuzz/run.py $(T) --seconds $(S) --asan
 
-fuzz/found/$(T):
-	mkdir -p $@
-
-# Makes the corpora smaller without losing what they reach.
+# Deletes the inputs in fuzz/found/$(T) that reach nothing more than the others.
 corpus:
-	for target in $(TARGETS); do \
-	  $(CARGO) fuzz cmin --sanitizer none --target-dir $(FUZZ_DIR) $$target || exit 1; done
+	fuzz/run.py $(T) --minimize
 
 # What ships is stripped; its symbols are in an archive beside the packages.
 dist:

@@ -47,3 +47,33 @@ fn no_kept_disk_unwinds_recovery_or_loses_what_was_synced() {
 fn no_kept_text_unwinds_a_schedule() {
     replay("schedule_parse", 8, schedule::fuzz_schedule);
 }
+
+#[cfg(feature = "server")]
+#[test]
+fn no_kept_file_is_imported_as_an_invalid_job() {
+    replay("imports", 4, cronclave::cli::fuzzing::fuzz_imports);
+}
+
+#[cfg(feature = "server")]
+#[test]
+fn no_kept_job_changes_on_its_way_through_yaml() {
+    replay("job_yaml", 4, cronclave::cli::fuzzing::fuzz_job_yaml);
+}
+
+#[cfg(feature = "server")]
+#[test]
+fn no_kept_template_unwinds() {
+    replay("templates", 4, cronclave::shell::notify::fuzz_template);
+}
+
+#[cfg(feature = "server")]
+#[test]
+fn no_kept_request_gets_more_than_its_join_token_allows() {
+    replay("join", 4, cronclave::shell::trust::fuzz_join);
+}
+
+#[cfg(feature = "server")]
+#[test]
+fn no_kept_changes_of_tokens_admit_a_wrong_caller() {
+    replay("access", 4, cronclave::shell::http_auth::fuzz_access);
+}

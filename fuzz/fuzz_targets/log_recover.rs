@@ -3,4 +3,4 @@
 
 use cronclave::fuzzing::log::fuzz_log_recover;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz_log_recover(bytes));
+cronclave_fuzz::target!(fuzz_log_recover);

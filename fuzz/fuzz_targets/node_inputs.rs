@@ -3,4 +3,4 @@
 
 use cronclave::fuzzing::node_inputs::fuzz_node_inputs;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz_node_inputs(bytes));
+cronclave_fuzz::target!(fuzz_node_inputs);

@@ -3,4 +3,4 @@
 
 use cronclave::fuzzing::schedule::fuzz_schedule;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz_schedule(bytes));
+cronclave_fuzz::target!(fuzz_schedule);

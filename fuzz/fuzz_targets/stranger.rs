@@ -3,4 +3,4 @@
 
 use cronclave::shell::trust::fuzz_stranger;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz_stranger(bytes));
+cronclave_fuzz::target!(fuzz_stranger);

@@ -3,4 +3,4 @@
 
 use cronclave::fuzzing::wire::fuzz_wire_frames;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz_wire_frames(bytes));
+cronclave_fuzz::target!(fuzz_wire_frames);

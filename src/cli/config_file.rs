@@ -145,13 +145,14 @@ pub(crate) fn read_values(path: &Path, len_max: u64) -> Result<Vec<Value>, ExitE
     Ok(vec![read_value(path, len_max)?])
 }
 
-struct Fault {
+/// An error in a file, with its position.
+pub(super) struct Fault {
     line: u64,
     column: u64,
     text: String,
 }
 
-fn parse_yaml(text: &str) -> Result<Value, Fault> {
+pub(super) fn parse_yaml(text: &str) -> Result<Value, Fault> {
     if text.trim().is_empty() {
         return Ok(Value::Null);
     }

@@ -67,6 +67,7 @@ mod cluster_client;
 mod config_file;
 mod confirm;
 mod demo;
+pub mod fuzzing;
 mod http_client;
 mod import;
 mod init;

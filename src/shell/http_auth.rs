@@ -10,6 +10,7 @@
 //! lost one.
 
 mod access_file;
+mod fuzzing;
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -27,6 +28,7 @@ use ring::digest::{SHA256, digest};
 use tokio::sync::watch;
 
 use self::access_file::AccessFile;
+pub use self::fuzzing::fuzz_access;
 use crate::jobs::access::{Access, Rank, Role, Token};
 use crate::time::Wall;
 

@@ -4,6 +4,7 @@
 //! reports the result to the node. It stores nothing.
 
 mod channel;
+mod fuzzing;
 mod mail;
 mod message;
 mod post;
@@ -19,6 +20,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 pub use self::channel::{CHANNELS, check, main_setting};
+pub use self::fuzzing::fuzz_template;
 use self::mail::Mail;
 pub use self::mail::MailConfig;
 use self::message::Message;

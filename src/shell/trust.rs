@@ -37,6 +37,7 @@ pub use self::authority::{Authority, Role};
 #[doc(hidden)]
 pub use self::fuzzing::fuzz_stranger;
 pub use self::gossip_encryption::{SEAL_LEN, Seal};
+pub use self::join::fuzzing::fuzz_join;
 pub use self::join::{JoinToken, ServerAddrs, TokenError};
 pub(super) use self::peer_stream::Wire;
 use self::peer_tls::Tls;

@@ -6,6 +6,8 @@
 //! trusts it only if its certificate comes from that CA. An agent receives its own certificate, and
 //! a server the secret of the cluster.
 
+pub(super) mod fuzzing;
+
 use std::fmt;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::Write as _;
