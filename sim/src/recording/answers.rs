@@ -89,6 +89,12 @@ impl Results {
         self.changes.entry(key).or_insert((index, applied));
     }
 
+    /// Returns the entry that has saved this job.
+    pub(super) fn saved(&self, job: &Value) -> Option<LogIndex> {
+        let key = (Kind::Put, job["displayname"].as_str()?.to_owned(), job["disabled"] == true);
+        self.changes.get(&key).map(|(index, _)| *index)
+    }
+
     /// Returns the answer of the node that an HTTP answer stands for.
     pub(super) fn answer(
         &self,

@@ -148,6 +148,10 @@ impl<'a> Timeline<'a> {
         let execution = execution_of(process)?;
         self.commit(self.results.placed.get(&execution).copied().unwrap_or(execution.claim));
         let job = self.asked.get(&process.op).map(|asked| &asked.body);
+        // The job may have got this command after the claim.
+        if let Some(index) = job.and_then(|job| self.results.saved(job)) {
+            self.commit(index);
+        }
         let config =
             job.and_then(|job| serde_json::from_value(job["executor_config"].clone()).ok());
         let due = chrono::DateTime::parse_from_rfc3339(&process.due);
