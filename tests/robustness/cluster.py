@@ -50,6 +50,13 @@ class Cluster:
 
         return wait(what, checked)
 
+    def grow_log(self, server):
+        """Saves a large job. Returns whether that was acknowledged."""
+        reply = self.clients.put(server.host, "a", metadata={"text": "x" * 30_000})
+        for each in self.servers:
+            each.copy_log()
+        return reply is not None
+
     def leader(self):
         """Returns the machine of the leader."""
 

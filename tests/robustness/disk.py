@@ -32,7 +32,7 @@ class Disk:
         try:
             self._mount()
         except OSError as error:
-            self.limitation = str(error)
+            self.limitation = str(error).splitlines()[0]
             run("mount", "-t", "tmpfs", "-o", f"size={SIZE}", "tmpfs", path)
 
     def _mount(self):

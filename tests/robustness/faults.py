@@ -77,6 +77,22 @@ class Faults:
         yield [machine]
         machine.start()
 
+    def fall_behind(self):
+        """A server is down until the others have purged its next entry, so that it needs a snapshot."""
+        behind, *others = self.chance.sample(self.cluster.servers, len(self.cluster.servers))
+        behind.stop()
+        read = self.cluster.wait("a read", lambda: self.cluster.clients.read(others[0].host))
+        # More entries than a log keeps after a snapshot.
+        beyond = int(read.headers["X-Cronclave-Index"]) + 20
+
+        def have_snapshots():
+            self.cluster.grow_log(others[0])
+            return all(server.snapshot() > beyond for server in others)
+
+        self.cluster.wait("new snapshots", have_snapshots)
+        yield [behind]
+        behind.start()
+
     def pause(self):
         """SIGSTOP for some nodes."""
         machines = self._some()
@@ -130,8 +146,8 @@ class Faults:
         for machine in machines:
             machine.disk.fill()
         # Large jobs use up the space that the logs have allocated in advance.
-        for _ in range(6):
-            if not self.cluster.clients.put(self.leader.host, "a", metadata={"text": "x" * 30_000}):
+        for _ in range(12):
+            if not self.cluster.grow_log(self.leader):
                 break
         restarted = self.chance.choice(machines)
         restarted.stop()

@@ -11,9 +11,9 @@ from disk import Disk
 from network import address, namespace
 from system import Failure, library, wait
 
-# Small logs, so that snapshots are made and sent all the time. The history keeps every execution.
-SERVER_FLAGS = """--server --http-open --snapshot-after 96KiB --log-keep-size 512KiB
-    --log-keep-entries 50 --history-rows-per-job 1000000""".split()
+# Small logs, so that snapshots are frequent. The history keeps every execution.
+SERVER_FLAGS = """--server --http-open --snapshot-after 96KiB --log-max-size 2MiB
+    --log-keep-entries 10 --history-rows-per-job 1000000""".split()
 NODE_FLAGS = "--log-segment-size 64KiB --retry-interval 1s".split()
 
 
@@ -119,6 +119,10 @@ class Machine:
         new = self.clock.with_suffix(".new")
         new.write_text(f"{seconds:+d}\n")
         new.rename(self.clock)
+
+    def snapshot(self):
+        """Returns the last entry that a snapshot on this disk covers."""
+        return max((int(path.stem) for path in self.data.glob("snapshots/*.snap")), default=0)
 
     def copy_log(self):
         """Copies the segments of the log, which the server deletes some time after a snapshot."""
