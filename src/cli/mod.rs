@@ -10,6 +10,7 @@
 //! | `agent` | `cronclave agent`: its flags, and the steps to a running agent |
 //! | `setting_keys` | the list of all settings, with their descriptions |
 //! | `setting_sources` | reads settings from flags, environment variables, file and defaults |
+//! | [`fuzzing`] | the fuzz targets for files of jobs |
 //! | `config_file` | finds and reads the configuration file |
 //! | `agent_config` | checks the settings, and converts them to an [`AgentConfig`] |
 //! | [`addr`] | addresses in settings: templates, hosts and ports |
