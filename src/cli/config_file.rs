@@ -126,13 +126,14 @@ pub(crate) fn read_value(path: &Path, len_max: u64) -> Result<Value, ExitError> 
     }
 }
 
-struct Fault {
+/// An error in a file, with its position.
+pub(super) struct Fault {
     line: u64,
     column: u64,
     text: String,
 }
 
-fn parse_yaml(text: &str) -> Result<Value, Fault> {
+pub(super) fn parse_yaml(text: &str) -> Result<Value, Fault> {
     if text.trim().is_empty() {
         return Ok(Value::Null);
     }

@@ -19,8 +19,8 @@ use self::plan::{Fate, Plan, Source};
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, Format, plain, table, text};
 use crate::cli::job_definitions::{check_owner, store, stored};
 use crate::cli::{complain, machine_timezone, say};
-use crate::executors::redact::without_password;
 use crate::executors::plugins::Plugins;
+use crate::executors::redact::without_password;
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
 
@@ -374,6 +374,17 @@ fn report_text(report: &Value, source: &Source) -> String {
         ));
     }
     all
+}
+
+/// Returns the jobs that each importer makes of `bytes`, for the fuzz target `imports`.
+pub(super) fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> {
+    let text = String::from_utf8_lossy(&text_encoding::plain(bytes)).into_owned();
+    let documents = serde_saphyr::from_multiple(&text).map_err(|error| error.to_string());
+    let cron_jobs = |way| documents.clone().map(|all| kubernetes::read(all, Way::of(way), &[]));
+    let results = [crontab::read(&text, "a", None, &[]), cron_jobs(false), cron_jobs(true)];
+    let (source, stored) = (source("file", "a", true, &[]), Default::default());
+    let jobs = |found| Plan::new(found, &source, &stored, None).jobs().cloned().collect();
+    results.into_iter().map(|found| found.map(jobs)).collect()
 }
 
 #[cfg(test)]

@@ -302,7 +302,7 @@ mod tests {
             owner: owner.to_owned(),
             plugins: Plugins::NONE,
             is_free,
-is_whole: true,
+            is_whole: true,
             traits: if is_free { CRONTAB } else { &[] },
         }
     }

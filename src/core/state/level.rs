@@ -9,7 +9,7 @@
 //! | 5 | `04bed19` | more executors, [secrets], [notifications] |
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
-//! | 8 | 0.4.0 | none; `+mon`, `Local`, plugins, a `group` for each run, more counted errors |
+//! | 8 | 0.4.0 | none; `+mon`, `Local`, a `group` for each run, more counted errors |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -70,7 +70,8 @@ impl Level {
     pub const LOST: Self = Self(7);
 
     /// The first level at which runs that are created in the same microsecond differ in the API's
-    /// `group`, and at which a run that is cancelled while it waits counts as an error.
+    /// `group`, and at which a run that is cancelled while it waits counts as an error. Schedules can
+    /// have `+mon` and the time zone `Local`.
     pub const EACH_RUN: Self = Self(8);
 
     /// The newest level that this version supports.
@@ -81,7 +82,7 @@ impl Level {
     /// Returns the level that a cluster must have before this job can be saved.
     pub(super) fn of_job(spec: &JobSpec) -> Self {
         if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
-            return Self::KNOWN;
+            return Self::EACH_RUN;
         }
         let is_old = matches!(spec.concurrency, Concurrency::Allow | Concurrency::Forbid);
         let is_newest =
