@@ -376,17 +376,6 @@ fn report_text(report: &Value, source: &Source) -> String {
     all
 }
 
-/// Returns the jobs that each importer makes of `bytes`, for the fuzz target `imports`.
-pub(super) fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> {
-    let text = String::from_utf8_lossy(&text_encoding::plain(bytes)).into_owned();
-    let documents = serde_saphyr::from_multiple(&text).map_err(|error| error.to_string());
-    let cron_jobs = |way| documents.clone().map(|all| kubernetes::read(all, Way::of(way), &[]));
-    let results = [crontab::read(&text, "a", None, &[]), cron_jobs(false), cron_jobs(true)];
-    let (source, stored) = (source("file", "a", true, &[]), Default::default());
-    let jobs = |found| Plan::new(found, &source, &stored, None).jobs().cloned().collect();
-    results.into_iter().map(|found| found.map(jobs)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
