@@ -52,7 +52,7 @@ ci: export CARGO_PROFILE_DEV_DEBUG ?= 0
 ci:
 	$(CARGO) fetch --locked
 	$(MAKE) fmt audit shipped core lint doc
-	$(MAKE) test test-release test-services alerts page
+	$(MAKE) test test-release test-services test-plugins test-robustness alerts page
 	@echo "ci: all is well"
 
 check:

@@ -1,10 +1,17 @@
 #!/bin/bash
 # Runs the plugin of main.go as executor and processor, on a real agent whose server has no plugins.
-# Needs Go, curl and jq.
+# Installs what is missing: curl and jq from Debian, Go from conda-forge by micromamba.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 binary=${CRONCLAVE:-target/debug/cronclave}
 plugin=$PWD/target/test-plugin
+if ! command -v curl >/dev/null || ! command -v jq >/dev/null; then
+  as_root=$([ "$(id -u)" = 0 ] || echo sudo)
+  $as_root apt-get update -q
+  $as_root apt-get install -yq --no-install-recommends curl jq
+fi
+PATH=$PATH:$PWD/target/services/go/bin
+command -v go >/dev/null || micromamba create -qy -p "$PWD/target/services/go" -c conda-forge go
 go -C tests/plugins build -buildvcs=false -o "$plugin"
 
 net=127.62.1
