@@ -126,7 +126,7 @@ impl From<Fault> for Detection {
                 .plan_with("scenarios/history_at_its_limits", 1..=2)
                 .seen_in(CRONCLAVE),
             Fault::JudgedBeforeTheCut => by(&["halts"])
-                .plan_with("corpus/replaced-tail-accuses-its-leader", 3..=4)
+                .plan_with("corpus/replaced-tail-accuses-its-leader", 14..=20)
                 .seen_in(CRONCLAVE),
             Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
                 .plan_with("corpus/started-again-behind-a-late-snapshot", 1..=2)
@@ -160,7 +160,7 @@ impl From<Fault> for Detection {
             Fault::MoreLateThanTheMax => by(&["reasons"])
                 .plan_with("scenarios/late_runs_after_an_outage", 8..=10)
                 .seen_in(CRONCLAVE),
-            Fault::DistanceIgnored => by(&["writes", "progress"])
+            Fault::DistanceIgnored => by(&["leader at the fault", "writes"])
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
             Fault::ElectionsNeverSlowDown => {
@@ -200,7 +200,7 @@ impl From<Fault> for Detection {
                 by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
             }
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 19..=22)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 2..=8)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")
@@ -232,7 +232,7 @@ impl From<Fault> for Detection {
                 by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")
             }
             Fault::StartNotSealed => by(&["run ledger", "settles"])
-                .plan("corpus/start-forgotten-with-the-end-of-the-log"),
+                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 4..=24),
             Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
             Fault::TornRecordAccepted => by(&["halts", "log matching"]),
             Fault::TotalThatFalls => {

@@ -26,7 +26,7 @@ pub(super) fn read(of: &Of<'_>) -> Result<SecretStores, ExitError> {
     {
         let store = |name| Some(Box::new(AwsStore::new(AwsConfig::default(), of.optional(name)?)));
         stores.extend(store("secrets-aws-manager").map(Store::SecretsManager));
-        stores.extend(store("secrets-aws-parameters").map(Store::ParameterStore));
+        stores.extend(store("secrets-aws-parameters").map(Store::Parameters));
     }
     for name in ["secrets-aws-manager", "secrets-aws-parameters"] {
         if !cfg!(feature = "aws") && of.optional(name).is_some() {

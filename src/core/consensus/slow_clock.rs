@@ -1,6 +1,6 @@
 //! The clock that openraft sees, which can run slower than the node's: [`SlowClock`].
 //!
-//! openraft reads its timeouts once, at its start. To lengthen all of them while it runs, the engine
+//! openraft reads its timeouts once, at its start. To lengthen them while it runs, the engine
 //! slows down this clock. A timer that is half over stays half over, so a change neither ends a
 //! lease nor starts an election. Safety does not depend on it: no read is answered by a lease.
 

@@ -468,16 +468,7 @@ impl fmt::Display for Event {
             Self::Settled { how: Settled::ByLeader, .. } => {
                 write!(f, "the log matches that of the leader again, and this server votes")
             }
-            Self::Settled { doubt, how: Settled::WithoutQuorum } => {
-                let Doubt { next, segment, offset, len } = doubt;
-                write!(
-                    f,
-                    "this server votes again, although the end of its log was cut off: all voters \
-                     answer, and those with a complete log are not a quorum. Entries from {next} \
-                     on that were in the {len} bytes from byte {offset} of segment {segment} are \
-                     lost, unless another server has them"
-                )
-            }
+            Self::Settled { doubt, how: Settled::WithoutQuorum } => write_loss(f, *doubt),
             Self::MemberUp { name, addr } => write!(f, "member {name} at {addr} is up"),
             Self::MemberDown { name } => write!(f, "member {name} does not answer"),
             Self::MemberLeft { name } => write!(f, "member {name} has left"),
@@ -531,6 +522,17 @@ impl fmt::Display for Event {
             Self::ClockSet { from, to } => write_clock(f, *from, *to),
         }
     }
+}
+
+fn write_loss(f: &mut fmt::Formatter<'_>, doubt: Doubt) -> fmt::Result {
+    let Doubt { next, segment, offset, len } = doubt;
+    write!(
+        f,
+        "this server votes again, although the end of its log was cut off: all voters \
+         answer, and those with a complete log are not a quorum. Entries from {next} \
+         on that were in the {len} bytes from byte {offset} of segment {segment} are \
+         lost, unless another server has them"
+    )
 }
 
 fn write_clock(f: &mut fmt::Formatter<'_>, from: Wall, to: Wall) -> fmt::Result {

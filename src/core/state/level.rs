@@ -70,8 +70,8 @@ impl Level {
     pub const LOST: Self = Self(7);
 
     /// The first level at which runs that are created in the same microsecond differ in the API's
-    /// `group`, and at which a run that is cancelled while it waits counts as an error. Schedules can
-    /// have `+mon` and the time zone `Local`.
+    /// `group`, and at which a run that is cancelled while it waits counts as an error. Schedules
+    /// can have `+mon` and the time zone `Local`.
     pub const EACH_RUN: Self = Self(8);
 
     /// The newest level that this version supports.

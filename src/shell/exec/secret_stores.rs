@@ -33,7 +33,7 @@ pub(crate) enum Store {
     #[cfg(feature = "aws")]
     SecretsManager(Box<AwsStore>),
     #[cfg(feature = "aws")]
-    ParameterStore(Box<AwsStore>),
+    Parameters(Box<AwsStore>),
     Program(LookupProgram),
 }
 
@@ -108,7 +108,7 @@ impl Store {
             #[cfg(feature = "aws")]
             Self::SecretsManager(_) => "AWS Secrets Manager",
             #[cfg(feature = "aws")]
-            Self::ParameterStore(_) => "AWS Parameter Store",
+            Self::Parameters(_) => "AWS Parameter Store",
             Self::Program(_) => "secrets-exec",
         }
     }
@@ -121,7 +121,7 @@ impl Store {
             #[cfg(feature = "aws")]
             Self::SecretsManager(_) => parts,
             #[cfg(feature = "aws")]
-            Self::ParameterStore(_) => (name, None),
+            Self::Parameters(_) => (name, None),
             Self::Program(_) => (name, None),
         }
     }
@@ -132,7 +132,7 @@ impl Store {
             #[cfg(feature = "aws")]
             Self::SecretsManager(aws) => aws.secret(entry).await,
             #[cfg(feature = "aws")]
-            Self::ParameterStore(aws) => aws.parameter(entry).await,
+            Self::Parameters(aws) => aws.parameter(entry).await,
             Self::Program(program) => {
                 let text = without_line_end(&program.output(&[entry]).await?)?;
                 Ok(Some(text).filter(|text| !text.is_empty()))

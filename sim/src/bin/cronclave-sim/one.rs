@@ -86,7 +86,7 @@ fn tell(mut report: Report, show: &Show, replay: &str) -> u8 {
             println!("{}", Log::new(&report.story.hosts).header());
             log::short_lines(&report.story).iter().for_each(|(_, line)| println!("{line}"));
         }
-        LogLength::Full => print!("{}", log::render(&report.story)),
+        LogLength::Full => println!("{}", log::render(&report.story).trim_end()),
     }
     if let Some(path) = &show.html
         && let Err(error) = fs::write(path, page::render(&report.story))

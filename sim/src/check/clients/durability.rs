@@ -271,8 +271,9 @@ fn wrong_in(op: OpId, applied: &Applied) -> Option<&'static str> {
         let is_foreign = token(&job.spec.displayname).is_some_and(|shown| shown != op);
         return is_foreign.then_some("was answered with the job of another write");
     }
+    let is_old = |run: &Result<_, Reject>| matches!(run, Err(Reject::StaleRevision(_)));
     let is_stale = matches!(applied, Applied::Rejected(Reject::StaleRevision(_)))
-        || matches!(applied, Applied::Claimed(runs) if matches!(runs[..], [Err(Reject::StaleRevision(_))]));
+        || matches!(applied, Applied::Claimed(runs) if runs.iter().any(is_old));
     is_stale.then_some("was rejected for an old revision, although it named none")
 }
 

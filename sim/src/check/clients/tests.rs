@@ -224,9 +224,9 @@ fn a_write_that_nobody_asked_for_is_found() {
 #[test]
 fn an_acknowledged_put_that_is_not_in_the_log_is_found() {
     let mut run = Run::new();
-    let applied = run.put(1, "a");
+    run.put(1, "a");
     run.cluster.ask(2, &request(&spec("a", "@manually")));
-    run.cluster.answer(2, &written(applied));
+    run.cluster.answer(2, &written(Applied::Repeated));
     run.cluster.assert_healthy();
     let found = run.complaints(DURABILITY);
     assert_eq!(found.len(), 1, "{found:?}");

@@ -291,6 +291,19 @@ impl Leader {
             let next = self.schedules.late_after(state, job, oldest.first);
             return Some(claim(job, oldest.first, next, Plan::Run(targets)));
         }
+        self.miss_without_node(now, state, job, nodes, step)
+    }
+
+    /// Misses the late times of `job` that have waited for a node for longer than `node_wait`.
+    fn miss_without_node(
+        &mut self,
+        now: Now,
+        state: &State,
+        job: &Job,
+        nodes: &[NodeView],
+        step: &mut Step,
+    ) -> Option<Claim> {
+        let oldest = *job.late.spans.first()?;
         let planted = is_planted(Fault::HalfAMinuteForANode).then_some(Duration::from_secs(30));
         let wait = job.spec.rules().node_wait.or(planted)?;
         // If a node was available until now, the late times have not waited for one yet.

@@ -175,7 +175,7 @@ async fn aws_has_secrets_and_parameters() {
     let parameter = json!({ "Name": "/cron/api.key", "Value": "k-1", "Type": "SecureString" });
     aws.ask("ssm", "AmazonSSM.PutParameter", &parameter).await.unwrap();
     let store = |prefix| Box::new(AwsStore::new(config.clone(), prefix));
-    let stores = vec![Store::SecretsManager(store("cron/")), Store::ParameterStore(store("/cron"))];
+    let stores = vec![Store::SecretsManager(store("cron/")), Store::Parameters(store("/cron"))];
     let stores = SecretStores::new(stores, Duration::ZERO);
     for (name, right) in [
         ("db.password", "hunter2"),
