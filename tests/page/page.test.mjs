@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { after, afterEach, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
 
 import { Cluster, PROVIDER, until } from "./cluster.mjs";
@@ -32,7 +33,8 @@ before(async () => {
 }, { timeout: 90_000 });
 after(async () => { await browser?.close(); cluster?.stop(); });
 afterEach(async () => {
-  for (const page of context.pages()) await page.close();
+  // Closing a page that is just reloading may never end.
+  for (const page of context.pages()) await Promise.race([page.close(), sleep(10_000, null, { ref: false })]);
   const seen = faults;
   faults = [];
   assert.deepEqual(seen, [], "the browser complained");
@@ -129,6 +131,7 @@ test("jobs are found, sorted, paused and deleted together, and come back", async
   assert.equal(await left(), 0);
   await page.getByRole("button", { name: "Undo" }).click();
   await until("the jobs are back", async () => await left() === 3);
+  await page.locator("#rows tr", { hasText: "old-3" }).first().waitFor();
 });
 
 test("a job is written in the form, with its next runs while one types", async () => {
