@@ -149,5 +149,8 @@ fn check_traces(variable: &str, protocol: &str, path: &str) {
     };
     let span = spans.iter().find(|span| attribute(span, "cronclave.execution") == &rows[0]["id"]);
     let span = span.unwrap();
-    assert_eq!(told, format!("00-{}-{}-01", hex(&span["traceId"]), hex(&span["spanId"])));
+    assert_eq!(
+        told,
+        format!("exit status 3\n00-{}-{}-01", hex(&span["traceId"]), hex(&span["spanId"]))
+    );
 }

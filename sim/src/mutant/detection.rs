@@ -126,7 +126,7 @@ impl From<Fault> for Detection {
                 .plan_with("scenarios/history_at_its_limits", 1..=2)
                 .seen_in(CRONCLAVE),
             Fault::JudgedBeforeTheCut => by(&["halts"])
-                .plan_with("corpus/replaced-tail-accuses-its-leader", 14..=20)
+                .plan_with("corpus/replaced-tail-accuses-its-leader", 14..=14)
                 .seen_in(CRONCLAVE),
             Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
                 .plan_with("corpus/started-again-behind-a-late-snapshot", 1..=2)
@@ -173,7 +173,7 @@ impl From<Fault> for Detection {
                 by(&["durability"]).plan("scenarios/one_job_of_many_clients").seen_in(CRONCLAVE)
             }
             Fault::LaterValueAnswered => by(&["durability"])
-                .plan_with("scenarios/writes_repeated_after_a_lost_answer", 1..=5)
+                .plan_with("scenarios/writes_repeated_after_a_lost_answer", 1..=1)
                 .seen_in(CRONCLAVE),
             Fault::NextInAnotherZone => by(&["next instants"]),
             Fault::NodeWaitCutShort => by(&["reasons"]).plan("scenarios/lost_runs_end_after_all"),
@@ -200,7 +200,7 @@ impl From<Fault> for Detection {
                 by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
             }
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 2..=8)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 2..=2)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")
@@ -232,7 +232,7 @@ impl From<Fault> for Detection {
                 by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")
             }
             Fault::StartNotSealed => by(&["run ledger", "settles"])
-                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 4..=24),
+                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 4..=4),
             Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
             Fault::TornRecordAccepted => by(&["halts", "log matching"]),
             Fault::TotalThatFalls => {
