@@ -32,7 +32,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(super) struct RunEventBatches<T> {
     waiting: VecDeque<T>,
-    /// When the waiting entries are taken at the latest.
+    /// Deadline of the waiting entries.
     until: Instant,
     /// When the last group was taken completely.
     last: Option<Instant>,

@@ -167,7 +167,7 @@ pub enum Observation<'a> {
         host: usize,
         /// The name in the certificate.
         name: &'a NodeName,
-        /// When it was issued.
+        /// Time of issue.
         issued: Wall,
     },
     /// How much a node holds at the moment. Sampled from time to time.

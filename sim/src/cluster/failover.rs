@@ -31,7 +31,7 @@ const CALM_AFTER: Duration = Duration::from_secs(3);
 pub(super) struct Failover {
     /// Whether a fault other than the end of a node may still last.
     is_disturbed: bool,
-    /// When the plan last changed a machine or a link.
+    /// Time at which the plan last changed a machine or a link.
     changed: Mono,
     /// The election that is being timed.
     awaited: Option<Awaited>,

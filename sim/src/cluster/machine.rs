@@ -69,7 +69,7 @@ pub(crate) struct Machine {
     pub(crate) level: Level,
     /// Whether its configuration keeps the cluster at its level.
     pub(crate) holds_level: bool,
-    /// When the certificate of its agent was issued.
+    /// Time at which the certificate of the agent was issued.
     pub(crate) certified: Wall,
     /// Whether a client has asked to revoke that certificate.
     pub(crate) is_expelled: bool,

@@ -52,9 +52,9 @@ const AT_ONCE: Duration = Duration::from_millis(100);
 pub(super) struct Situations {
     /// When each machine's node went down, for machines without a node.
     fell: BTreeMap<usize, Mono>,
-    /// When each machine's node last started.
+    /// Time of the last start of each machine's node.
     booted: BTreeMap<usize, Mono>,
-    /// When a leader last went down.
+    /// Time at which a leader last went down.
     leader_fell: Option<Mono>,
     /// When a second leader went down right after the first, if there has been none since.
     second_fell: Option<Mono>,

@@ -93,7 +93,7 @@ pub(super) struct Answered {
     pub(super) execution: String,
 }
 
-/// What the process of an execution reports about itself.
+/// The report of an execution's process about itself.
 #[derive(Debug, Deserialize)]
 pub(super) struct Process {
     pub(super) host: usize,

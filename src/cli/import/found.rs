@@ -13,7 +13,7 @@ pub(super) struct Found {
     pub(super) notes: Vec<String>,
     /// An alternative name, for when another job has the same name.
     pub(super) other_name: Option<String>,
-    /// What the job runs, as text for the user.
+    /// Description of the job's command or request, for the user.
     pub(super) runs: String,
     /// The reason why the job cannot be imported.
     pub(super) refusal: Option<String>,

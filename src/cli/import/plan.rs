@@ -47,7 +47,7 @@ pub(super) enum Fate {
 pub(super) struct Entry {
     pub(super) job: Value,
     pub(super) notes: Vec<String>,
-    /// What the job runs, as text for the user.
+    /// Description of the job's command or request, for the user.
     pub(super) runs: String,
     pub(super) fate: Fate,
 }
