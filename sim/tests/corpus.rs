@@ -8,9 +8,10 @@ use cronclave_sim::mutant::{Mutant, Runs};
 
 #[test]
 fn what_was_found_once_is_not_found_again() {
-    for name in both::names("corpus").expect("it is there") {
-        assert_eq!(both::replay("corpus", &name), Ok(()));
-    }
+    let names = both::names("corpus").expect("it is there");
+    let failed: Vec<String> =
+        names.iter().filter_map(|name| both::replay("corpus", name).err()).collect();
+    assert!(failed.is_empty(), "{}", failed.join("\n\n"));
 }
 
 /// With the planted fault that takes the fix back, one of these runs fails: see `planted.rs`.
