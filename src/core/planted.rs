@@ -174,6 +174,8 @@ faults! {
         RoleInUseDeleted = "role-in-use-deleted",
         /// A node gets secrets that its job may not use.
         SecretForEveryJob = "secret-for-every-job",
+        /// A snapshot's file is opened only when the follower has answered, and may be gone.
+        SnapshotOpenedLate = "snapshot-opened-late",
         /// A snapshot that was sent is never closed, and its file stays on the disk.
         SnapshotStaysOpen = "snapshot-stays-open",
         /// A voter that loses its session with the leader starts an election without a pre-vote.

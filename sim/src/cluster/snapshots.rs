@@ -77,6 +77,8 @@ impl Sim {
         let Some(host) = &mut self.machines[index].host else { return };
         match task {
             SnapshotTask::Receive { .. } => host.is_receiving = true,
+            // The file is opened, and nothing is on its way yet.
+            SnapshotTask::Read { len: 0, .. } => {}
             SnapshotTask::Read { file, .. } => {
                 host.sending.insert(*file);
             }

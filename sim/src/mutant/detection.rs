@@ -227,6 +227,9 @@ impl From<Fault> for Detection {
             Fault::RoleInUseDeleted => by(&["access"]).plan("scenarios/administrator_at_work"),
             // Only one seed in three has secrets.
             Fault::SecretForEveryJob => by(&["what is started"]).drawn(3..=60),
+            Fault::SnapshotOpenedLate => {
+                by(&["expectations"]).plan("scenarios/snapshot_receiver_dies").seen_in(CRONCLAVE)
+            }
             Fault::SnapshotStaysOpen => by(&["settles"]),
             Fault::StandsBesideItsLeader => {
                 by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")

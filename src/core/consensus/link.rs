@@ -13,14 +13,14 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
-use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
     StreamAppendResult, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
 use openraft::rt::{AsyncRuntime, Instant as _, Select2};
-use openraft::{OptionalSend, base};
+use openraft::{Config, OptionalSend, base};
 
 use super::channels::oneshot;
 use super::message::{Appended, Ballot, Message, RpcId, TransferRefused};
@@ -96,6 +96,11 @@ impl Link {
 
 impl RaftNetworkV2<C> for Link {
     type SnapshotData = SnapshotFile;
+
+    /// openraft's own pauses after failures, 0.2 to 1 s, however slow its clock runs.
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(Config::default().build_backoff().map(Host::unslowed)))
+    }
 
     /// Sends a single request. openraft uses `stream_append` instead.
     async fn append_entries(

@@ -330,7 +330,7 @@ impl<M: Machine> Engine<M> {
 /// does not time out.
 async fn say_alive(net: Net, sender: Weak<Mutex<Option<Sender>>>, received: u64, pause: Duration) {
     loop {
-        Host::sleep(pause).await;
+        Host::sleep(Host::unslowed(pause)).await;
         let Some(sender) = sender.upgrade() else { return };
         let known = lock(&sender).clone();
         if let Some(Sender { peer, session, rpc, .. }) = known {

@@ -144,6 +144,13 @@ impl Host {
         state.due(state.instant(since) + time)
     }
 
+    /// Returns how far the current host's clock advances in `time` of the node. It is for waits
+    /// that must not grow with the distance between servers.
+    pub(crate) fn unslowed(time: Duration) -> Duration {
+        let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        Duration::from_nanos(lock(&current().state).clock.advance_in(nanos))
+    }
+
     /// Adds a task.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.shared.spawn(Box::pin(task));

@@ -27,6 +27,7 @@ use super::snapshots::SnapshotTask;
 use super::types::{Snapshot, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
+use crate::planted::{Fault, is_planted};
 
 /// Size of a chunk: bytes of a snapshot in one message.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
@@ -54,6 +55,7 @@ pub(crate) struct Sending {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reading {
+    Opening,
     Idle,
     UnderWay,
 }
@@ -72,7 +74,13 @@ impl Sending {
         let make = |rpc| Message::SnapshotBegin { rpc, vote, meta, len, crc };
         let (session, rpc) = net.begin_transfer(peer, file, tx, make)?;
         let net = net.clone();
-        let (sent, received, reading) = (None, 0, Reading::Idle);
+        let (sent, received, mut reading) = (None, 0, Reading::Idle);
+        // A read of nothing opens the file. By the time of the follower's answer, a newer snapshot
+        // may have replaced it.
+        if !is_planted(Fault::SnapshotOpenedLate) {
+            net.read_for((peer, rpc), SnapshotTask::Read { file, offset: 0, len: 0 });
+            reading = Reading::Opening;
+        }
         Ok(Self { net, session, peer, rpc, file, sent, received, reading, progress })
     }
 
@@ -80,7 +88,7 @@ impl Sending {
     pub(crate) async fn run(mut self) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         loop {
             self.read_ahead();
-            let limit = self.net.limits().snapshot;
+            let limit = Host::unslowed(self.net.limits().snapshot);
             let progress = match Host::timeout(limit, self.progress.recv()).await {
                 Ok(Some(progress)) => progress,
                 Ok(None) => return Err(no_session().into()),
@@ -113,7 +121,7 @@ impl Sending {
     fn read_ahead(&mut self) {
         let Some(sent) = self.sent else { return };
         let has_room = sent.saturating_sub(self.received) < CHUNK_WINDOW * CHUNK_BYTES as u64;
-        if self.reading == Reading::UnderWay || sent >= self.file.len || !has_room {
+        if self.reading != Reading::Idle || sent >= self.file.len || !has_room {
             return;
         }
         self.reading = Reading::UnderWay;
@@ -132,7 +140,9 @@ impl Sending {
     }
 
     fn on_read(&mut self, data: Bytes) {
-        self.reading = Reading::Idle;
+        if std::mem::replace(&mut self.reading, Reading::Idle) == Reading::Opening {
+            return;
+        }
         let offset = self.sent.expect("nothing is read before it is known where to begin");
         self.sent = Some(offset + data.len() as u64);
         let message = Message::SnapshotChunk { rpc: self.rpc, offset, data };

@@ -60,6 +60,11 @@ impl SlowClock {
         }
     }
 
+    /// Returns how far the clock advances in a real time of `span`, at its present speed.
+    pub(super) fn advance_in(&self, span: u64) -> u64 {
+        span.saturating_mul(self.current.ticks) / self.current.per
+    }
+
     /// Returns the newest period that has begun, or else the oldest one.
     fn period(&self, has_begun: impl Fn(&Period) -> bool) -> Period {
         if has_begun(&self.current) {
@@ -78,6 +83,7 @@ mod tests {
     fn times_before_and_after_a_change_keep_their_own_speed() {
         let mut clock = SlowClock::new();
         clock.set_speed(100, 1, 4);
+        assert_eq!(clock.advance_in(1_000), 250);
         clock.set_speed(500, 2, 2);
         let (real, slow) = ([50, 100, 300, 500, 600], [50, 100, 150, 200, 300]);
         assert_eq!(real.map(|real| clock.slow(real)), slow);
