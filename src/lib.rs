@@ -28,6 +28,7 @@
 //! | [`time`], [`id`] | types for the monotonic and the wall clock; types for names and ids |
 //! | [`quorum`] | how many voters are a majority |
 //! | [`schedule`] | parses schedules and calculates the next scheduled time |
+//! | [`values`] | reads durations, sizes, times and booleans as people write them |
 //! | [`codec`] | encodes and decodes frames, the log and snapshots; every length is bounded |
 //! | [`collections`] | general containers: compact maps of strings, fields that are mostly empty |
 //! | [`executors`] | the executors, and the settings of each one |
@@ -199,5 +200,5 @@ pub mod shell;
 pub use cronclave_core::fuzzing;
 pub use cronclave_core::{
     codec, collections, consensus, dispatch, driver, executors, history, id, membership, node,
-    quorum, schedule, state, time,
+    quorum, schedule, state, time, values,
 };

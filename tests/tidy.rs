@@ -17,16 +17,17 @@ const FILE_LEN_MAX: usize = 800;
 
 /// The modules of the crate, the lowest first, and which of those before it a module may use
 /// besides [`BASE`]. `None` stands for all of them.
-const LAYERS: [(&str, Option<&[&str]>); 20] = [
+const LAYERS: [(&str, Option<&[&str]>); 21] = [
     ("time", Some(&[])),
     ("id", Some(&[])),
     ("planted", Some(&[])),
     ("quorum", Some(&[])),
     ("collections", Some(&[])),
     ("schedule", Some(&[])),
+    ("values", Some(&["schedule"])),
     ("codec", Some(&[])),
-    ("executors", Some(&["collections", "schedule"])),
-    ("jobs", Some(&["collections", "schedule", "executors"])),
+    ("executors", Some(&["collections", "schedule", "values"])),
+    ("jobs", Some(&["collections", "schedule", "values", "executors"])),
     ("history", Some(&["collections", "codec", "jobs"])),
     ("state", Some(&["collections", "schedule", "executors", "jobs", "history"])),
     ("consensus", Some(&["quorum", "schedule", "codec"])),
@@ -47,12 +48,13 @@ const LAYERS: [(&str, Option<&[&str]>); 20] = [
 const BASE: [&str; 3] = ["time", "id", "planted"];
 
 /// The modules that decide: the same inputs give the same outputs.
-const PURE: [&str; 15] = [
+const PURE: [&str; 16] = [
     "time",
     "id",
     "quorum",
     "collections",
     "schedule",
+    "values",
     "codec",
     "executors",
     "jobs",

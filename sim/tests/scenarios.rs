@@ -81,6 +81,7 @@ scenarios! {
     older_version_after_an_upgrade,
     one_job_of_many_clients,
     pauses_while_an_agent_restarts,
+    pauses_with_an_end,
     power_cut_after_a_failed_sync,
     quorum_back_to_its_leader,
     read_of_a_deposed_leader,

@@ -6,7 +6,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddr
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 
 use crate::cli::addr;
@@ -24,6 +23,7 @@ use crate::shell::config::{
     AgentConfig, GOSSIP_PORT, HTTP_PORT, Mode, PEER_PORT, Reload, Reloaded,
 };
 use crate::shell::exit::ExitError;
+use crate::values;
 
 /// Environment variables with the path of the configuration file; the first one that is set counts.
 const CONFIG_VARIABLES: [&str; 2] = ["CRONCLAVE_CONFIG", "DKRON_CONFIG"];
@@ -116,7 +116,7 @@ fn flag(key: &'static Key) -> Option<Arg> {
             .require_equals(true)
             .default_missing_value("true")
             .value_name("BOOL")
-            .value_parser(PossibleValuesParser::new(["true", "false", "1", "0", "t", "f"])),
+            .value_parser(|text: &str| values::boolean(text).map(|flag| flag.to_string())),
         Kind::Text => arg.value_name("TEXT"),
         Kind::Number => arg.value_name("NUMBER"),
         Kind::Duration => arg.value_name("DURATION"),

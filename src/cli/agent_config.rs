@@ -27,7 +27,7 @@ use crate::id::NodeName;
 use crate::membership::Profile;
 use crate::node::config::NODE_TAGS;
 use crate::node::policy::ZoneOrigin;
-use crate::schedule::parse_go_duration;
+use crate::schedule::{ScheduleError, parse_zone};
 use crate::shell::config::{
     AgentConfig, GOSSIP_PORT, HTTP_PORT, Integrations, LogLevel, Mode, Reload, Services,
     TAGS_LEN_MAX,
@@ -36,6 +36,7 @@ use crate::shell::discovery;
 use crate::shell::exec::{Allowed, KeepLimits, PluginDirs};
 use crate::shell::exit::ExitError;
 use crate::shell::trust::ServerAddrs;
+use crate::values::{self, ValueError};
 
 /// Maximum number of servers that can found a cluster together. More than 7 only slow down writes.
 pub const BOOTSTRAP_EXPECT_MAX: u32 = 31;
@@ -334,7 +335,7 @@ impl Of<'_> {
 
     /// Whether the setting was set, and to a value other than "off".
     fn is_set(&self, name: &str) -> bool {
-        let off = |text: &str| matches!(text, "" | "0") || parse_switch(text) == Some(false);
+        let off = |text: &str| matches!(text, "" | "0") || values::boolean(text) == Ok(false);
         let found = self.found(name);
         match &found.value {
             _ if found.origin == Origin::Default => false,
@@ -359,15 +360,15 @@ impl Of<'_> {
     }
 
     fn switch(&self, name: &str) -> Result<bool, ExitError> {
-        parse_switch(self.text(name)).ok_or_else(|| self.wrong_text(name, "true or false"))
+        values::boolean(self.text(name)).map_err(|error| self.wrong_text(name, error.expected()))
     }
 
     fn number<T>(&self, name: &str, min: T, max: T) -> Result<T, ExitError>
     where
-        T: FromStr + PartialOrd + fmt::Display,
+        T: TryFrom<u64> + PartialOrd + fmt::Display,
     {
-        match self.text(name).parse() {
-            Ok(number) if min <= number && number <= max => Ok(number),
+        match values::whole_number(self.text(name)).map(T::try_from) {
+            Ok(Ok(number)) if min <= number && number <= max => Ok(number),
             Ok(_) | Err(_) => {
                 Err(self.wrong_text(name, format_args!("a whole number from {min} to {max}")))
             }
@@ -380,28 +381,16 @@ impl Of<'_> {
 
     /// Reads a size: digits and an optional unit, bytes without one.
     fn size(&self, name: &str, min: u64, max: u64) -> Result<u64, ExitError> {
-        let text = self.text(name);
-        let (digits, unit) =
-            text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-        let scale = match unit.trim().to_ascii_lowercase().as_str() {
-            "" | "b" => Some(1),
-            "kib" => Some(1 << 10),
-            "mib" => Some(1 << 20),
-            "gib" => Some(1 << 30),
-            _ => None,
-        };
-        let number: Option<u64> = digits.parse().ok();
-        let size = number.zip(scale).and_then(|(number, scale)| number.checked_mul(scale));
+        let size = values::size(self.text(name)).ok();
         size.filter(|size| (min..=max).contains(size)).ok_or_else(|| {
-            let right =
-                format_args!("a size such as 512KiB, 64MiB or 1GiB, from {min} to {max} bytes");
-            self.wrong_text(name, right)
+            let right = ValueError::SIZE.expected();
+            self.wrong_text(name, format_args!("{right}, from {min} to {max} bytes"))
         })
     }
 
     fn duration(&self, name: &str, min: Duration) -> Result<Duration, ExitError> {
-        let right = "a duration such as 30s, 1h30m or 500ms";
-        match parse_go_duration(self.text(name)) {
+        let right = ValueError::DURATION.expected();
+        match values::duration_with_unit(self.text(name)) {
             Ok(duration) if duration >= min => Ok(duration),
             Ok(_) => Err(self.wrong_text(name, format_args!("{right}, at least {min:?}"))),
             Err(_) => Err(self.wrong_text(name, right)),
@@ -411,15 +400,6 @@ impl Of<'_> {
     fn parsed<T: FromStr<Err: fmt::Display>>(&self, name: &str) -> Result<T, ExitError> {
         let text = self.text(name).to_ascii_lowercase();
         text.parse().map_err(|right: T::Err| self.wrong_text(name, right))
-    }
-}
-
-/// Parses a boolean in the forms that Go accepts.
-fn parse_switch(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
-        _ => None,
     }
 }
 
@@ -666,11 +646,12 @@ fn check_loopback(
 
 fn timezone(of: &Of<'_>) -> Result<Tz, ExitError> {
     let text = of.text("timezone");
-    text.parse().map_err(|_| {
+    parse_zone(text).map_err(|error| {
+        let meant = if let ScheduleError::UnknownZone { near, .. } = error { near } else { None };
+        // A name that looks like an offset may have another one.
+        let names = TZ_VARIANTS.iter().map(|zone| zone.name()).filter(|it| !it.contains("GMT"));
         let mut right = "the name of a time zone, such as UTC or Europe/Berlin".to_owned();
-        if let Some(name) =
-            setting_keys::nearest_of(text, TZ_VARIANTS.iter().map(|zone| zone.name()))
-        {
+        if let Some(name) = meant.or_else(|| setting_keys::nearest_of(text, names)) {
             write!(right, "; did you mean {name}?").expect("a String takes all");
         }
         of.wrong_text("timezone", right)

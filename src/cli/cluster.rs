@@ -1,10 +1,12 @@
 //! `cronclave members`, `status`, `pause`, `resume` and `schedule`: commands for the whole cluster.
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
+use crate::cli::job_problems::{JobProblems, in_seconds};
 use crate::quorum;
 use crate::shell::exit::ExitError;
 
@@ -29,7 +31,7 @@ pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {
 }
 
 /// Shows the leader, missing servers, how many more servers can be lost, and all problems. With
-/// `is_check` it fails if there is any problem.
+/// `is_check` it fails if the cluster has a problem; a job that fails is none.
 pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
     let node = asking.get(&["v1"], &[])?;
     let health = asking.get(&["health"], &[("verbose", "true")])?;
@@ -48,6 +50,7 @@ pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
         false => raft["can_lose"].as_str().and_then(|count| count.parse::<usize>().ok()),
     };
     let problems = health["problems"].as_array().cloned().unwrap_or_default();
+    let of_jobs = JobProblems::fetch(asking)?;
     let value = json!({
         "leader": leader,
         "voters": voters,
@@ -55,6 +58,8 @@ pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
         "missing": missing,
         "may_be_lost": spare,
         "problems": problems,
+        "job_problems": of_jobs.listed,
+        "job_problems_total": of_jobs.total,
     });
     asking.show(&value, || {
         let leads =
@@ -72,7 +77,7 @@ pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
             0 => "this server does not know the voters yet".to_owned(),
             _ => format!("{alive} of {voters} servers answer{missing}; {spare}"),
         };
-        format!("{leads}; {servers}\n{}", problems.iter().map(shown).collect::<String>())
+        format!("{leads}; {servers}\n{}{of_jobs}", problems.iter().map(shown).collect::<String>())
     });
     if leader.is_empty() {
         return Err(ExitError::Environment("the cluster has no leader".to_owned()));
@@ -129,6 +134,14 @@ impl Scope {
 pub(crate) struct PauseArgs {
     #[command(flatten)]
     scope: Scope,
+    /// End the pause after this time, such as 30min or 1h
+    #[arg(long = "for", value_name = "DURATION", value_parser = NonEmptyStringValueParser::new())]
+    duration: Option<String>,
+    /// End the pause at this time, in the time zone of the cluster: 18:00, 'tomorrow 06:00',
+    /// 2026-12-24T02:00
+    #[arg(long, value_name = "TIME", conflicts_with = "duration")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    until: Option<String>,
     /// Reason, saved with the runs that are skipped during the pause
     #[arg(long)]
     reason: Option<String>,
@@ -141,11 +154,21 @@ pub(crate) struct PauseArgs {
 pub(crate) fn pause(args: &PauseArgs, asking: &Asking) -> Result<(), ExitError> {
     let mut query = args.scope.query();
     query.extend(args.reason.as_deref().map(|reason| ("reason", reason)));
+    query.extend(args.duration.as_deref().map(|duration| ("for", duration)));
+    query.extend(args.until.as_deref().map(|time| ("until", time)));
     if args.edits {
         query.push(("edits", "true"));
     }
     let answer = asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?;
-    asking.show(&answer.good()?.body, || "paused: no new runs start\n".to_owned());
+    let answer = answer.good()?.body;
+    let until = answer["until"].as_str();
+    if until.is_none() && (args.duration.is_some() || args.until.is_some()) {
+        let text = "the pause has begun, but will not end by itself, because the server has an \
+                    older version: end it with cronclave resume";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
+    let until = until.map_or_else(String::new, |time| format!(" until {}", in_seconds(time)));
+    asking.show(&answer, || format!("paused{until}: no new runs start\n"));
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use crate::shell::exit::ExitError;
 use crate::shell::text_encoding;
+use crate::shell::yaml::{self, Fault};
 
 /// Maximum length of a configuration file, in bytes.
 const FILE_LEN_MAX: u64 = 1 << 20;
@@ -98,7 +99,16 @@ pub(crate) fn read_value(path: &Path, len_max: u64) -> Result<Value, ExitError> 
     if bytes.len() as u64 > len_max {
         return Err(fail(format!("{shown} is longer than {len_max} bytes")));
     }
-    let text = match String::from_utf8(text_encoding::plain(&bytes).into_owned()) {
+    parse_bytes(path, &bytes)
+}
+
+/// Reads the content of a file. `path` gives its format, and its name for errors.
+///
+/// # Errors
+/// If the content is not valid. The error has line and column.
+pub(crate) fn parse_bytes(path: &Path, bytes: &[u8]) -> Result<Value, ExitError> {
+    let (shown, fail) = (path.display(), ExitError::Environment);
+    let text = match String::from_utf8(text_encoding::plain(bytes).into_owned()) {
         Ok(text) => text,
         Err(error) => {
             let good = error.utf8_error().valid_up_to();
@@ -118,34 +128,9 @@ pub(crate) fn read_value(path: &Path, len_max: u64) -> Result<Value, ExitError> 
             );
             return Err(fail(text));
         }
-        _ => parse_yaml(text),
+        _ => yaml::parse(text),
     };
-    match parsed {
-        Ok(value) => Ok(value),
-        Err(Fault { line, column, text }) => Err(fail(format!("{shown}:{line}:{column}: {text}"))),
-    }
-}
-
-/// An error in a file, with its position.
-pub(super) struct Fault {
-    line: u64,
-    column: u64,
-    text: String,
-}
-
-pub(super) fn parse_yaml(text: &str) -> Result<Value, Fault> {
-    if text.trim().is_empty() {
-        return Ok(Value::Null);
-    }
-    serde_saphyr::from_str(text).map_err(|error| {
-        let at = error.location();
-        let (line, column) = at.map_or((1, 1), |at| (at.line(), at.column()));
-        let text = error.without_snippet().to_string();
-        // The location is printed before the text, and hints for programmers do not help here.
-        let cut = [" at line ", ", set Dup", "; use from_str"].map(|end| text.find(end));
-        let text = &text[..cut.into_iter().flatten().min().unwrap_or(text.len())];
-        Fault { line, column, text: text.lines().next().unwrap_or("").to_owned() }
-    })
+    parsed.map_err(|fault| fail(format!("{shown}:{fault}")))
 }
 
 fn parse_json(text: &str) -> Result<Value, Fault> {
@@ -158,10 +143,23 @@ fn parse_json(text: &str) -> Result<Value, Fault> {
 }
 
 fn parse_toml(text: &str) -> Result<Value, Fault> {
-    toml::from_str(text).map_err(|error| {
+    toml::from_str(text).map(of_toml).map_err(|error| {
         let (line, column) = position(text, error.span().map_or(0, |span| span.start));
         Fault { line, column, text: error.message().replace('\n', " ") }
     })
+}
+
+/// Converts a value of TOML. Dates and times become texts.
+fn of_toml(value: toml::Value) -> Value {
+    match value {
+        toml::Value::String(text) => text.into(),
+        toml::Value::Integer(number) => number.into(),
+        toml::Value::Float(number) => number.into(),
+        toml::Value::Boolean(flag) => flag.into(),
+        toml::Value::Datetime(time) => time.to_string().replace('T', " ").into(),
+        toml::Value::Array(items) => items.into_iter().map(of_toml).collect(),
+        toml::Value::Table(all) => all.into_iter().map(|(key, it)| (key, of_toml(it))).collect(),
+    }
 }
 
 /// Returns line and column, counted from 1, of the byte at `offset`.

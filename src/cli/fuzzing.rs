@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::config_file::parse_yaml;
 use super::import::read_with_each_importer;
 use crate::jobs::job::JobSpec;
 use crate::jobs::json::{SpecError, parse_job};
@@ -12,6 +11,7 @@ use crate::jobs::valid::check_schedule;
 use crate::jobs::view::JobView;
 use crate::shell::job_definition::{bare, yaml};
 use crate::shell::text_encoding;
+use crate::shell::yaml::parse as parse_yaml;
 
 /// Reads `bytes` as each kind of file that can be imported. A server has to accept every job that
 /// comes of it, and no job may replace another.

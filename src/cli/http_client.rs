@@ -33,6 +33,7 @@ pub(super) async fn send(
     token: Option<&str>,
 ) -> Result<Response, reqwest::Error> {
     let given = token.map(str::to_owned).or_else(|| std::env::var(TOKEN_VARIABLE).ok());
+    let given = given.as_deref().map(|token| token.trim_start_matches('\u{feff}'));
     if let Some(token) = given.filter(|token| !token.trim().is_empty()) {
         return request.bearer_auth(token.trim()).send().await;
     }

@@ -6,9 +6,9 @@ use clap::{Args, ValueEnum};
 
 use crate::cli::agent::{self, AgentArgs};
 use crate::cli::{complain, say};
-use crate::schedule::parse_go_duration;
 use crate::shell::exit::ExitError;
 use crate::shell::trust::{self, JoinToken, Role};
+use crate::values;
 
 /// Longest time for which a join token can be valid.
 const VALID_MAX: Duration = Duration::from_secs(366 * 86_400);
@@ -38,7 +38,7 @@ enum Kind {
 
 /// Creates the secret of a cluster, unless it exists, and prints a join token.
 pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
-    let valid_for = parse_go_duration(&args.expires_in).ok();
+    let valid_for = values::duration_with_unit(&args.expires_in).ok();
     let valid_for = valid_for.filter(|it| !it.is_zero() && *it <= VALID_MAX).ok_or_else(|| {
         let text = &args.expires_in;
         ExitError::Usage(format!(

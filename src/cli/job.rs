@@ -10,9 +10,9 @@ use serde_json::Value;
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
 use crate::cli::say;
 use crate::jobs::exit_status;
-use crate::schedule::parse_go_duration;
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition;
+use crate::values;
 
 mod apply;
 mod edit;
@@ -222,12 +222,8 @@ fn start(
     let mut query = Vec::new();
     let mut within = ANSWER_TIMEOUT;
     if let Some(wait) = wait {
-        let wrong = |error| {
-            ExitError::Usage(format!(
-                "--wait {wait:?} is not valid: {error}; expected a duration such as 30s"
-            ))
-        };
-        within += parse_go_duration(wait).map_err(wrong)?.min(Duration::from_secs(3_600));
+        let wrong = |error| ExitError::Usage(format!("--wait {wait:?} is not valid: {error}"));
+        within += values::duration(wait).map_err(wrong)?.min(Duration::from_secs(3_600));
         query.push(("wait", wait));
     }
     if force {

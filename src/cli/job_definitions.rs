@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::cli::cluster_client::{Asking, plain, text};
 use crate::executors::plugins::{Plugins, TAG};
-use crate::jobs::json::parse_job_with_plugins;
+use crate::jobs::json::{normalize, parse_job_with_plugins};
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition::bare;
@@ -66,7 +66,8 @@ pub(super) fn is_same(one: &Value, two: &Value) -> bool {
 ///
 /// # Errors
 /// If a job is rejected. The error has its name and the reason.
-pub(super) fn store(asking: &Asking, jobs: Vec<Value>) -> Result<(), ExitError> {
+pub(super) fn store(asking: &Asking, mut jobs: Vec<Value>) -> Result<(), ExitError> {
+    jobs.iter_mut().for_each(normalize);
     let (query, body) = ([("report", "true"), ("strict", "true")], Value::Array(jobs));
     let path = ["v1", "restore"];
     let answer = asking.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?;

@@ -22,6 +22,7 @@
 //! | `http_client` | sends requests to one server |
 //! | `local_token` | finds the secret of a server that runs on this machine |
 //! | `job_definitions` | compares and saves jobs, from files or from another system |
+//! | `job_problems` | prints the problems of jobs for `status` |
 //! | **commands** | |
 //! | `access` | `token`, `role`, `audit`, `expel` |
 //! | `backup` | `backup`, `restore` |
@@ -36,6 +37,7 @@
 //! | `manual` | `completions`, `man` |
 //! | `notify` | `notify`: notification rules |
 //! | `raft` | `raft`: voters, leader, recovery without a quorum |
+//! | `schema` | `schema`: JSON Schemas of job files and of settings |
 //! | `secret` | `secret`: secrets that jobs use |
 //! | `timezone` | `timezone`: the default time zone of the cluster |
 //! | `version` | `version` |
@@ -74,6 +76,7 @@ mod import;
 mod init;
 mod job;
 mod job_definitions;
+mod job_problems;
 mod leave;
 mod local_token;
 mod log;
@@ -83,6 +86,7 @@ mod manual;
 mod notify;
 mod print_config;
 mod raft;
+mod schema;
 mod secret;
 mod setting_keys;
 mod setting_sources;
@@ -225,6 +229,8 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::Asking,
     },
+    /// Print the JSON Schema of job files or of the configuration file, for editors
+    Schema(schema::SchemaArgs),
     /// Print the completion script for a shell
     Completions(manual::CompletionsArgs),
     /// Write the manual pages to a directory
@@ -278,6 +284,10 @@ pub fn run(
         Command::Audit { args, asking } => access::audit(&args, &asking),
         Command::Completions(args) => {
             manual::completions(&args);
+            Ok(())
+        }
+        Command::Schema(args) => {
+            schema::print(args);
             Ok(())
         }
         Command::Man(args) => manual::man(&args),

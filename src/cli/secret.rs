@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
 use crate::cli::complain;
 use crate::shell::exit::ExitError;
+use crate::shell::text_encoding;
 
 /// The subcommands of `cronclave secret`.
 #[derive(Clone, Debug, Subcommand)]
@@ -74,9 +75,9 @@ pub(crate) fn run(command: &SecretCommand, asking: &Asking) -> Result<(), ExitEr
 fn read(name: &str) -> std::io::Result<String> {
     let input = stdin();
     if !input.is_terminal() {
-        let mut text = String::new();
-        input.lock().read_to_string(&mut text)?;
-        return Ok(without_end(text));
+        let mut bytes = Vec::new();
+        input.lock().read_to_end(&mut bytes)?;
+        return std::io::read_to_string(&*text_encoding::plain(&bytes)).map(without_end);
     }
     complain(&format!("{name}: "));
     let before = tcgetattr(&input)?;

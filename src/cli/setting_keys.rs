@@ -33,7 +33,7 @@ pub(crate) enum Kind {
     Text,
     /// A whole number.
     Number,
-    /// A duration in Go's format, such as `1h30m`.
+    /// A duration with a unit, such as `1h30m`.
     Duration,
     /// A list of texts. The flag is repeated, or the texts are separated by commas.
     List,

@@ -16,6 +16,7 @@ use crate::executors::redact::without_password;
 use crate::shell::discovery;
 use crate::shell::exit::ExitError;
 use crate::shell::setting_values::MASK;
+use crate::values::text_of;
 
 /// The prefixes of environment variables, in order of priority.
 const ENV_PREFIXES: [&str; 2] = ["CRONCLAVE_", "DKRON_"];
@@ -181,11 +182,13 @@ impl Sources {
                 let Some(text) = self.env.get(&name).filter(|text| !text.is_empty()) else {
                     continue;
                 };
+                // A variable may be filled from a file with a byte-order mark.
+                let text = text.trim_start_matches('\u{feff}');
                 let value = match key.kind {
                     Kind::List => Raw::List(split_list(text)),
                     Kind::Tags => Raw::List(split_words(text)),
                     Kind::Switch | Kind::Text | Kind::Number | Kind::Duration => {
-                        Raw::Text(text.clone())
+                        Raw::Text(text.to_owned())
                     }
                 };
                 return Some(Found { value, origin: Origin::Env(name) });
@@ -216,8 +219,10 @@ pub(crate) fn split_list(text: &str) -> Vec<String> {
     entries.into_iter().map(str::trim).filter(|t| !t.is_empty()).map(str::to_owned).collect()
 }
 
+/// Splits tags at white space, as Dkron does. A comma beside it belongs to no tag.
 fn split_words(text: &str) -> Vec<String> {
-    text.split_whitespace().map(str::to_owned).collect()
+    let words = text.split_whitespace().map(|word| word.trim_matches(','));
+    words.filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
 fn default(key: &Key) -> Raw {
@@ -283,33 +288,22 @@ fn shape(key: &Key, value: &Value) -> Result<Option<Raw>, &'static str> {
         Kind::Tags => "keys with strings (in quotes, if they look like numbers)",
     };
     let list = |split: fn(&str) -> Vec<String>| match value {
-        Value::Array(list) => list.iter().map(scalar).collect::<Option<Vec<_>>>().map(Raw::List),
+        Value::Array(list) => list.iter().map(text_of).collect::<Option<Vec<_>>>().map(Raw::List),
         Value::String(text) => Some(Raw::List(split(text))),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => None,
     };
     let raw = match (key.kind, value) {
         (_, Value::Null) => return Ok(None),
         (Kind::Tags, Value::Object(map)) => {
-            let texts = map.iter().map(|(k, v)| scalar(v).map(|v| (k.clone(), v)));
+            let texts = map.iter().map(|(k, v)| text_of(v).map(|v| (k.clone(), v)));
             texts.collect::<Option<BTreeMap<_, _>>>().map(Raw::Map)
         }
         (Kind::Tags, _) => list(split_words),
         (Kind::List, _) => list(split_list),
-        (Kind::Switch, Value::Number(_)) => None,
         (Kind::Number | Kind::Duration, Value::Bool(_)) => None,
         (Kind::Switch | Kind::Text | Kind::Number | Kind::Duration, _) => {
-            scalar(value).map(Raw::Text)
+            text_of(value).map(Raw::Text)
         }
     };
     raw.map(Some).ok_or(right)
-}
-
-/// Returns a single value as text. Fractions are rejected, because `1.10` would become `1.1`.
-fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(bit) => Some(bit.to_string()),
-        Value::Number(number) if !number.is_f64() => Some(number.to_string()),
-        Value::Null | Value::Number(_) | Value::Array(_) | Value::Object(_) => None,
-    }
 }

@@ -24,3 +24,4 @@ pub mod quorum;
 pub mod schedule;
 pub mod state;
 pub mod time;
+pub mod values;

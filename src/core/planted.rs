@@ -145,12 +145,18 @@ faults! {
         OneNodeTooMany = "one-node-too-many",
         /// A leader takes its own wall clock for the cluster's clock.
         OwnWallClock = "own-wall-clock",
+        /// A new leader does not end pauses that began before its election.
+        PauseEndForgotten = "pause-end-forgotten",
+        /// A pause whose end passes without a leader also skips the runs after that end.
+        PauseEndsWithItsEntry = "pause-ends-with-its-entry",
         /// A new leader starts runs in a pause that began before its election.
         PauseIgnoredByTheNextLeader = "pause-ignored-by-the-next-leader",
         /// Without a leader the expired pause of a request stays a deadline, and the node spins.
         PauseStaysADeadline = "pause-stays-a-deadline",
         /// A pause begins in the future after the clock was set back.
         PauseStaysAhead = "pause-stays-ahead",
+        /// A job that fails again after a success still counts as recovered.
+        ProblemStaysRecovered = "problem-stays-recovered",
         /// A run that was put off just before the pause of its job starts after the pause.
         PutOffBeforeItsPause = "put-off-before-its-pause",
         /// A new leader answers reads as of what it knows committed, without the first entry of its

@@ -3,9 +3,10 @@
 use serde_json::{Map, Value};
 
 use crate::executors::object_settings;
+use crate::jobs::json::normalize;
 
 /// Fields that the cluster adds to the definition of a job.
-const KEPT: [&str; 14] = [
+pub(crate) const KEPT: [&str; 14] = [
     "id",
     "success_count",
     "error_count",
@@ -24,7 +25,8 @@ const KEPT: [&str; 14] = [
 
 /// Returns a job as a client would write it: without the fields that the cluster adds, and without
 /// fields that have their default value.
-pub fn bare(job: Value) -> Value {
+pub fn bare(mut job: Value) -> Value {
+    normalize(&mut job);
     let Value::Object(fields) = job else { return job };
     let parent = fields.get("parent_job").filter(|parent| *parent != "").cloned();
     let is_in_list = fields.contains_key("parents");
@@ -38,7 +40,7 @@ pub fn bare(job: Value) -> Value {
     };
     let is_left_out = |(key, value): &(String, Value)| {
         KEPT.contains(&key.as_str())
-            || says_nothing(value)
+            || (says_nothing(value) && !(key == "retry_lost" && value == false))
             || (key == "concurrency" && value == "allow")
             || (key == "run_on" && value == "success")
     };
@@ -77,6 +79,7 @@ mod tests {
             "concurrency": "allow", "executor": "shell", "processors": {}, "late": 0,
         });
         assert_eq!(bare(shown), written);
+        assert_eq!(bare(json!({ "retry_lost": "no" })), json!({ "retry_lost": false }));
         let in_pod = |pod: Value| bare(json!({ "name": "a", "executor_config": { "pod": pod } }));
         assert_eq!(in_pod(json!(r#"{"spec": {"a": 1}}"#)), in_pod(json!({ "spec": { "a": 1 } })));
         assert_eq!(in_pod(json!("{"))["executor_config"]["pod"], "{");

@@ -39,6 +39,7 @@
 //! | [`config`] | the checked configuration of a node |
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
 //! | [`text_encoding`] | converts text files to UTF-8 |
+//! | [`yaml`] | reads YAML, and keeps values as they are written |
 //! | [`process_limits`] | resource limits and thread priority of this process |
 //! | [`stderr`] | writes log lines without waiting for their reader |
 //! | [`exit`] | errors that end the process, with their exit codes |
@@ -75,6 +76,7 @@ pub mod text_encoding;
 pub mod tls;
 pub mod trust;
 mod url;
+pub mod yaml;
 
 pub(crate) use outbound::USER_AGENT;
 pub use run::run;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Role, wait};
 
@@ -97,4 +97,48 @@ fn the_cluster_with_jobs_is_the_one_to_be_kept() {
     assert!(said.contains("has 0 jobs in ") && said.contains("has 1 job in "), "{said}");
     assert!(said.contains(&keeps), "{said}");
     assert_eq!(problems(&cluster, other), ["separate_clusters"]);
+}
+
+#[test]
+fn problems_of_jobs_and_the_end_of_a_pause_outlast_a_restart() {
+    let mut cluster = Cluster::start(3, 0);
+    let job = |name: &str, command: &str| {
+        json!({ "name": name, "schedule": "@manually", "tags": { "role": "cronclave:1" },
+                "executor": "shell", "executor_config": { "command": command, "shell": "yes" } })
+    };
+    let (mut slow, mut never) = (job("slow", "sleep 0.2"), job("never", "true"));
+    slow["expect_end_by"] = json!("10 ms");
+    never["schedule"] = json!("@every 1s");
+    never["tags"] = json!({ "rack": 7 });
+    never["node_wait"] = json!(0.1);
+    for job in [job("bad", "echo no space; exit 3"), slow, never] {
+        cluster.put_job(0, &job);
+    }
+    let post = |path: &str| cluster.post(0, path, "").expect("it answers").json();
+    post("/v1/jobs/bad/run?wait=1min");
+    post("/v1/jobs/slow/run?wait=1min");
+    let listed = |cluster: &Cluster, node| {
+        cluster.get(node, "/v1/problems")?.json()["jobs"].as_array().cloned()
+    };
+    wait("a missed run", || listed(&cluster, 0)?.into_iter().find(|it| it["kind"] == "missed"));
+    for query in ["for=30", "for=0s", "until=yesterday", "for=1h&until=tomorrow", "for=400d"] {
+        assert!(post(&format!("/v1/pause?{query}"))["error"].is_string(), "{query}");
+    }
+    let until = post("/v1/pause?job=never&for=1h")["until"].clone();
+    assert!(post("/v1/pause?for=1s&reason=repair")["until"].is_string());
+
+    (0..3).for_each(|node| cluster.kill(node));
+    (0..3).for_each(|node| cluster.spawn(node));
+    wait("the end of the short pause", || {
+        let pauses = cluster.get(1, "/v1/pauses")?.json();
+        (pauses.as_array()?.len() == 1 && pauses[0]["until"] == until).then_some(())
+    });
+    wait("the same list on all servers", || {
+        let first = listed(&cluster, 0).filter(|all| all.len() == 3)?;
+        (listed(&cluster, 1)? == first && listed(&cluster, 2)? == first).then_some(())
+    });
+    let (_, said) = check(&cluster, 2);
+    for part in ["job bad failed", "output: no space", "slow did not end in time", "never missed"] {
+        assert!(said.contains(part), "{said}");
+    }
 }

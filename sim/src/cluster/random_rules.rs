@@ -12,7 +12,7 @@ use cronclave::id::{ExecutionId, JobName};
 use cronclave::jobs::calendars::Calendar;
 use cronclave::jobs::job::{Concurrency, JobSpec};
 use cronclave::jobs::options::{CatchUp, Expect, Misfire, Retry, RetryOn, Rules, RunOn};
-use cronclave::jobs::pause_scope::Scope;
+use cronclave::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave::jobs::run_status::JobStatus;
 use cronclave::node::request::{Request, Write};
 use cronclave::state::State;
@@ -97,7 +97,10 @@ impl Sim {
                     PAUSE_MIN + Duration::from_secs(from % PAUSES_DIFFER)
                 }
             };
-            if now >= since + lasts {
+            // The leader ends a pause with an end, unless the clock was set back far before it.
+            let end = state.pauses().get(&scope).and_then(|pause| pause.until);
+            let is_near = end.is_some_and(|end| end <= state.last_stamp() + lasts);
+            if now >= since + lasts && !is_near {
                 let via = self.some_server();
                 let write = Write::Rule(ClusterRule::Resume { scope });
                 self.ask(Requester::Nobody, via, |_, _| Request::Write(write));
@@ -129,10 +132,10 @@ impl Sim {
                 execution,
                 reason: "it is not needed".to_owned(),
             }),
-            5 | 6 => Some(pause(Scope::Job(name))),
+            5 | 6 => Some(self.some_pause(Scope::Job(name))),
             7 => {
                 let label = self.some_label();
-                Some(pause(Scope::Label(label)))
+                Some(self.some_pause(Scope::Label(label)))
             }
             8 | 9 => self.pause_cluster(),
             10..=14 => {
@@ -169,7 +172,29 @@ impl Sim {
             return None;
         }
         self.pauses.cluster = Some(self.now);
-        Some(pause(Scope::Cluster))
+        Some(self.some_pause(Scope::Cluster))
+    }
+
+    /// Returns a pause, with an end as often as the plan says.
+    fn some_pause(&mut self, scope: Scope) -> Write {
+        let (reason, allows_edits) = ("for maintenance".to_owned(), true);
+        let share = u64::from(self.options.timed_pauses);
+        let has_end = share > 0 && self.draws.load.number(1..=100) <= share;
+        let state = self.newest_state().filter(|it| has_end && it.level() >= Level::TIMED_PAUSES);
+        let Some(state) = state else {
+            return Write::Rule(ClusterRule::Pause { scope, reason, allows_edits });
+        };
+        let lasts = match scope {
+            Scope::Cluster => CLUSTER_PAUSE,
+            Scope::Label(_) | Scope::Job(_) => {
+                Duration::from_secs(self.draws.load.number(0..=PAUSES_DIFFER))
+            }
+        };
+        let end = match self.draws.load.chance(500_000) {
+            true => PauseEnd::After(lasts),
+            false => PauseEnd::At(state.last_stamp() + lasts),
+        };
+        Write::Rule(ClusterRule::PauseUntil { scope, reason, allows_edits, end })
     }
 
     fn some_label(&mut self) -> String {
@@ -274,9 +299,4 @@ impl Sim {
             max: Some(max).filter(|_| draws.chance(200_000)),
         }
     }
-}
-
-fn pause(scope: Scope) -> Write {
-    let reason = "for maintenance".to_owned();
-    Write::Rule(ClusterRule::Pause { scope, reason, allows_edits: true })
 }

@@ -192,12 +192,19 @@ impl From<Fault> for Detection {
             Fault::OwnWallClock => {
                 by(&["run ledger", "progress"]).plan("scenarios/clock_of_a_leader_of_three_ahead")
             }
+            Fault::PauseEndForgotten => {
+                by(&["pauses", "settles"]).plan("scenarios/pauses_with_an_end")
+            }
+            Fault::PauseEndsWithItsEntry => by(&["pauses"]).plan("scenarios/pauses_with_an_end"),
             Fault::PauseIgnoredByTheNextLeader => {
                 by(&["pauses"]).plan_with("scenarios/rules_through_outages", 11..=12)
             }
             Fault::PauseStaysADeadline => by(&["spins"]).seen_in(CRONCLAVE),
             Fault::PauseStaysAhead => {
                 by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
+            }
+            Fault::ProblemStaysRecovered => {
+                by(&["job counters"]).plan("scenarios/pauses_with_an_end")
             }
             Fault::PutOffBeforeItsPause => by(&["pauses"])
                 .plan_with("scenarios/pauses_while_an_agent_restarts", 2..=2)

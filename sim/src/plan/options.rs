@@ -14,6 +14,9 @@ const NIGHTLY: u32 = 60;
 /// Number of bulk jobs that may be due at the same time: more than one log entry can claim.
 const CROWD: usize = 600;
 
+/// The first seed whose pauses can have an end. Tests rely on the exact runs of lower seeds.
+const TIMED_PAUSES_FROM: u64 = 100_000;
+
 /// A range of durations, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Range {
@@ -103,6 +106,8 @@ pub struct Options {
     /// on another node, limits. Clients also cancel executions, pause jobs, labels and the cluster,
     /// and set limits and calendars.
     pub rules: u32,
+    /// Number of pauses in a hundred that end by themselves.
+    pub timed_pauses: u32,
     /// Number of jobs in a hundred that use secrets. Clients also set and delete secrets and
     /// restrict their use, and notifications are sent.
     pub secrets: u32,
@@ -153,6 +158,7 @@ impl Default for Options {
             level: Level::KNOWN.0,
             variety: 0,
             rules: 0,
+            timed_pauses: 0,
             secrets: 0,
             crowd: 0,
             leave_drain: 0,
@@ -180,6 +186,7 @@ impl Options {
             variety: *[0, 0, 30, 60].choose(rng).expect("not empty"),
             leave_drain: *[0, 3, 30].choose(rng).expect("not empty"),
             rules: *[0, 0, 40, 90].choose(rng).expect("not empty"),
+            timed_pauses: if seed >= TIMED_PAUSES_FROM { 50 } else { 0 },
             secrets: if seed.is_multiple_of(3) { 40 } else { 0 },
             crowd: if drawn.stock >= CROWD { crowd } else { 0 },
             ..drawn

@@ -481,6 +481,8 @@ impl Options {
         let history = format!("rows={rows_per_job} bytes={bytes} age={}", age.as_secs());
         let is_set = self.history != Limits::default();
         let pairs = pairs.chain(is_set.then(|| ("history".to_owned(), history)));
+        let timed = ("timed-pauses".to_owned(), self.timed_pauses.to_string());
+        let pairs = pairs.chain((self.timed_pauses > 0).then_some(timed));
         pairs.chain(self.mutant.iter().map(|name| ("mutant".to_owned(), name.clone()))).collect()
     }
 
@@ -521,6 +523,7 @@ impl Options {
             "level" => self.level = number(value).map_err(told)?,
             "variety" => self.variety = number(value).map_err(told)?,
             "rules" => self.rules = number(value).map_err(told)?,
+            "timed-pauses" => self.timed_pauses = number(value).map_err(told)?,
             "secrets" => self.secrets = number(value).map_err(told)?,
             "crowd" => self.crowd = number(value).map_err(told)?,
             "leave-drain" => self.leave_drain = number(value).map_err(told)?,

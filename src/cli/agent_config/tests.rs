@@ -198,11 +198,11 @@ fn an_unknown_key_warns_with_the_nearest_name() {
 fn a_value_of_the_wrong_type_names_key_value_and_what_is_right() {
     for (line, parts) in [
         ("server: [1]", ["server: [1]", "true or false"]),
-        ("node-name: 1.5", ["node-name: 1.5", "quotes"]),
+        ("node-name: [1]", ["node-name: [1]", "quotes"]),
         ("bootstrap-expect: {a: 1}", ["bootstrap-expect: {\"a\":1}", "a whole number"]),
         ("retry-interval: true", ["retry-interval: true", "30s"]),
         ("retry-join: {a: b}", ["retry-join: {\"a\":\"b\"}", "a list of strings"]),
-        ("tags: {v: 1.10}", ["tags: {\"v\":1.1}", "quotes"]),
+        ("tags: {v: [1]}", ["tags: {\"v\":[1]}", "quotes"]),
         ("mail-password: [geheim]", ["mail-password: ********", "a string"]),
     ] {
         let text = bench().file("dkron.yml", line).usage();
@@ -220,7 +220,7 @@ fn each_wrong_value_is_refused_by_name() {
         ("raft-multiplier", "0", "1 to 10"),
         ("raft-multiplier", "11", "1 to 10"),
         ("snapshot-after", "1KiB", "16384 to"),
-        ("log-keep-size", "1 TB", "512KiB, 64MiB or 1GiB"),
+        ("log-keep-size", "1 XB", "512KiB, 64 MB or 1.5G"),
         ("log-keep-entries", "-1", "a whole number"),
         ("log-max-size", "100MiB", "at least twice snapshot-after, which is 134217728 bytes"),
         ("history-rows-per-job", "0", "1 to 10000000"),
@@ -238,6 +238,7 @@ fn each_wrong_value_is_refused_by_name() {
         ("log-level", "loud", "debug, info"),
         ("log-format", "xml", "text, json"),
         ("timezone", "Europe/Berln", "did you mean Europe/Berlin?"),
+        ("timezone", "GMT+1", "did you mean Etc/GMT-1?"),
         ("tag", "role", "key=value"),
         ("tag", "=web", "key=value"),
         ("tag", "version=2", "another key: every node sets version"),

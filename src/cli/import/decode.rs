@@ -43,7 +43,8 @@ pub(super) fn documents(bytes: &[u8]) -> Result<Vec<Value>, String> {
         serde_json::Deserializer::from_str(&text).into_iter().collect();
     json.or_else(|json_error| {
         // Kubernetes reads `defaultMode: 0644` as an octal number.
-        let options = serde_saphyr::options! { legacy_octal_numbers: true };
+        let budget = crate::shell::yaml::options(&text).budget;
+        let options = serde_saphyr::options! { legacy_octal_numbers: true, budget: budget };
         serde_saphyr::from_multiple_with_options(&text, options).map_err(|error| {
             if text.trim_start().starts_with(['[', '{']) {
                 return json_error.to_string();

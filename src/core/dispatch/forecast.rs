@@ -21,7 +21,7 @@ pub struct Due {
     pub at: Wall,
     /// What the clock of the job's time zone does then, if it changes there.
     pub change: Option<ClockChange>,
-    /// Whether the job is paused now. This can only be a pause of the whole cluster.
+    /// Whether the job is paused at that time. This can only be a pause of the whole cluster.
     pub is_paused: bool,
 }
 
@@ -29,11 +29,19 @@ pub struct Due {
 /// and the time up to which the list is complete.
 ///
 /// It uses the same functions as the leader. Jobs that run after others are not listed, nor are
-/// jobs that are disabled, or paused by themselves or by a label.
+/// jobs that are disabled, nor the times in a pause of a job or a label.
 pub fn forecast(state: &State, from: Wall, until: Wall, max: usize) -> (Vec<Due>, Wall) {
     let mut schedules = Schedules::default();
     let listed = state.due_until(until).map(|(at, name)| Reverse((at, name)));
     let mut open: BinaryHeap<Reverse<(Wall, &JobName)>> = listed.collect();
+    // Paused jobs are not in the timetable, but those whose pause ends will be.
+    if state.pauses().next_end(Wall::EPOCH).is_some_and(|end| end <= until) {
+        for job in state.jobs().filter(|job| !job.spec.disabled && job.next.is_some()) {
+            let end = state.pauses().end_for_job(&job.spec);
+            let next = end.and_then(|end| schedules.next_after(state, job, end - TICK));
+            open.extend(next.filter(|at| *at <= until).map(|at| Reverse((at, &job.spec.name))));
+        }
+    }
     let mut due = Vec::new();
     let mut looks = 0;
     while let Some(Reverse((at, name))) = open.pop() {
@@ -54,7 +62,8 @@ pub fn forecast(state: &State, from: Wall, until: Wall, max: usize) -> (Vec<Due>
         }
         if at >= from && !is_asking {
             let change = schedules.change_at(state, job, at);
-            let is_paused = state.pauses().of(&job.spec).is_some();
+            let pause = state.pauses().of_cluster();
+            let is_paused = pause.is_some_and(|pause| pause.until.is_none_or(|end| at < end));
             due.push(Due { job: name.clone(), at, change, is_paused });
         }
     }

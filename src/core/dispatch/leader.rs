@@ -14,6 +14,7 @@
 
 mod due;
 mod each;
+mod pauses;
 mod place;
 mod tell;
 
@@ -151,6 +152,8 @@ pub struct Leader {
     /// Whether placements are proposed but not applied. `is_marking` is the same for marks.
     is_placing: bool,
     is_marking: bool,
+    /// Whether the end of pauses is proposed but not applied.
+    is_ending_pauses: bool,
     /// The waiting execution at which the next step begins to look for nodes.
     place_next: ExecutionId,
     /// When to look next for runs that have waited too long.
@@ -186,6 +189,7 @@ impl Leader {
             silent_since: BTreeMap::new(),
             is_placing: false,
             is_marking: false,
+            is_ending_pauses: false,
             place_next: ExecutionId::default(),
             late_look_at: since.mono,
             mark_look_at: since.mono,

@@ -29,6 +29,7 @@ mod rabbitmq;
 pub mod redact;
 pub mod secret_refs;
 mod shell;
+mod spelling;
 mod values;
 
 pub use self::docker::{ContainerSettings, Pull};
@@ -41,4 +42,5 @@ pub use self::kubernetes::PodSettings;
 pub use self::message::{Mechanism, MessageSettings, Queue, RabbitSettings, Server, Tls};
 pub use self::output_processors::{LOG_DIR, Named, Processor};
 pub use self::shell::{Account, ShellSettings};
+pub(crate) use self::spelling::stored_flag;
 pub use self::values::{Quoted, SettingsError, is_on};

@@ -298,7 +298,7 @@ mod tests {
         for (key, value, error) in [
             ("mem_limit", "1XB", "mem_limit \"1XB\" is not valid: expected bytes, or"),
             ("cpu_limit", "half", "cpu_limit \"half\" is not valid: expected a number of CPUs"),
-            ("timeout", "5", "timeout \"5\" is not valid: time: missing unit in duration \"5\""),
+            ("timeout", "5x", "timeout \"5x\" is not valid: expected a duration such as"),
             ("payload", "?", "payload \"?\" is not valid: expected base64: "),
             ("shell", "yes", "shell \"yes\" is not valid: expected true or false"),
             ("wait_for", "all", "wait_for \"all\" is not valid: expected process or output"),

@@ -11,6 +11,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use super::command_words::WordsError;
 use super::redact::without_password;
 use crate::schedule::parse_go_duration;
+use crate::values::{self, ValueError};
 
 /// The settings of a job, by name.
 pub(super) type Config = BTreeMap<String, String>;
@@ -106,7 +107,7 @@ pub(super) fn flag(text: &str) -> Option<bool> {
 
 /// Returns whether the value of a flag means "true", in the words of any executor.
 pub fn is_on(text: &str) -> bool {
-    ["1", "t", "true", "yes", "on"].contains(&text.to_lowercase().as_str())
+    values::boolean(text) == Ok(true)
 }
 
 /// Reads environment variables. As in Dkron, every comma separates, and a part without `=` is
@@ -122,14 +123,14 @@ pub(super) fn timeout(text: &str) -> Result<Option<(Duration, String)>, Settings
     match parse_go_duration(text) {
         Ok(Duration::ZERO) => Ok(None),
         Ok(duration) => Ok(Some((duration, text.to_owned()))),
-        Err(error) => Err(wrong("timeout", text, format!("{error}, use for example 1m30s"))),
+        Err(_) => Err(wrong("timeout", text, ValueError::DURATION)),
     }
 }
 
 /// Reads a number of bytes; 0 means no limit. It may have a fraction and a unit, and each unit is
 /// 1,024 times the previous one: `512M`, `512MB`, `512 MiB`, `1.5g`.
 pub(super) fn memory(text: &str) -> Result<Option<u64>, SettingsError> {
-    match bytes_of(text) {
+    match values::size(text).ok() {
         Some(0) => Ok(None),
         Some(bytes) => Ok(Some(bytes)),
         None => {
@@ -158,25 +159,6 @@ pub(super) fn processors(text: &str) -> Result<Option<u32>, SettingsError> {
             Err(wrong("cpu_limit", text, cause))
         }
     }
-}
-
-fn bytes_of(text: &str) -> Option<u64> {
-    let number_len = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(number_len);
-    let factor: u128 = match unit.trim_start().to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "k" | "kb" | "kib" => 1 << 10,
-        "m" | "mb" | "mib" => 1 << 20,
-        "g" | "gb" | "gib" => 1 << 30,
-        "t" | "tb" | "tib" => 1 << 40,
-        _ => return None,
-    };
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
-    // Nine digits are precise to less than a byte in every unit for which fractions are useful.
-    let fraction = &fraction[..fraction.len().min(9)];
-    let scale = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
-    let part = u128::from(fraction.parse::<u64>().ok()?) * factor / scale;
-    u64::try_from(u128::from(whole.parse::<u64>().ok()?) * factor + part).ok()
 }
 
 /// Returns the error message for a text that is neither true nor false.

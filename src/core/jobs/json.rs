@@ -12,18 +12,22 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
-use crate::executors::object_settings;
 use crate::executors::plugins::Plugins;
+use crate::executors::{Quoted, object_settings};
 use crate::id::JobName;
 use crate::jobs::job::{Concurrency, JobSpec};
 use crate::jobs::options::Misfire;
 use crate::jobs::valid;
 use crate::schedule::parse_go_duration;
 use crate::time::Wall;
+use crate::values::{self, ValueError};
 
 mod options;
+mod spelling;
 
 use options::read_rules;
+use spelling::{Context, time_of_dkron};
+pub use spelling::{DURATIONS, normalize, time_warnings};
 
 /// The longest duration that a job can have in any field.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
@@ -252,9 +256,19 @@ impl<'de> Visitor<'de> for BodyVisitor {
 pub(super) struct Fields(Vec<(String, Value)>);
 
 impl Fields {
+    /// Returns the fields with their values in the spellings that the methods below read.
+    fn new(fields: Vec<(String, Value)>) -> Self {
+        let Self(mut fields) = Self::in_lower_case(fields);
+        let context = Context::new(|name| fields.iter().rfind(|(key, _)| key == name)?.1.as_str());
+        for (key, value) in &mut fields {
+            context.rewrite(key, value);
+        }
+        Self(fields)
+    }
+
     /// If a name comes several times, the last field is used. Names in lower case take precedence,
     /// so the others are put first.
-    fn new(fields: Vec<(String, Value)>) -> Self {
+    fn in_lower_case(fields: Vec<(String, Value)>) -> Self {
         if fields.iter().all(|(key, _)| is_lower(key)) {
             return Self(fields);
         }
@@ -293,7 +307,7 @@ impl Fields {
         match self.take(field) {
             None => Ok(default),
             Some(Value::Bool(flag)) => Ok(flag),
-            Some(other) => Err(expected(field, "true or false", &other)),
+            Some(other) => Err(expected(field, ValueError::BOOLEAN.expected(), &other)),
         }
     }
 
@@ -366,7 +380,7 @@ impl Fields {
         let value = value.filter(|value| *value <= DURATION_MAX);
         value.map(Some).ok_or_else(|| {
             SpecError::Invalid(format!(
-                "{field} must be a duration of at most 10 years, for example 90s or 1h30m"
+                "{field} must be a duration of at most 10 years, for example 90s, 5min, 1h30m or 1d"
             ))
         })
     }
@@ -396,16 +410,14 @@ impl Fields {
             Some(Value::String(text)) => text,
             Some(other) => return Err(expected(field, "a time", &other)),
         };
-        if let Ok(time) = chrono::DateTime::parse_from_rfc3339(&text) {
-            return Ok(Some(Wall::from_utc(&time)));
-        }
-        match chrono::NaiveDateTime::parse_from_str(&text, "%Y-%m-%dT%H:%M") {
-            Ok(time) => Ok(Some(Wall::from_utc(&time.and_utc()))),
-            Err(_) => Err(SpecError::Payload(format!(
-                "{field} {text:?} is not a valid time: write it as 2026-11-23T02:00:00Z, or in UTC \
-                 as 2026-11-23T02:00"
-            ))),
-        }
+        let time = time_of_dkron(&text).map_or_else(|| values::time(&text, None), Ok);
+        time.map(Some).map_err(|error| {
+            SpecError::Payload(format!(
+                "{field} {} is not a valid time: {error}, or a local time if the job has a \
+                 timezone",
+                Quoted::new(&text)
+            ))
+        })
     }
 }
 
@@ -447,6 +459,7 @@ fn is_empty(value: &Value) -> bool {
 fn expected(field: &str, what: &str, found: &Value) -> SpecError {
     let found = match found {
         Value::Null => "null".to_owned(),
+        Value::Number(_) if what == "a string" => format!("{found}: put it in quotes"),
         Value::Bool(_) | Value::Number(_) => found.to_string(),
         Value::String(_) => "a string".to_owned(),
         Value::Array(_) => "an array".to_owned(),
@@ -537,12 +550,13 @@ mod tests {
             "Unable to parse payload: retries must be a whole number from 0 to 4294967295, not -1"
         );
         assert_eq!(
-            with(r#""tags":{"role":1}"#).unwrap_err(),
-            "Unable to parse payload: tags.role must be a string, not 1"
+            with(r#""tags":{"role":1.10}"#).unwrap_err(),
+            "Unable to parse payload: tags.role must be a string, not 1.1: put it in quotes"
         );
         assert_eq!(
-            with(r#""disabled":"yes""#).unwrap_err(),
-            "Unable to parse payload: disabled must be true or false, not a string"
+            with(r#""disabled":"maybe""#).unwrap_err(),
+            "Unable to parse payload: disabled must be true or false (also yes, no, on, off), not \
+             a string"
         );
     }
 

@@ -91,3 +91,19 @@ pub fn check_schedule(spec: &JobSpec) -> Result<(), String> {
     Schedule::check(&spec.schedule, &spec.timezone, Tz::UTC, &spec.name)
         .map_err(|error| format!("can't parse job schedule: {error}"))
 }
+
+/// Checks a job that a user has just written: as [`check_schedule`], and for an [`ambiguity`].
+///
+/// # Errors
+/// If schedule or time zone are not valid, or the job is ambiguous.
+pub fn check_new(spec: &JobSpec) -> Result<(), String> {
+    check_schedule(spec)?;
+    ambiguity(spec).map_or(Ok(()), Err)
+}
+
+/// Returns how a job runs differently from what it seems to say, if it does. Earlier versions and
+/// Dkron accept such jobs, so a backup with them is restored.
+pub fn ambiguity(spec: &JobSpec) -> Option<String> {
+    let in_env = || Executor::of(&spec.executor).env_ambiguity(spec.executor_config.get("env")?);
+    Schedule::ambiguity(&spec.schedule, &spec.name).or_else(in_env)
+}

@@ -26,6 +26,7 @@
 mod clients;
 pub mod config;
 pub mod io;
+pub mod job_problems;
 mod lead;
 pub mod level;
 mod lifecycle;

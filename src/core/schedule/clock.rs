@@ -6,10 +6,11 @@
 //! - Leap seconds: neither Unix time nor the time zone database contains them.
 
 use chrono::{LocalResult, Offset, TimeZone};
-use chrono_tz::{TZ_VARIANTS, Tz};
+use chrono_tz::Tz;
 
 use super::ScheduleError;
 use super::calendar::Civil;
+use super::zone_hints::suggest;
 
 /// Interval at which a zone is checked for a change of its offset. Two changes that cancel each
 /// other are never closer: the closest ones in the database since 1970 are almost seven days apart.
@@ -21,19 +22,11 @@ const OFFSET_SECS_MAX: i64 = 16 * 3_600;
 /// Finds a time zone of the IANA database by its name.
 ///
 /// # Errors
-/// If there is no zone of that name. The error suggests one that differs only in case, or in the
-/// missing region.
+/// If there is no zone of that name. The error suggests one for another case, a city, an offset
+/// such as `GMT+1`, or a name of Windows.
 pub fn parse_zone(name: &str) -> Result<Tz, ScheduleError> {
-    if let Ok(zone) = name.parse() {
-        return Ok(zone);
-    }
-    let near = |zone: &&Tz| {
-        let full = zone.name();
-        let city = full.rsplit('/').next().unwrap_or(full);
-        full.eq_ignore_ascii_case(name) || city.eq_ignore_ascii_case(name)
-    };
-    let near = TZ_VARIANTS.iter().find(near).map(|zone| zone.name());
-    Err(ScheduleError::UnknownZone { name: name.to_owned(), near })
+    let unknown = |_| ScheduleError::UnknownZone { name: name.to_owned(), near: suggest(name) };
+    name.parse().map_err(unknown)
 }
 
 /// The clock of a time zone.

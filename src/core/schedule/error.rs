@@ -101,7 +101,9 @@ impl ScheduleError {
         let is_year = |text: &&&str| {
             matches!(**text, "*" | "?") || text.starts_with("20") || text.starts_with("19")
         };
-        let hint = if parts.len() == 7 && parts.last().is_some_and(|last| is_year(&last)) {
+        let hint = if parts.iter().any(|part| part.starts_with(',') || part.ends_with(',')) {
+            "; write lists without spaces, as in 30,45".to_owned()
+        } else if parts.len() == 7 && parts.last().is_some_and(|last| is_year(&last)) {
             format!(
                 "; there is no field for the year: write {}, and set the job's starts_at and \
                  expires_at, or @at 2026-11-23T02:00:00Z for a single run",

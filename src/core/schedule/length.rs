@@ -60,6 +60,39 @@ pub(super) fn parse_length(text: &str) -> Result<Duration, DurationError> {
     secs.map(Duration::from_secs).ok_or(error)
 }
 
+/// Parses a duration in the grammar of [`values`](crate::values). Beyond [`parse_length`], which
+/// stored schedules depend on, it has fractions and milliseconds together with words.
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    if let Ok(duration) = parse_go_duration(text) {
+        return Some(duration);
+    }
+    let text = text.to_ascii_lowercase();
+    let duration = parse_parts(text.strip_prefix("pt").unwrap_or(&text));
+    let duration = duration.or_else(|| parse_iso(&text).map(Duration::from_secs))?;
+    (duration.as_secs() < SECS_MAX).then_some(duration)
+}
+
+/// Parses numbers that each have a unit, in lower case: `1.5 hours`, `1 min and 500 ms`.
+fn parse_parts(mut rest: &str) -> Option<Duration> {
+    let mut sum = Duration::ZERO;
+    loop {
+        let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+        let count = parse_go_duration(&format!("{number}s")).ok()?;
+        let tail = tail.trim_start();
+        let end = tail.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(tail.len());
+        let part = match &tail[..end] {
+            "ms" | "msec" | "millisecond" | "milliseconds" => count / 1_000,
+            unit => count.checked_mul(u32::try_from(unit_secs(unit)?).ok()?)?,
+        };
+        sum = sum.checked_add(part)?;
+        let tail = tail[end..].trim_start_matches(|c: char| c == ',' || c.is_whitespace());
+        if tail.is_empty() {
+            return Some(sum);
+        }
+        rest = tail.strip_prefix("and ").unwrap_or(tail).trim_start();
+    }
+}
+
 /// Writes `secs` as ISO 8601 does: `PT1H30M`, `PT0S`.
 pub(super) fn iso_text(secs: u64) -> String {
     let parts = [(secs / HOUR, 'H'), (secs / MINUTE % 60, 'M'), (secs % MINUTE, 'S')];

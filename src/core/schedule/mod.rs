@@ -41,6 +41,7 @@ use crate::time::Wall;
 mod calendar;
 mod clock;
 mod cron;
+mod date_time;
 mod describe;
 mod duration;
 mod error;
@@ -55,10 +56,13 @@ mod tests;
 mod text;
 mod union;
 mod upcoming;
+mod zone_hints;
 
 pub use clock::parse_zone;
+pub(crate) use date_time::parse_time;
 pub use duration::{DurationError, GO_DURATION_NANOS_MAX, format_go_duration, parse_go_duration};
 pub use error::ScheduleError;
+pub(crate) use length::parse_duration;
 pub use read::FieldProblem;
 pub use series::Series;
 pub use text::is_default_zone;
@@ -114,6 +118,12 @@ impl Schedule {
         name: &JobName,
     ) -> Result<(), ScheduleError> {
         text::parse(text, timezone, default_zone, name).map(drop)
+    }
+
+    /// Returns how a valid `text` differs from what it seems to say, if it does. Stored jobs keep
+    /// running by such a text, but new ones are rejected.
+    pub fn ambiguity(text: &str, name: &JobName) -> Option<String> {
+        text::parse(text, "", Tz::UTC, name).ok()?.ambiguity
     }
 
     /// Returns whether `text` is valid here but was rejected by the first release, commit

@@ -4,15 +4,18 @@
 //! own time zone. A `#` after a space begins a comment up to the end of the line, unless a digit
 //! follows: `FRI #2` is a mistake that must not turn into every Friday.
 
+use std::time::Duration;
+
 use chrono::{DateTime, Datelike, NaiveDateTime};
 use chrono_tz::Tz;
 
 use super::calendar::Civil;
 use super::clock::{Clock, parse_zone};
 use super::cron::Cron;
-use super::duration::parse_go_duration;
+use super::date_time::parse_time;
+use super::duration::{DurationError, format_go_duration, parse_go_duration};
 use super::fields::Fields;
-use super::length::parse_length;
+use super::length::{parse_duration, parse_length};
 use super::read::Reader;
 use super::rule::Rule;
 use super::{SCHEDULE_LEN_MAX, SCHEDULES_MAX, ScheduleError};
@@ -36,6 +39,8 @@ pub(super) struct Parsed {
     pub(super) is_newer: bool,
     /// Whether version 0.3.0 rejects the text.
     pub(super) is_after_0_3: bool,
+    /// How the text differs from what it seems to say.
+    pub(super) ambiguity: Option<String>,
 }
 
 /// Parses `text`; see [`Schedule::parse`](super::Schedule::parse).
@@ -53,7 +58,7 @@ pub(super) fn parse(
     let new_parser = || {
         let mut reader = Reader::new(name);
         reader.is_after_0_3 = timezone == LOCAL;
-        Parser { zone, default_zone, reader }
+        Parser { zone, default_zone, reader, ambiguity: None }
     };
     let single = || {
         let mut parser = new_parser();
@@ -81,12 +86,18 @@ struct Parser {
     /// Time zone of the cluster.
     default_zone: Tz,
     reader: Reader,
+    ambiguity: Option<String>,
 }
 
 impl Parser {
     fn finish(&self, rules: Vec<Rule>) -> Parsed {
         let Reader { is_newer, is_after_0_3, .. } = self.reader;
-        Parsed { rules, is_newer: is_newer || is_after_0_3, is_after_0_3 }
+        Parsed {
+            rules,
+            is_newer: is_newer || is_after_0_3,
+            is_after_0_3,
+            ambiguity: self.ambiguity.clone(),
+        }
     }
 
     fn schedules(&mut self, text: &str) -> Result<Vec<Rule>, ScheduleError> {
@@ -126,6 +137,12 @@ impl Parser {
     }
 
     fn cron(&mut self, fields: &str, zone: Tz) -> Result<Rule, ScheduleError> {
+        if let Some(joined) = with_lists_joined(fields) {
+            self.ambiguity = Some(format!(
+                "the space beside a comma in {fields:?} begins a new field: write the list without \
+                 spaces, as in {joined:?}, or remove the comma"
+            ));
+        }
         let fields = Fields::parse(fields, &mut self.reader)?;
         Ok(Rule::Cron(Cron { fields, clock: Clock { zone } }))
     }
@@ -156,7 +173,7 @@ impl Parser {
 
     fn every(&mut self, spec: &str, text: &str) -> Result<Rule, ScheduleError> {
         self.reader.is_newer |= parse_go_duration(text).is_err();
-        match parse_length(text) {
+        match self.length(text) {
             Ok(length) => Ok(Rule::Every { secs: length.as_secs().max(1) }),
             Err(error) => Err(ScheduleError::Every { text: spec.to_owned(), error }),
         }
@@ -174,12 +191,40 @@ impl Parser {
         let (time, grace) =
             parts.ok_or_else(|| refuse("a time and a duration are needed".to_owned()))?;
         let at = self.time(time.trim(), zone).map_err(refuse)?;
-        let grace = parse_length(grace.trim()).map_err(|error| refuse(error.to_string()))?;
+        let grace = self.length(grace.trim()).map_err(|error| refuse(error.to_string()))?;
         Ok(Rule::After { at, grace_secs: grace.as_secs() })
+    }
+
+    /// Parses a duration. One that version 0.3.0 accepts has the meaning that it had there.
+    fn length(&mut self, text: &str) -> Result<Duration, DurationError> {
+        match (parse_length(text), parse_duration(text)) {
+            (Ok(length), Some(meant)) if length.as_secs() != meant.as_secs() => {
+                let (read, meant) = (format_go_duration(length), format_go_duration(meant));
+                self.ambiguity = Some(format!("{text:?} counts as {read} here: write {meant}"));
+                Ok(length)
+            }
+            (Err(_), Some(length)) => {
+                self.reader.is_after_0_3 = true;
+                Ok(length)
+            }
+            (result, _) => result,
+        }
     }
 
     /// Parses a time with its offset. Without one, it is a local time in `zone`.
     fn time(&mut self, text: &str, zone: Tz) -> Result<Wall, String> {
+        self.usual_time(text, zone).or_else(|error| {
+            self.reader.is_after_0_3 = true;
+            // A job runs at a time of day, so a date alone is not enough.
+            let is_valid = |at: &Wall| {
+                text.contains(':') && at.to_utc().is_some_and(|time| time.year() <= 2100)
+            };
+            parse_time(text, zone).filter(is_valid).ok_or(error)
+        })
+    }
+
+    /// Parses a time in the format of Go, or in one of [`LOCAL_FORMATS`].
+    fn usual_time(&mut self, text: &str, zone: Tz) -> Result<Wall, String> {
         let parsed = DateTime::parse_from_rfc3339(text).or_else(|error| {
             let time = DateTime::parse_from_rfc3339(&strict_time(text)).map_err(|_| error);
             self.reader.is_after_0_3 |= time.is_ok();
@@ -203,6 +248,14 @@ impl Parser {
         let at = Clock { zone }.reach(Civil(shown.and_utc().timestamp()));
         at.map(Wall::from_secs).ok_or(error)
     }
+}
+
+/// Returns `fields` without the spaces beside commas, if there are any.
+fn with_lists_joined(fields: &str) -> Option<String> {
+    if fields.split(',').all(|part| part == part.trim()) {
+        return None;
+    }
+    Some(fields.split(',').map(str::trim).collect::<Vec<_>>().join(","))
 }
 
 /// Rewrites what Go accepts beyond RFC 3339: an hour of one digit, and a decimal comma.

@@ -48,6 +48,7 @@ impl State {
         };
         self.notice_missed(turn.stamp, &turn.changes);
         self.count_ends(&turn.changes);
+        self.record_problems(turn.stamp, &turn.changes);
         (applied, turn.changes)
     }
 

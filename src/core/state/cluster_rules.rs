@@ -14,6 +14,7 @@ use crate::state::command_result::{Applied, Reject};
 use crate::state::limits::{LIMITS_MAX, Limits};
 use crate::state::pauses::{OPEN_MAX, Pause, Pauses};
 use crate::state::turn::Turn;
+use crate::time::Wall;
 
 impl State {
     /// Returns the limits on runs of jobs with a label.
@@ -41,22 +42,15 @@ impl State {
         match rule {
             ClusterRule::Limit { label, max } => self.set_limit(label, *max)?,
             ClusterRule::Pause { scope, reason, allows_edits } => {
-                if self.pauses.len() >= OPEN_MAX {
-                    return Err(Reject::TooManyRules(self.pauses.len() as u64));
+                self.pause(turn, scope, None, reason, *allows_edits)?;
+            }
+            ClusterRule::PauseUntil { scope, reason, allows_edits, end } => {
+                self.pause(turn, scope, Some(end.time(turn.stamp)), reason, *allows_edits)?;
+            }
+            ClusterRule::EndPauses { scopes } => {
+                for scope in scopes {
+                    self.change_pause(scope, |pauses| pauses.end_if_over(scope, turn.stamp));
                 }
-                if let Scope::Job(name) = scope
-                    && !self.jobs.contains_key(name)
-                {
-                    return Err(Reject::JobNotFound);
-                }
-                let pause = Pause {
-                    scope: scope.clone(),
-                    from: turn.stamp,
-                    until: None,
-                    reason: reason.clone(),
-                    allows_edits: *allows_edits,
-                };
-                self.change_pause(scope, |pauses| pauses.begin(pause));
             }
             ClusterRule::Resume { scope } => {
                 if !self.change_pause(scope, |pauses| pauses.end(scope, turn.stamp)) {
@@ -69,6 +63,30 @@ impl State {
             ClusterRule::Notify { name, rule } => self.set_notify(name, rule.as_ref())?,
         }
         Ok(Applied::SettingsChanged)
+    }
+
+    fn pause(
+        &mut self,
+        turn: &Turn,
+        scope: &Scope,
+        until: Option<Wall>,
+        reason: &str,
+        allows_edits: bool,
+    ) -> Result<(), Reject> {
+        if self.pauses.len() >= OPEN_MAX {
+            return Err(Reject::TooManyRules(self.pauses.len() as u64));
+        }
+        if let Scope::Job(name) = scope
+            && !self.jobs.contains_key(name)
+        {
+            return Err(Reject::JobNotFound);
+        }
+        let (from, reason) = (turn.stamp, reason.to_owned());
+        if until.is_none_or(|until| from < until) {
+            let pause = Pause { scope: scope.clone(), from, until, reason, allows_edits };
+            self.change_pause(scope, |pauses| pauses.begin(pause));
+        }
+        Ok(())
     }
 
     fn set_limit(&mut self, label: &str, max: Option<u32>) -> Result<(), Reject> {

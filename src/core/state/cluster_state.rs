@@ -40,6 +40,7 @@ use crate::state::limits::Limits;
 use crate::state::outlet::Outlet;
 use crate::state::pauses::Pauses;
 use crate::state::run_counts::{Day, Tally};
+use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
 use crate::state::write_dedup::{Carried, ClientImage, Seen};
 use crate::time::Wall;
@@ -86,6 +87,7 @@ pub struct State {
     pub(super) access: Arc<Access>,
     pub(super) secrets: OrdMap<String, Arc<Secret>>,
     pub(super) outlets: OrdMap<String, Arc<Outlet>>,
+    pub(super) problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
 }
 
 /// A node that the cluster has admitted.
@@ -137,6 +139,8 @@ struct Image {
     outlets: Vec<(String, Arc<Outlet>)>,
     #[serde(default, rename = "totals@2")]
     totals: Totals,
+    #[serde(default, rename = "problems@2")]
+    problems: Vec<(JobName, Arc<Vec<JobProblem>>)>,
 }
 
 impl State {
@@ -316,6 +320,7 @@ impl From<State> for Image {
             met: state.met.into_iter().collect(),
             tally: state.tally.into(),
             totals: state.totals,
+            problems: state.problems.into_iter().collect(),
             access: state.access,
             secrets: state.secrets.into_iter().collect(),
             outlets: state.outlets.into_iter().collect(),
@@ -341,6 +346,7 @@ impl From<Image> for State {
             misfire: image.misfire,
             tally: image.tally.into(),
             totals: image.totals,
+            problems: image.problems.into_iter().collect(),
             access: image.access,
             secrets: image.secrets.into_iter().collect(),
             outlets: image.outlets.into_iter().collect(),
@@ -403,6 +409,7 @@ impl State {
         self.relate(Some(&job.spec), None);
         self.queues.set_rule(name, Rule::default);
         self.pauses.forget(name);
+        self.problems.remove(name);
         Some(job)
     }
 

@@ -23,7 +23,7 @@ use crate::jobs::execution::{Marks, RunResult, Target};
 use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
 use crate::jobs::options::Misfire;
-use crate::jobs::pause_scope::Scope;
+use crate::jobs::pause_scope::{PauseEnd, Scope};
 use crate::jobs::run_status::JobStatus;
 use crate::jobs::secrets::Secret;
 use crate::state::claim::Claim;
@@ -248,6 +248,22 @@ pub enum ClusterRule {
         name: String,
         /// The rule, or `None` to delete it with its unsent notifications.
         rule: Option<Arc<Notify>>,
+    },
+    /// Begins a pause that ends by itself. If its end has passed, nothing changes.
+    PauseUntil {
+        /// The jobs to pause.
+        scope: Scope,
+        /// The reason; may be empty.
+        reason: String,
+        /// Whether jobs can be changed while the whole cluster is paused.
+        allows_edits: bool,
+        /// The end of the pause.
+        end: PauseEnd,
+    },
+    /// Ends pauses whose time is over. The leader proposes it.
+    EndPauses {
+        /// The pauses. One that a client has extended meanwhile goes on.
+        scopes: Vec<Scope>,
     },
 }
 

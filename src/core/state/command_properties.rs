@@ -78,6 +78,7 @@ impl Command {
             Self::PutJob { spec, .. } => Level::of_job(spec),
             Self::Rule(ClusterRule::Secret { .. } | ClusterRule::Notify { .. })
             | Self::Told { .. } => Level::EXECUTORS,
+            Self::Rule(ClusterRule::PauseUntil { .. } | ClusterRule::EndPauses { .. }) => Level::TIMED_PAUSES,
             Self::Rule(_)
             | Self::DeleteTree { .. }
             | Self::Cancel { .. }
@@ -182,6 +183,11 @@ fn audited_rule(rule: &ClusterRule) -> AuditedAs<'_> {
             let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
             (Act::Pause, job(of), parts.join(": "))
         }
+        ClusterRule::PauseUntil { scope: of, reason, end, .. } => {
+            let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+            (Act::Pause, job(of), format!("{} {end}{reason}", scope(of)).trim_start().to_owned())
+        }
+        ClusterRule::EndPauses { .. } => return AuditedAs::Nothing,
         ClusterRule::Resume { scope: of } => (Act::Resume, job(of), scope(of)),
         ClusterRule::Calendar { name, days } => {
             let days = days.as_ref().map(|calendar| calendar.days.iter().map(ToString::to_string));

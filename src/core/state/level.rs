@@ -9,7 +9,7 @@
 //! | 5 | `04bed19` | more executors, [secrets], [notifications] |
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
-//! | 8 | 0.4.0 | none; `+mon`, `Local`, a `group` for each run, more counted errors |
+//! | 8 | 0.4.0 | pauses with an end; `+mon`, `Local`, a `group` for each run, more counted errors |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -73,6 +73,12 @@ impl Level {
     /// `group`, and at which a run that is cancelled while it waits counts as an error. Schedules
     /// can have `+mon` and the time zone `Local`.
     pub const EACH_RUN: Self = Self(8);
+
+    /// The first level with [pauses](super::pauses) that end by themselves.
+    pub const TIMED_PAUSES: Self = Self(8);
+
+    /// The first level at which the [problems of jobs](super::run_problems) are recorded.
+    pub const PROBLEMS: Self = Self(8);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(8);

@@ -43,6 +43,7 @@ pub mod pauses;
 pub mod placement_order;
 mod retries;
 pub mod run_counts;
+pub mod run_problems;
 mod run_queues;
 mod schedule_lag;
 pub mod secrets;

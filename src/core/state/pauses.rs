@@ -4,15 +4,20 @@
 //! skipped, and the history gets one record for all of them. Runs that wait for a limit or an
 //! earlier run keep waiting. A run that a client forces starts in spite of a pause.
 //!
+//! A pause can have an end. It stays in force until a leader has put that end into the log, but
+//! covers only the scheduled times before it. So those after it run, late if there was no leader.
+//!
 //! **Invariants**
+//! - `ends` holds exactly the pauses in force that have an end.
 //! - `past` holds the newest [`PAST_MAX`] pauses that have ended, in the order in which they ended.
 
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::id::JobName;
 use crate::jobs::job::JobSpec;
 use crate::jobs::pause_scope::Scope;
+use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The most pauses that can be in force at once.
@@ -29,7 +34,7 @@ pub struct Pause {
     pub scope: Scope,
     /// When it began.
     pub from: Wall,
-    /// When it ended, or `None` if it is in force.
+    /// When it ended or will end; `None` if it lasts until a client ends it.
     pub until: Option<Wall>,
     /// The reason that the client gave; may be empty.
     pub reason: String,
@@ -59,6 +64,7 @@ impl Pause {
 pub struct Pauses {
     open: OrdMap<Scope, Pause>,
     past: Vector<Pause>,
+    ends: OrdSet<(Wall, Scope)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -76,8 +82,11 @@ impl From<Pauses> for Image {
 
 impl From<Image> for Pauses {
     fn from(image: Image) -> Self {
-        let open = image.open.into_iter().map(|pause| (pause.scope.clone(), pause));
-        Self { open: open.collect(), past: image.past.into_iter().collect() }
+        let mut pauses = Self { past: image.past.into_iter().collect(), ..Self::default() };
+        for pause in image.open {
+            pauses.insert(pause);
+        }
+        pauses
     }
 }
 
@@ -98,6 +107,34 @@ impl Pauses {
         self.open.is_empty()
     }
 
+    /// Returns the pause in force that has exactly this scope.
+    pub fn get(&self, scope: &Scope) -> Option<&Pause> {
+        self.open.get(scope)
+    }
+
+    /// Returns the earliest end after `now` of a pause in force.
+    pub fn next_end(&self, now: Wall) -> Option<Wall> {
+        self.ends.iter().map(|(end, _)| *end).find(|end| *end > now)
+    }
+
+    /// Returns the pauses whose time is over and that can be ended now. `undecided` is the oldest
+    /// scheduled time that is neither skipped nor started. Pauses that end after it must stay
+    /// remembered, so many pauses with the same end are ended in parts.
+    pub fn over(&self, now: Wall, undecided: Option<Wall>) -> Vec<&Pause> {
+        let is_over = |pause: &&Pause| pause.until.is_some_and(|until| until <= now);
+        // Nothing is decided while the cluster is paused, so this pause waits for no other.
+        if let Some(pause) = self.of_cluster().filter(is_over) {
+            return vec![pause];
+        }
+        if self.ends.is_empty() {
+            return Vec::new();
+        }
+        let is_done = |pause: &&Pause| undecided.is_none() || pause.until <= undecided;
+        let needed = self.past.iter().skip_while(is_done).count();
+        let by_end = self.ends.iter().filter_map(|(_, scope)| self.open.get(scope));
+        by_end.take_while(is_over).take((PAST_MAX / 2).saturating_sub(needed)).collect()
+    }
+
     /// Returns the pause of the whole cluster.
     pub fn of_cluster(&self) -> Option<&Pause> {
         self.open.get(&Scope::Cluster)
@@ -112,6 +149,14 @@ impl Pauses {
         let by_name = self.open.get(&Scope::Job(spec.name.clone()));
         let by_label = || spec.labels().filter_map(|label| self.open.get(&Scope::Label(label)));
         by_name.or_else(|| by_label().min_by(|a, b| a.scope.cmp(&b.scope)))
+    }
+
+    /// Returns when the last pause of this job, by its name or by a label, ends. `None` if it has
+    /// none, or one without an end.
+    pub fn end_for_job(&self, spec: &JobSpec) -> Option<Wall> {
+        let scopes = spec.labels().map(Scope::Label).chain([Scope::Job(spec.name.clone())]);
+        let ends = scopes.filter_map(|scope| self.open.get(&scope)).map(|pause| pause.until);
+        ends.collect::<Option<Vec<Wall>>>()?.into_iter().max()
     }
 
     /// Returns the pause that applies to this job now.
@@ -150,15 +195,39 @@ impl Pauses {
         self.open.range(first..).map(|(_, pause)| pause).take_while(is_label)
     }
 
-    /// Begins a pause. If one is in force for the same jobs, it goes on with the new reason.
-    pub(super) fn begin(&mut self, pause: Pause) {
-        let from = self.open.get(&pause.scope).map_or(pause.from, |open| open.from);
-        self.open.insert(pause.scope.clone(), Pause { from, ..pause });
+    fn insert(&mut self, pause: Pause) {
+        self.ends.extend(pause.until.map(|end| (end, pause.scope.clone())));
+        self.open.insert(pause.scope.clone(), pause);
     }
 
-    /// Ends a pause. Returns false if there was none.
-    pub(super) fn end(&mut self, scope: &Scope, until: Wall) -> bool {
-        let Some(pause) = self.open.remove(scope) else { return false };
+    fn remove(&mut self, scope: &Scope) -> Option<Pause> {
+        let pause = self.open.remove(scope)?;
+        if let Some(end) = pause.until {
+            self.ends.remove(&(end, scope.clone()));
+        }
+        Some(pause)
+    }
+
+    /// Begins a pause. If one is in force for the same jobs, it goes on with the new reason and
+    /// end.
+    pub(super) fn begin(&mut self, pause: Pause) {
+        self.end_if_over(&pause.scope, pause.from);
+        let from = self.remove(&pause.scope).map_or(pause.from, |open| open.from);
+        self.insert(Pause { from, ..pause });
+    }
+
+    /// Ends a pause if its time is over.
+    pub(super) fn end_if_over(&mut self, scope: &Scope, now: Wall) {
+        if self.open.get(scope).and_then(|pause| pause.until).is_some_and(|end| end <= now) {
+            self.end(scope, now);
+        }
+    }
+
+    /// Ends a pause, now or at its own end if that has passed. Returns false if there was none.
+    pub(super) fn end(&mut self, scope: &Scope, now: Wall) -> bool {
+        let Some(pause) = self.remove(scope) else { return false };
+        let end = pause.until.filter(|_| !is_planted(Fault::PauseEndsWithItsEntry));
+        let until = end.map_or(now, |end| end.min(now));
         self.past.push_back(Pause { until: Some(until), ..pause });
         if self.past.len() > PAST_MAX {
             self.past.pop_front();
@@ -173,12 +242,12 @@ impl Pauses {
             return;
         }
         let scope = Scope::Job(job.clone());
-        self.open.remove(&scope);
+        self.remove(&scope);
         self.past.retain(|pause| pause.scope != scope);
     }
 
     /// Adjusts the pauses after the clock was set back to `to`. Pauses that ended after `to` are
-    /// removed, and those in force begin at `to` at the latest.
+    /// removed, and those in force begin at `to` at the latest, and keep their ends.
     pub(super) fn put_back(&mut self, to: Wall) {
         self.past.retain(|pause| pause.until.is_none_or(|until| until <= to));
         let ahead: Vec<Scope> =

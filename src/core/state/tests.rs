@@ -7,6 +7,7 @@ mod ended;
 mod lag;
 mod late;
 mod notices;
+mod problems;
 mod queues;
 mod random;
 mod rules;

@@ -79,7 +79,7 @@ impl Secrets {
         let is_plain = |c: char| c.is_ascii_alphanumeric();
         let upper = name.to_ascii_uppercase().replace(|c| !is_plain(c), "_");
         if let Ok(text) = std::env::var(format!("{VARIABLE}{upper}")) {
-            return Ok(text);
+            return Ok(text.trim_start_matches('\u{feff}').to_owned());
         }
         let Some(sealed) = spec.secrets.get(name) else {
             return Box::pin(stores.find(name, format!("there is no secret {name} for this job")))

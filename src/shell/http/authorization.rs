@@ -179,6 +179,7 @@ fn concerned(
         | Write::RunWith { name, .. } => Ok((vec![name], None)),
         Write::Rule(
             ClusterRule::Pause { scope: Scope::Job(name), .. }
+            | ClusterRule::PauseUntil { scope: Scope::Job(name), .. }
             | ClusterRule::Resume { scope: Scope::Job(name) },
         ) => Ok((vec![name], None)),
         // The handler has already found the execution among those of a visible job.

@@ -15,7 +15,7 @@ use super::{
     Api, Backend, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs,
     openapi, output,
 };
-use super::{metrics, notifications, restore, rules, runs, schedules, secrets, tokens};
+use super::{metrics, notifications, problems, restore, rules, runs, schedules, secrets, tokens};
 use crate::jobs::access::Rank;
 use crate::jobs::view::{ExecutionView, JobView, MisfireView};
 
@@ -86,6 +86,8 @@ const REASON: Param = Param::text("reason", "Reason, which is stored with the af
 const CREATES: Param = Param::flag("runoncreate", "Also run the job now.");
 const FORCE: Param = Param::flag("force", "Ignore pauses, limits and the concurrency policy.");
 
+const PROBLEMS: &[Param] = &[Param::number("limit", "Maximum number of problems of jobs.")];
+
 const LISTS_JOBS: &[Param] = &[
     Param::text("q", "Only jobs with this text in their name or display name."),
     Param::pairs("metadata", "Only jobs with all of these labels: metadata[key]=value."),
@@ -141,6 +143,9 @@ fn of_cluster<B: Backend>() -> Vec<Call<B>> {
             .asks(READY)
             .gives::<health::Health>()
             .also(Method::OPTIONS, health::show::<B>),
+        get("/v1/problems", problems::show::<B>, "List the problems of the cluster and of jobs")
+            .asks(PROBLEMS)
+            .gives::<problems::ProblemsView>(),
         get("/debug/vars", debug_vars::show::<B>, "Get the internal counters of this server")
             .gives::<Value>(),
         get("/metrics", metrics::show::<B>, "Get the metrics of this server and the cluster")
@@ -367,6 +372,8 @@ fn of_rules<B: Backend>() -> Vec<Call<B>> {
                 JOB,
                 LABEL,
                 REASON,
+                Param::duration("for", "End the pause after this time, such as 1h."),
+                Param::text("until", "End the pause at this time, such as tomorrow 06:00."),
                 Param::flag("edits", "Allow changes to jobs while the whole cluster is paused."),
             ])
             .gives::<rules::Paused>(),

@@ -42,7 +42,7 @@ pub(super) struct Health {
 /// A problem of the cluster.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Problem")]
-struct ProblemView {
+pub(super) struct ProblemView {
     /// Name of the problem. It never changes.
     name: &'static str,
     /// Severity: `critical`, `warning` or `notice`.

@@ -125,7 +125,10 @@ fn parse(body: &[u8], named: Option<&JobName>) -> Result<(JobSpec, Vec<String>),
         SpecError::Payload(text) => ApiError::Payload(text),
         SpecError::Invalid(text) => ApiError::Job(text),
     })?;
-    let warnings = job_warnings::of(&spec, &rest);
+    let mut warnings = job_warnings::of(&spec, &rest);
+    if spec.starts_at.or(spec.expires_at).is_some() {
+        warnings.extend(json::time_warnings(&serde_json::from_slice(body).unwrap_or_default()));
+    }
     Ok((spec, warnings))
 }
 
@@ -149,7 +152,7 @@ fn check(spec: &JobSpec, named: Option<&JobName>) -> Result<(), String> {
         let (path, body) = (name.as_str(), spec.name.as_str());
         return Err(format!("the path has the job {path:?}, but the body has {body:?}"));
     }
-    valid::check_schedule(spec)
+    valid::check_new(spec)
 }
 
 /// The saved job, with warnings.

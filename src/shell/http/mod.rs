@@ -49,6 +49,7 @@ mod open_calls;
 mod openapi;
 mod output;
 mod page;
+mod problems;
 mod query;
 mod restore;
 mod restore_file;
@@ -413,8 +414,9 @@ impl<B: Backend> Asked<B> {
         if !self.is_yaml {
             return Ok(text);
         }
-        let value: serde_json::Value = serde_saphyr::from_slice(&text)
-            .map_err(|error| ApiError::Payload(error.without_snippet().to_string()))?;
+        let text = str::from_utf8(&text).map_err(|error| ApiError::Payload(error.to_string()))?;
+        let value = crate::shell::yaml::parse(text)
+            .map_err(|fault| ApiError::Payload(format!("line {fault}")))?;
         Ok(Bytes::from(value.to_string()))
     }
 

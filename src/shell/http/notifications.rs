@@ -21,10 +21,11 @@ use super::{Asked, Backend};
 use crate::dispatch::leader::Telling;
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::notifications::{Notice, Notify, Occasion};
-use crate::schedule::{format_go_duration, parse_go_duration};
+use crate::schedule::format_go_duration;
 use crate::shell::notify;
 use crate::state::command::ClusterRule;
 use crate::state::outlet::Outlet;
+use crate::values;
 
 /// The default events of a rule.
 const USUAL: [Occasion; 4] =
@@ -210,7 +211,7 @@ pub(super) fn rule(body: NotifyBody) -> Result<Notify, ApiError> {
     }
     let gap = gap.filter(|gap| !gap.trim().is_empty());
     let gap = gap.map_or(Ok(GAP), |text| {
-        let gap = parse_go_duration(text.trim()).ok().filter(|gap| *gap <= GAP_MAX);
+        let gap = values::duration(&text).ok().filter(|gap| *gap <= GAP_MAX);
         let wrong = || {
             ApiError::BadRequest(format!(
                 "gap {text:?} is not valid: expected a duration up to 24h"

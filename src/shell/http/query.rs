@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
+use chrono_tz::Tz;
 
 use super::error::ApiError;
 use crate::node::request::Consistency;
-use crate::schedule::{format_go_duration, parse_go_duration};
+use crate::schedule::format_go_duration;
+use crate::time::Wall;
+use crate::values;
 
 /// Maximum number of parameters in a query.
 const PARAMS_LEN_MAX: usize = 64;
@@ -100,9 +103,9 @@ impl Params {
         found.map(|(_, value)| value.as_str())
     }
 
-    /// Whether the parameter `key` exists and is neither `false` nor `0`.
+    /// Whether the parameter `key` exists and is no word for false.
     pub(super) fn flag(&self, key: &str) -> bool {
-        self.0.iter().any(|(k, value)| k == key && value != "false" && value != "0")
+        self.0.iter().any(|(k, value)| k == key && values::boolean(value) != Ok(false))
     }
 
     /// Returns the layout of the answer, from `pretty`.
@@ -160,16 +163,29 @@ impl Params {
         Ok(Some(text.parse().unwrap_or(usize::MAX)))
     }
 
-    /// Returns the parameter `key` as a duration: a number of seconds, or text in Go's format.
+    /// Returns the parameter `key` as a duration. A number alone is seconds.
     ///
     /// # Errors
     /// If the value is not a duration, or is longer than `max`.
     pub(super) fn duration(&self, key: &str, max: Duration) -> Result<Option<Duration>, ApiError> {
         let Some(text) = self.value(key) else { return Ok(None) };
-        let secs = text.parse::<u32>().ok().map(|secs| Duration::from_secs(secs.into()));
-        let duration = secs.or_else(|| parse_go_duration(text).ok()).filter(|it| *it <= max);
+        let duration = values::duration(text).ok().filter(|it| *it <= max);
         let right = format!("a duration up to {}, such as 30s", format_go_duration(max));
         duration.map(Some).ok_or_else(|| invalid(key, text, &right))
+    }
+
+    /// Returns the parameter `key` as a time, which may count from `now`, or be local in `zone`.
+    ///
+    /// # Errors
+    /// If the value is not a time.
+    pub(super) fn time(&self, key: &str, now: Wall, zone: Tz) -> Result<Option<Wall>, ApiError> {
+        let Some(text) = self.value(key) else { return Ok(None) };
+        let time = values::time_from(text, now, zone).or_else(|error| {
+            // The `+` of an offset is decoded as a space unless the client has escaped it.
+            let (time, offset) = text.trim().rsplit_once(' ').ok_or(error)?;
+            values::time(&format!("{time}+{offset}"), None).map_err(|_| error)
+        });
+        time.map(Some).map_err(|error| invalid(key, text, error.expected()))
     }
 
     /// Returns the parameter `key` as `true` or `false`.
@@ -177,12 +193,8 @@ impl Params {
     /// # Errors
     /// If the value is anything else.
     pub(super) fn choice(&self, key: &str) -> Result<Option<bool>, ApiError> {
-        match self.value(key) {
-            None => Ok(None),
-            Some("true") => Ok(Some(true)),
-            Some("false") => Ok(Some(false)),
-            Some(text) => Err(invalid(key, text, "true or false")),
-        }
+        let Some(text) = self.value(key) else { return Ok(None) };
+        values::boolean(text).map(Some).map_err(|error| invalid(key, text, error.expected()))
     }
 
     /// Returns the filters `metadata[key]=value`, which must all match. As in Dkron, `metadata`

@@ -143,6 +143,7 @@ fn read(job: &Value, plugins: &Plugins) -> Result<SavedJob, SpecError> {
             Some(_) | None => JobStatus::Untriggered,
         },
     };
-    let warnings = job_warnings::of(&spec, &[]);
+    let mut warnings = job_warnings::of(&spec, &[]);
+    warnings.extend(valid::ambiguity(&spec).into_iter().chain(json::time_warnings(job)));
     Ok(SavedJob { spec: Arc::new(spec), counts, cursor: time("cursor"), warnings })
 }

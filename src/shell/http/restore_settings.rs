@@ -21,7 +21,7 @@ use crate::id::{JobName, NodeName};
 use crate::jobs::access::{AccessChange, Rank, Role, Token};
 use crate::jobs::calendars::{Calendar, Days};
 use crate::jobs::json::parse_misfire;
-use crate::jobs::pause_scope::Scope;
+use crate::jobs::pause_scope::{PauseEnd, Scope};
 use crate::jobs::secrets::Secret;
 use crate::node::request::{RequestError, Write};
 use crate::shell::trust::Vault;
@@ -64,7 +64,11 @@ impl Scene<'_> {
 impl Setting {
     /// Whether it is restored after the jobs, because it may refer to one, or lock out the caller.
     pub(super) fn comes_last(&self) -> bool {
-        matches!(self.write, Write::Access(_) | Write::Rule(ClusterRule::Pause { .. }))
+        matches!(
+            self.write,
+            Write::Access(_)
+                | Write::Rule(ClusterRule::Pause { .. } | ClusterRule::PauseUntil { .. })
+        )
     }
 
     /// Returns the name of the calendar, if the setting is one.
@@ -222,7 +226,11 @@ fn pause(value: &Value) -> Option<ClusterRule> {
     };
     let (reason, allows_edits) =
         (text(value, "reason").unwrap_or_default(), value["edits"] == true);
-    Some(ClusterRule::Pause { scope, reason, allows_edits })
+    if value["until"].is_null() {
+        return Some(ClusterRule::Pause { scope, reason, allows_edits });
+    }
+    let end = PauseEnd::At(time(value, "until")?);
+    Some(ClusterRule::PauseUntil { scope, reason, allows_edits, end })
 }
 
 fn secret(value: &Value) -> Option<ClusterRule> {

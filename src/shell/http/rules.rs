@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Path;
@@ -11,23 +12,30 @@ use axum::response::Response;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::authorization::now;
 use super::error::ApiError;
 use super::job_in_path::named;
-use super::query::Params;
+use super::query::{Params, invalid};
 use super::{Asked, Backend};
 use crate::jobs::calendars::{Calendar, DAYS_MAX, Days};
 use crate::jobs::json::parse_misfire;
-use crate::jobs::pause_scope::Scope;
+use crate::jobs::pause_scope::{PauseEnd, Scope};
 use crate::jobs::view::MisfireView;
 use crate::node::request::{RequestError, Write};
+use crate::schedule::parse_zone;
 use crate::state::command::ClusterRule;
 use crate::state::command_result::{Applied, Reject};
+use crate::state::level::Level;
 use crate::state::limits::LABEL_LEN_MAX;
 use crate::state::pauses::Pause;
 use crate::time::Wall;
+use crate::values;
 
 /// Maximum length of the reason for a pause, in bytes.
 const REASON_LEN_MAX: usize = 1_024;
+
+/// Maximum length of a pause with an end. A longer one is more likely a typing error.
+const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 /// Changes a rule.
 pub(super) async fn set<B: Backend>(asked: &Asked<B>, rule: ClusterRule) -> Result<(), ApiError> {
@@ -70,6 +78,9 @@ fn label(text: &str) -> Result<String, ApiError> {
 pub(super) struct Paused {
     /// Whether the selected job, label or cluster is paused.
     paused: bool,
+    /// End of the pause, if it ends by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until: Option<String>,
 }
 
 /// The current value of a limit.
@@ -94,19 +105,63 @@ pub(super) struct CalendarSet {
 pub(super) async fn paused<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     let view = asked.view(Asked::<B>::deadline()).await?;
-    let paused = view.state.pauses().open().any(|pause| pause.scope == scope);
-    Ok(asked.answer_read(&Paused { paused }))
+    let pause = view.state.pauses().get(&scope);
+    let until = pause.and_then(|pause| pause.until).map(|end| end.to_string());
+    Ok(asked.answer_read(&Paused { paused: pause.is_some(), until }))
 }
 
 /// `POST /v1/pause`: starts a pause. No new runs start, and while the whole cluster is paused, jobs
-/// cannot be changed without `?edits`. `?reason=` is saved with the skipped runs.
+/// cannot be changed without `?edits`. `?reason=` is saved with the skipped runs. With `?for=` or
+/// `?until=` the pause ends by itself.
 pub(super) async fn pause<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     let reason = asked.params.value("reason").unwrap_or_default();
     let reason = reason[..reason.floor_char_boundary(REASON_LEN_MAX)].to_owned();
     let allows_edits = asked.params.flag("edits");
-    set(&asked, ClusterRule::Pause { scope, reason, allows_edits }).await?;
-    Ok(asked.answer(StatusCode::OK, &Paused { paused: true }))
+    let Some(end) = pause_end(&asked).await? else {
+        set(&asked, ClusterRule::Pause { scope, reason, allows_edits }).await?;
+        return Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until: None }));
+    };
+    set(&asked, ClusterRule::PauseUntil { scope: scope.clone(), reason, allows_edits, end })
+        .await?;
+    // The pause has begun, so a read that fails is no error: this server's clock gives the end.
+    let view = asked.view(Asked::<B>::deadline()).await.ok();
+    let stored = view.and_then(|view| view.state.pauses().get(&scope)?.until);
+    let until = Some(stored.unwrap_or_else(|| end.time(now())).to_string());
+    Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until }))
+}
+
+/// Returns the end of a pause from `?for=` or `?until=`, which is in the cluster's time zone.
+async fn pause_end<B: Backend>(asked: &Asked<B>) -> Result<Option<PauseEnd>, ApiError> {
+    let (key, text) = match (asked.params.value("for"), asked.params.value("until")) {
+        (None, None) => return Ok(None),
+        (Some(text), None) => ("for", text),
+        (None, Some(text)) => ("until", text),
+        (Some(_), Some(_)) => {
+            return Err(ApiError::BadRequest("set either for or until, not both".to_owned()));
+        }
+    };
+    let view = asked.view(Asked::<B>::deadline()).await?;
+    // A leader of an older version could not even read the request.
+    if view.state.level() < Level::TIMED_PAUSES {
+        let text = "nothing was paused: a pause can have an end once all servers run version 0.4 \
+                    or later, and none has upgrade-hold set";
+        return Err(ApiError::BadRequest(text.to_owned()));
+    }
+    let (now, zone) = (now(), parse_zone(view.state.timezone()).unwrap_or(chrono_tz::UTC));
+    let end = match asked.params.time("until", now, zone)? {
+        Some(time) => PauseEnd::At(time),
+        None => PauseEnd::After(
+            values::duration_with_unit(text)
+                .map_err(|error| invalid(key, text, error.expected()))?,
+        ),
+    };
+    let time = end.time(now);
+    if time <= now || time > now + PAUSE_MAX {
+        let right = format!("an end within the next 366 days, but this is {time}");
+        return Err(invalid(key, text, &right));
+    }
+    Ok(Some(end))
 }
 
 /// `POST /v1/unpause`: ends a pause. Without a pause nothing changes.
@@ -114,7 +169,7 @@ pub(super) async fn resume<B: Backend>(asked: Asked<B>) -> Result<Response, ApiE
     let scope = scope(&asked.params)?;
     match set(&asked, ClusterRule::Resume { scope }).await {
         Ok(()) | Err(ApiError::NotFound(_)) => {
-            Ok(asked.answer(StatusCode::OK, &Paused { paused: false }))
+            Ok(asked.answer(StatusCode::OK, &Paused { paused: false, until: None }))
         }
         Err(error) => Err(error),
     }
@@ -132,6 +187,9 @@ pub(super) struct PauseView<'a> {
     label: Option<&'a str>,
     /// Start of the pause.
     since: String,
+    /// End of the pause, if it ends by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until: Option<String>,
     /// Reason for the pause.
     reason: &'a str,
 }
@@ -144,7 +202,8 @@ impl<'a> From<&'a Pause> for PauseView<'a> {
             Scope::Job(job) => (Some(job.as_str()), None),
         };
         let since: Wall = pause.from;
-        Self { job, label, since: since.to_string(), reason: &pause.reason }
+        let until = pause.until.map(|end| end.to_string());
+        Self { job, label, since: since.to_string(), until, reason: &pause.reason }
     }
 }
 

@@ -21,6 +21,7 @@ use super::job_in_path::{find, named};
 use super::open_calls::lost_access;
 use super::{Asked, Backend, mismatch};
 use crate::collections::string_map::StringMap;
+use crate::executors::Executor;
 use crate::history::query::{Order, Select, Sort};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::Rank;
@@ -31,6 +32,7 @@ use crate::node::request::{Consistency, Reply, Request, Write};
 use crate::shell::event_feed::{Listener, RunCall};
 use crate::shell::url::escape;
 use crate::state::command_result::{Applied, Fate, Rows};
+use crate::values;
 
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
@@ -100,9 +102,10 @@ async fn settings<B: Backend>(
         return Ok(None);
     }
     let Ok(Value::Object(mut fields)) = serde_json::from_slice(&body) else { return Ok(None) };
-    let Some(settings) = fields.remove("executor_config").filter(|it| !it.is_null()) else {
+    let Some(mut settings) = fields.remove("executor_config").filter(|it| !it.is_null()) else {
         return Ok(None);
     };
+    values::as_texts(&mut settings);
     let settings: BTreeMap<String, String> = serde_json::from_value(settings)
         .map_err(|error| ApiError::Payload(format!("executor_config: {error}")))?;
     if settings.is_empty() {
@@ -116,6 +119,17 @@ async fn settings<B: Backend>(
     Ok(Some(Arc::new(settings.into())))
 }
 
+/// Returns the settings of one run in the spellings that agents of all versions read.
+fn stored(executor: Executor, settings: &StringMap) -> Result<Arc<StringMap>, ApiError> {
+    if let Some(text) = settings.get("env").and_then(|env| executor.env_ambiguity(env)) {
+        return Err(ApiError::BadRequest(text));
+    }
+    let stored = settings.iter().map(|(key, text)| {
+        (key.to_owned(), executor.stored_setting(key, text).unwrap_or_else(|| text.to_owned()))
+    });
+    Ok(Arc::new(stored.collect()))
+}
+
 /// Starts a manual run. Returns its executions, or `None` if the result is no longer known.
 pub(super) async fn claim<B: Backend>(
     asked: &Asked<B>,
@@ -125,7 +139,11 @@ pub(super) async fn claim<B: Backend>(
 ) -> Result<Option<Rows>, ApiError> {
     let name_of = name.clone();
     let write = match (settings, asked.params.flag("force")) {
-        (Some(settings), is_forced) => Write::RunWith { name: name_of, is_forced, settings },
+        (Some(settings), is_forced) => {
+            let view = asked.view(until).await?;
+            let executor = Executor::of(&find(&view.state, name)?.spec.executor);
+            Write::RunWith { name: name_of, is_forced, settings: stored(executor, &settings)? }
+        }
         (None, true) => Write::ForceJob(name_of),
         (None, false) => Write::RunJob(name_of),
     };

@@ -5,14 +5,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use chrono::{DateTime, NaiveDateTime};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
 use super::error::ApiError;
 use super::job_in_path::{find, named};
-use super::query::{Params, invalid};
+use super::query::Params;
 use super::{Asked, Backend};
 use crate::dispatch::{explain, forecast};
 use crate::history::query::{Order, Select, Sort};
@@ -41,21 +40,9 @@ fn now() -> Wall {
     Wall::from_micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
 }
 
-/// Parses a time parameter: RFC 3339, or without a time zone in UTC, with or without seconds.
+/// Parses a time parameter. Without an offset it is in UTC.
 pub(super) fn time(params: &Params, key: &str) -> Result<Option<Wall>, ApiError> {
-    let Some(text) = params.value(key) else { return Ok(None) };
-    // A `+` in a query is decoded as a space.
-    let text = text.trim().replace(' ', "+");
-    if let Ok(time) = DateTime::parse_from_rfc3339(&text) {
-        return Ok(Some(Wall::from_utc(&time)));
-    }
-    let plain = text.replace('+', "T");
-    let formats = ["%Y-%m-%dT%H:%M:%S", "%Y-%m-%dT%H:%M"];
-    let parse = |format| NaiveDateTime::parse_from_str(&plain, format).ok();
-    match formats.into_iter().find_map(parse) {
-        Some(time) => Ok(Some(Wall::from_utc(&time.and_utc()))),
-        None => Err(invalid(key, &text, "a time such as 2026-11-23T02:00:00Z")),
-    }
+    params.time(key, now(), chrono_tz::UTC)
 }
 
 /// Why a job ran or did not run at a certain time.
@@ -189,6 +176,9 @@ pub(super) async fn schedule<B: Backend>(asked: Asked<B>) -> Result<Response, Ap
     let default = parse_zone(view.state.timezone()).unwrap_or(chrono_tz::UTC);
     let schedule = Schedule::parse(text, zone, default, &job)
         .map_err(|error| ApiError::BadRequest(format!("can't parse job schedule: {error}")))?;
+    if let Some(text) = Schedule::ambiguity(text, &job) {
+        return Err(ApiError::BadRequest(text));
+    }
     let from = now();
     let upcoming = schedule.upcoming(from, from, Wall::from_micros(i64::MAX), NEXT_COUNT);
     let shown = |Upcoming { at, change }| DueView {

@@ -68,6 +68,8 @@ pub(super) async fn put<B: Backend>(
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let SecretBody { value, jobs } = read(&asked, body).await?;
+    // A file from a Windows editor begins with a byte-order mark.
+    let value = value.trim_start_matches('\u{feff}');
     if value.is_empty() || value.len() > SECRET_LEN_MAX || value.contains('\0') {
         let text = format!("invalid secret: expected 1 to {SECRET_LEN_MAX} bytes without NUL");
         return Err(ApiError::BadRequest(text));
@@ -77,7 +79,7 @@ pub(super) async fn put<B: Backend>(
                     encrypt or use cronclave init, or use files in the secrets-dir of a node";
         return Err(ApiError::Conflict(text.to_owned()));
     };
-    let (sealed, jobs) = (vault.close(&name, &value), all_checked("jobs", jobs)?);
+    let (sealed, jobs) = (vault.close(&name, value), all_checked("jobs", jobs)?);
     let secret = Arc::new(Secret { sealed, jobs, set: now() });
     let rule = ClusterRule::Secret { name: name.clone(), secret: Some(Arc::clone(&secret)) };
     set(&asked, rule).await?;

@@ -339,7 +339,9 @@ async fn what_is_no_valid_job_is_400_and_never_reaches_the_node() {
         (with("timezone", json!("Mars/Base")), "invalid_job", "Mars/Base"),
         (with("concurrency", json!("never")), "invalid_job", "\"allow\" or \"forbid\""),
         (with("executor", json!("http")), "invalid_job", "has no \"url\""),
-        (with("executor_config", json!({"command": "a", "timeout": "5"})), "invalid_job", "5"),
+        (with("executor_config", json!({"command": "a", "timeout": "5x"})), "invalid_job", "5x"),
+        (with("executor_config", json!({"command": "a", "env": "A=1,2"})), "invalid_job", "comma"),
+        (with("schedule", json!("30, 45 2 * * *")), "invalid_job", "30,45 2 * * *"),
         (with("executor_config", json!({"command": "a", "mem_limit": "5X"})), "invalid_job", "5X"),
         (with("executor_config", json!({"command": "a > b"})), "invalid_job", "set shell to"),
     ] {

@@ -18,10 +18,10 @@ use super::error::ApiError;
 use super::{Asked, Backend, HttpConfig};
 use crate::jobs::access::{Access, AccessChange, Rank, Role, Token};
 use crate::node::request::{Consistency, Reply, Request, RequestError, Write};
-use crate::schedule::parse_go_duration;
 use crate::shell::http_auth::{Origin, draw_token, hash_of};
 use crate::state::command_result::{Applied, Reject};
 use crate::time::Wall;
+use crate::values;
 
 /// Maximum length of the name of a token or role, and of a pattern or label of a role, in bytes.
 const NAME_LEN_MAX: usize = 128;
@@ -319,13 +319,16 @@ pub(super) async fn read<B: Backend, T: DeserializeOwned>(
     body: Body,
 ) -> Result<T, ApiError> {
     let body = asked.payload(body).await?;
-    serde_json::from_slice(&body).map_err(|error| ApiError::Payload(error.to_string()))
+    serde_json::from_slice(&body).or_else(|error| {
+        // A number or a boolean may stand where a text is wanted.
+        let mut value = serde_json::from_slice(&body).unwrap_or_default();
+        values::as_texts(&mut value);
+        serde_json::from_value(value).map_err(|_| ApiError::Payload(error.to_string()))
+    })
 }
 
 fn valid_for(text: &str) -> Result<Duration, ApiError> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
-    let days = days.map(|days| Duration::from_secs(u64::from(days) * 86_400));
-    let valid = days.or_else(|| parse_go_duration(text).ok());
+    let valid = values::duration_with_unit(text).ok();
     valid.filter(|valid| !valid.is_zero() && *valid <= VALID_MAX).ok_or_else(|| {
         ApiError::BadRequest(format!(
             "expires_in {text:?} is not valid: expected a duration such as 90d, 12h or 30m, up to \

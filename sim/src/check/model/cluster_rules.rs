@@ -54,6 +54,8 @@ pub(crate) struct Pause {
     pub(crate) scope: Scope,
     pub(crate) from: Wall,
     pub(crate) until: Option<Wall>,
+    /// When it is to end by itself.
+    pub(crate) planned_end: Option<Wall>,
     /// When its end was committed. Without a quorum, that may be long after the entry's time stamp.
     pub(crate) over_at: Option<Mono>,
 }
@@ -99,7 +101,8 @@ impl ClusterRules {
     /// Returns whether one pause of this job includes both times, and so all between them.
     pub(crate) fn were_in_pause(&self, spec: &JobSpec, first: Wall, last: Wall) -> bool {
         self.pauses.iter().any(|pause| {
-            let is_in = pause.from <= first && pause.until.is_none_or(|until| last < until);
+            let end = pause.until.or(pause.planned_end);
+            let is_in = pause.from <= first && end.is_none_or(|end| last < end);
             is_in && pause.covers(spec)
         })
     }

@@ -6,8 +6,9 @@ use cronclave::id::JobName;
 use cronclave::jobs::calendars::Calendar;
 use cronclave::jobs::execution::Outcome;
 use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::pause_scope::Scope;
+use cronclave::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave::state::command::ClusterRule;
+use cronclave::time::Wall;
 
 use super::cluster_rules::{Limit, Pause, has_label};
 use super::job_times::ask_anew;
@@ -19,24 +20,23 @@ impl Model {
     pub(crate) fn rule(&mut self, context: &mut EntryContext<'_>, rule: &ClusterRule) -> bool {
         match rule {
             ClusterRule::Limit { label, max } => self.limit(label, *max),
-            ClusterRule::Pause { scope, .. } => {
-                if let Scope::Job(name) = scope
-                    && !self.jobs.contains_key(name)
-                {
-                    return false;
+            ClusterRule::Pause { scope, .. } => return self.pause(context, scope, None),
+            ClusterRule::PauseUntil { scope, end, .. } => {
+                let end = match *end {
+                    PauseEnd::After(duration) => context.stamp + duration,
+                    PauseEnd::At(time) => time,
+                };
+                return self.pause(context, scope, Some(end));
+            }
+            ClusterRule::EndPauses { scopes } => {
+                for scope in scopes {
+                    self.end_if_over(context, scope);
                 }
-                if self.rules.open(scope).is_none() {
-                    let pause = Pause {
-                        scope: scope.clone(),
-                        from: context.stamp,
-                        until: None,
-                        over_at: None,
-                    };
-                    self.rules.pauses.push(pause);
-                }
-                context.steps.push(Step::RuleEffect(RuleEffect::Paused(scope.clone())));
             }
             ClusterRule::Resume { scope } => {
+                if self.end_if_over(context, scope) {
+                    return true;
+                }
                 let at = self.rules.at;
                 let Some(pause) = self.rules.open(scope) else { return false };
                 (pause.until, pause.over_at) = (Some(context.stamp), Some(at));
@@ -64,6 +64,43 @@ impl Model {
             }
         }
         true
+    }
+
+    /// Begins a pause, or gives the one in force another end.
+    fn pause(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        scope: &Scope,
+        planned_end: Option<Wall>,
+    ) -> bool {
+        if let Scope::Job(name) = scope
+            && !self.jobs.contains_key(name)
+        {
+            return false;
+        }
+        let from = context.stamp;
+        if planned_end.is_some_and(|end| end <= from) {
+            return true;
+        }
+        self.end_if_over(context, scope);
+        if let Some(pause) = self.rules.open(scope) {
+            pause.planned_end = planned_end;
+        } else {
+            let scope = scope.clone();
+            self.rules.pauses.push(Pause { scope, from, until: None, planned_end, over_at: None });
+        }
+        context.steps.push(Step::RuleEffect(RuleEffect::Paused(scope.clone())));
+        true
+    }
+
+    /// Ends a pause as of its planned end, and returns true, if that end has passed.
+    fn end_if_over(&mut self, context: &mut EntryContext<'_>, scope: &Scope) -> bool {
+        let Some(pause) = self.rules.open(scope) else { return false };
+        pause.until = pause.planned_end.filter(|end| *end <= context.stamp);
+        if pause.until.is_some() {
+            context.steps.push(Step::RuleEffect(RuleEffect::Resumed(scope.clone())));
+        }
+        pause.until.is_some()
     }
 
     /// Runs that are active when a limit is set count for it.

@@ -1,12 +1,15 @@
 //! Counters and status of a job: how many executions succeeded and failed, when that last happened,
 //! and how the last run ended. They are computed from the results in the log, and compared with the
-//! product's after every entry that affects the job.
+//! product's after every entry that affects the job. So are the recorded problems of the job.
 
-use cronclave::id::JobName;
+use cronclave::id::{ExecutionId, JobName};
+use cronclave::jobs::execution::Outcome;
 use cronclave::jobs::execution_totals::Totals;
 use cronclave::jobs::job::Job as Shown;
 use cronclave::jobs::run_status::JobStatus;
 use cronclave::state::State;
+use cronclave::state::level::Level;
+use cronclave::state::run_problems::Kind;
 
 use crate::check::model::job::Job;
 use crate::check::model::run_counts::{Ends, RunCounts};
@@ -65,6 +68,9 @@ impl JobCounters {
         steps: &[Step],
     ) {
         for step in steps {
+            if let Step::Closed { id, .. } = step {
+                self.compare_problems(judge, state, model, *id);
+            }
             let touched = match step {
                 Step::Closed { id, .. } => model.executions.get(*id).map(|row| &row.job),
                 Step::Defined { job, .. } => Some(job),
@@ -81,6 +87,32 @@ impl JobCounters {
             if let Some(name) = touched {
                 self.compare(judge, state, model, name);
             }
+        }
+    }
+
+    /// A job has a problem after a run that failed or was lost, and has recovered after a run that
+    /// succeeded on all nodes.
+    fn compare_problems(
+        &mut self,
+        judge: &mut Judge,
+        state: &State,
+        model: &Model,
+        id: ExecutionId,
+    ) {
+        let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs));
+        let Some(row) = row.filter(|_| state.level() >= Level::PROBLEMS) else { return };
+        let is_last = |job: &&Job| job.last_group.is_some_and(|(group, _)| group == row.group);
+        let Some(job) = model.jobs.get(&row.job).filter(is_last) else { return };
+        let problems = state.problems_of(&row.job);
+        for (kind, outcome) in [(Kind::Failed, Outcome::Failed), (Kind::Lost, Outcome::Lost)] {
+            let open = problems.iter().find(|it| it.kind == kind && it.recovered_at.is_none());
+            let holds = match status_of(job) {
+                JobStatus::Success => open.is_none(),
+                JobStatus::Failed if row.outcome == outcome => open
+                    .is_some_and(|it| it.execution == Some(id) && it.last_at == model.last_stamp),
+                JobStatus::Failed | JobStatus::PartiallyFailed | JobStatus::Untriggered => continue,
+            };
+            self.count.check(judge, holds, || format!("after {row:?}, its job has {problems:?}"));
         }
     }
 

@@ -7,6 +7,7 @@
 //!
 //! - An execution that can start does so, whoever leads: see [`JobRules::overdue`].
 //! - No leader claims a run in a pause that began before its term, nor one for a time in a pause.
+//! - A pause with an end is ended, whoever leads, and covers no time from that end on.
 //! - A cancelled execution ends, and does not start after its end is recorded.
 
 use std::collections::BTreeMap;
@@ -151,6 +152,25 @@ impl JobRules {
         }
     }
 
+    /// Compares the jobs that are paused at the planned end of the pause that has just ended.
+    fn compare_end(
+        &mut self,
+        judge: &mut Judge,
+        applied: &AppliedEntry<'_>,
+        model: &Model,
+        scope: &Scope,
+    ) {
+        let ended = model.rules.pauses.iter().rfind(|it| it.scope == *scope && it.until.is_some());
+        let Some(end) = ended.and_then(|pause| pause.planned_end) else { return };
+        for job in model.jobs.values().filter(|job| covers(scope, &job.spec)) {
+            let theirs = applied.state.pauses().at(&job.spec, end);
+            let holds = theirs.is_some() == model.rules.were_in_pause(&job.spec, end, end);
+            self.check(judge, Rule::Pause, holds, || {
+                format!("a pause of {} was to end at {end}, where it has {theirs:?}", job.spec.name)
+            });
+        }
+    }
+
     fn on_step(
         &mut self,
         judge: &mut Judge,
@@ -163,7 +183,10 @@ impl JobRules {
             Step::RuleEffect(RuleEffect::Paused(scope)) => {
                 self.pauses.entry(scope.clone()).or_insert(term);
             }
-            Step::RuleEffect(RuleEffect::Resumed(scope)) => drop(self.pauses.remove(scope)),
+            Step::RuleEffect(RuleEffect::Resumed(scope)) => {
+                self.pauses.remove(scope);
+                self.compare_end(judge, applied, model, scope);
+            }
             Step::RuleEffect(RuleEffect::Cancelled(id)) => {
                 self.cancelled.insert(*id, judge.at);
             }
@@ -280,6 +303,11 @@ impl JobRules {
         availability: &Availability,
         now: Mono,
     ) -> Option<(Rule, String)> {
+        let mut open = model.rules.pauses.iter().filter(|pause| pause.until.is_none());
+        let is_long_over = |end| end + PLACED_MAX < model.last_stamp;
+        if let Some(pause) = open.find(|pause| pause.planned_end.is_some_and(is_long_over)) {
+            return Some((Rule::Pause, format!("no leader has ended {pause:?}")));
+        }
         let waiting = self.free.iter().find(|(id, since)| {
             let row = model.executions.get(**id);
             **since + PLACED_MAX < now

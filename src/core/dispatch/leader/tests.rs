@@ -1,6 +1,7 @@
 mod away;
 mod clock;
 mod orders;
+mod pauses;
 mod rules;
 mod tell;
 

@@ -52,6 +52,7 @@ pub(super) enum Own {
     },
     Place,
     Mark,
+    EndPauses,
     Told,
 }
 
@@ -68,6 +69,7 @@ impl Own {
             | Self::SetClock { .. }
             | Self::Place
             | Self::Mark
+            | Self::EndPauses
             | Self::Told => 0,
         }
     }
@@ -178,13 +180,14 @@ impl Lead {
             (Own::Report { execution, .. }, Fresh::Yes(leader)) => leader.on_reported(execution),
             (Own::Place, Fresh::Yes(leader)) => leader.on_placed(),
             (Own::Mark, Fresh::Yes(leader)) => leader.on_marked(),
+            (Own::EndPauses, Fresh::Yes(leader)) => leader.on_pauses_ended(),
             (Own::Admit(node), _) => leading.introduced.on_admitted(node),
             (Own::Settle, _) => leading.introduced.on_settled(is_taken),
             (Own::Raise, _) => leading.introduced.on_raised(is_taken),
             (Own::SetClock { from, to }, _) => self.on_clock_set(is_taken.then_some((from, to))),
             (Own::Overdue | Own::Told, _)
             | (
-                Own::Claim | Own::Report { .. } | Own::Place | Own::Mark,
+                Own::Claim | Own::Report { .. } | Own::Place | Own::Mark | Own::EndPauses,
                 Fresh::Asking | Fresh::At(_),
             ) => {}
         }

@@ -80,7 +80,9 @@ impl Lead {
         else {
             return;
         };
-        let mut step = leader.step(Now { mono: context.now.mono, wall }, state, &nodes);
+        let now = Now { mono: context.now.mono, wall };
+        let mut step = leader.step(now, state, &nodes);
+        let end_pauses = leader.end_pauses(now, state, &mut step);
         if !step.placements.is_empty() {
             let row_of = |placement: &Placement| state.open_execution(placement.execution);
             step.placements.retain(|placement| {
@@ -105,6 +107,9 @@ impl Lead {
         }
         if !step.marks.is_empty() {
             self.propose_own(wall, Command::Mark(step.marks), Own::Mark);
+        }
+        if let Some(command) = end_pauses {
+            self.propose_own(wall, command, Own::EndPauses);
         }
         for (to, order) in step.orders {
             self.send_dispatch(to, Dispatch::Order(order));

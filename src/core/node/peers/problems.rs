@@ -351,9 +351,16 @@ impl Found {
 
     fn in_schedule(&mut self, known: &Known<'_>, state: &State) {
         if let Some(pause) = state.pauses().of_cluster() {
+            // A pause with an end cannot be forgotten.
+            let (severity, until) = match pause.until {
+                Some(end) => {
+                    (Severity::Warning, format!(" until {}", Wall::from_secs(end.as_secs())))
+                }
+                None => (Severity::Critical, String::new()),
+            };
             self.add(
-                ("paused", Severity::Critical),
-                format!("no job starts: {}", pause.explain()),
+                ("paused", severity),
+                format!("no job starts{until}: {}", pause.explain()),
                 "end the pause: cronclave resume",
             );
             return;
@@ -495,7 +502,7 @@ impl Found {
 
 impl Known<'_> {
     /// Returns the time of the other servers, if the clock of this one is known to be wrong.
-    fn right_time(&self) -> Wall {
+    pub fn right_time(&self) -> Wall {
         let clocks = &self.status.observed.clocks;
         let own = clocks.iter().find(|(name, _)| *name == self.status.name);
         let ahead = own.map_or(0, |(_, ahead)| *ahead);

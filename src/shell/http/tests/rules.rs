@@ -38,7 +38,7 @@ async fn the_rules_of_a_job_come_back_as_they_were_written() {
     for (field, value, text) in [
         ("retry_on", json!("nowhere"), "retry_on \"nowhere\" must be one of same, other, any"),
         ("misfire", json!("some"), "must be one of all, latest, none"),
-        ("max_runtime", json!("soon"), "for example 90s or 1h30m"),
+        ("max_runtime", json!("soon"), "for example 90s, 5min"),
         ("managed_by", json!("a\nb"), "has a control character"),
         ("parents", json!(["leaf"]), "can not have itself as parent"),
         ("parents", json!(["Bad"]), "parent \"Bad\""),

@@ -1,0 +1,153 @@
+//! Rewrites the values of a job into the types and spellings that all versions read: [`normalize`].
+//!
+//! A value that cannot be read stays as it is, so that the parser of jobs can name it.
+
+use chrono::{DateTime, NaiveDateTime};
+use chrono_tz::Tz;
+use serde_json::Value;
+
+use crate::executors::{Executor, Named, stored_flag};
+use crate::schedule::{format_go_duration, parse_go_duration};
+use crate::time::Wall;
+use crate::values::{self, as_texts, text_of};
+
+/// The fields of a job that are durations.
+pub const DURATIONS: [&str; 7] = [
+    "retry_backoff",
+    "retry_max_interval",
+    "node_wait",
+    "misfire_grace",
+    "expect_start_within",
+    "expect_end_by",
+    "max_runtime",
+];
+
+/// The fields of a job that are times.
+const TIMES: [&str; 2] = ["starts_at", "expires_at"];
+
+/// Rewrites a job as people write it, with `timeout: 5min` or `disabled: yes`, into one with the
+/// same meaning that a server of version 0.3.0 accepts.
+pub fn normalize(job: &mut Value) {
+    let Value::Object(fields) = job else { return };
+    let context = Context::new(|name| {
+        fields.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name))?.1.as_str()
+    });
+    for (key, value) in fields {
+        context.rewrite(&key.to_ascii_lowercase(), value);
+    }
+}
+
+/// Returns a warning for each time of a job that is in UTC although the job has another time zone.
+pub fn time_warnings(job: &Value) -> Vec<String> {
+    let zone = job["timezone"].as_str().and_then(|name| name.parse::<Tz>().ok());
+    let warning = |field: &str| {
+        let (text, zone) = (job[field].as_str()?, zone?);
+        let (differs, local) =
+            (time_of_dkron(text)? != values::time(text, Some(zone)).ok()?, text.replace('T', " "));
+        differs.then(|| format!("{field} {text} is in UTC, as in Dkron: for {zone}, write {local}"))
+    };
+    TIMES.into_iter().filter_map(warning).collect()
+}
+
+/// Reads a time as the web page of Dkron sends it: in UTC, without seconds and offset.
+pub(super) fn time_of_dkron(text: &str) -> Option<Wall> {
+    let time = NaiveDateTime::parse_from_str(text.trim(), "%Y-%m-%dT%H:%M").ok()?;
+    Some(Wall::from_utc(&time.and_utc()))
+}
+
+/// The fields of a job on which the meaning of others depends.
+pub(super) struct Context {
+    executor: Executor,
+    zone: Option<Tz>,
+}
+
+impl Context {
+    /// Reads the context. `field` returns the text of a field by its name.
+    pub(super) fn new<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let zone = field("timezone").and_then(|name| name.trim().parse().ok());
+        Self { executor: Executor::of(field("executor").unwrap_or_default()), zone }
+    }
+
+    /// Rewrites one field, whose name is in lower case.
+    pub(super) fn rewrite(&self, field: &str, value: &mut Value) {
+        match field {
+            "disabled" | "ephemeral" | "retry_jitter" | "retry_lost" => {
+                replace(value, |text| values::boolean(text).ok());
+            }
+            "retries" | "misfire_max" => replace(value, |text| values::whole_number(text).ok()),
+            "name" | "displayname" | "owner" | "managed_by" | "tags" | "metadata" | "parents"
+            | "parent_job" | "calendars" | "calendar" => as_texts(value),
+            "timezone" | "concurrency" => replace(value, |text| Some(text.trim().to_owned())),
+            "executor_config" => {
+                for (key, value) in value.as_object_mut().into_iter().flatten() {
+                    let stored = |text: &str| self.executor.stored_setting(key, text);
+                    replace(value, |text| stored(text).or_else(|| Some(text.to_owned())));
+                }
+            }
+            "processors" => {
+                as_texts(value);
+                let all = value.as_object_mut().into_iter().flatten();
+                let built_in = all.filter(|(name, _)| Named::keys_of(name).is_some());
+                for value in built_in.filter_map(|(_, config)| config.get_mut("forward")) {
+                    replace(value, stored_flag);
+                }
+            }
+            _ if DURATIONS.contains(&field) => {
+                if value.as_str().is_none_or(|text| parse_go_duration(text).is_err()) {
+                    replace(value, |text| values::duration(text).ok().map(format_go_duration));
+                }
+            }
+            _ if TIMES.contains(&field) => replace(value, |text| {
+                let is_old =
+                    DateTime::parse_from_rfc3339(text).is_ok() || time_of_dkron(text).is_some();
+                values::time(text, self.zone).ok().filter(|_| !is_old).map(|time| time.to_string())
+            }),
+            _ => {}
+        }
+    }
+}
+
+/// Replaces a single value by what `read` makes of its text, if anything.
+fn replace<T: Into<Value>>(value: &mut Value, read: impl FnOnce(&str) -> Option<T>) {
+    if let Some(new) = text_of(value).as_deref().and_then(read) {
+        *value = new.into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn new_spellings_become_old_ones_and_old_ones_stay() {
+        let mut job = json!({
+            "name": 12, "disabled": "No", "retries": "2", "node_wait": 0, "max_runtime": "1d",
+            "timezone": "Europe/Berlin", "starts_at": "2026-12-24 02:00",
+            "expires_at": "2027-01-01T02:00", "metadata": { "cost": 12, "region": "NO" },
+            "executor": "shell", "processors": { "log": { "forward": "on" } },
+            "executor_config": { "command": "yes", "shell": "yes", "timeout": 90,
+                                 "mem_limit": "1Gi" },
+        });
+        let stored = json!({
+            "name": "12", "disabled": false, "retries": 2, "node_wait": "0s",
+            "max_runtime": "24h0m0s", "timezone": "Europe/Berlin",
+            "starts_at": "2026-12-24T01:00:00Z", "expires_at": "2027-01-01T02:00",
+            "metadata": { "cost": "12", "region": "NO" },
+            "executor": "shell", "processors": { "log": { "forward": "true" } },
+            "executor_config": { "command": "yes", "shell": "true", "timeout": "1m30s",
+                                 "mem_limit": "1GiB" },
+        });
+        for _ in 0..2 {
+            normalize(&mut job);
+            assert_eq!(job, stored);
+        }
+        assert!(time_warnings(&job).concat().ends_with("Berlin, write 2027-01-01 02:00"));
+        for (executor, key, text) in
+            [("http", "timeout", "30"), ("ecs", "fargate", "yes"), ("own", "timeout", "5min")]
+        {
+            assert_eq!(Executor::of(executor).stored_setting(key, text), None, "{executor}");
+        }
+    }
+}

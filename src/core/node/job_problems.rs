@@ -1,0 +1,137 @@
+//! Lists the problems of jobs: [`find`]. Those of the cluster are in [`problems`](super::problems).
+//!
+//! To the [recorded problems](crate::state::run_problems) of ended runs it adds those of runs that
+//! wait or still run.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::id::{JobName, NodeId};
+use crate::jobs::execution::Execution;
+use crate::jobs::job::Job;
+use crate::jobs::run_status::JobStatus;
+use crate::node::request::{Member, MemberStatus};
+use crate::state::State;
+pub use crate::state::run_problems::{JobProblem, Kind};
+use crate::time::Wall;
+
+/// How long a due run may wait for a node before that is a problem. A node restarts in less.
+const WAITING_AFTER: Duration = Duration::from_secs(10);
+
+/// Returns the problems of all jobs: first those without a recovery, and the newest first.
+pub fn find(state: &State, members: &[Member], now: Wall) -> Vec<JobProblem> {
+    let alive = Alive::of(members);
+    let mut names: BTreeSet<&JobName> = state.jobs_with_problems().collect();
+    let open = state.open().filter(|row| alive.problems_of(row).next().is_some());
+    names.extend(open.map(|row| &row.job));
+    let jobs = state.jobs().filter(|job| {
+        !job.late.spans.is_empty() || by_counters(job).iter().any(|(_, at)| at.is_some())
+    });
+    names.extend(jobs.map(|job| &job.spec.name));
+    let jobs = names.into_iter().filter_map(|name| state.job(name));
+    sorted(jobs.flat_map(|job| collect(state, job, &alive, now)).collect())
+}
+
+/// Returns the problems of one job, in the same order. Without `members`, all nodes count as alive.
+pub fn of_job(state: &State, job: &Job, members: &[Member], now: Wall) -> Vec<JobProblem> {
+    sorted(collect(state, job, &Alive::of(members), now))
+}
+
+fn sorted(mut problems: Vec<JobProblem>) -> Vec<JobProblem> {
+    problems.sort_by_key(|problem| (problem.recovered_at.is_some(), Reverse(problem.last_at)));
+    problems
+}
+
+fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem> {
+    let name = &job.spec.name;
+    let mut problems = state.problems_of(name).to_vec();
+    if problems.is_empty() {
+        let known = by_counters(job).into_iter();
+        problems.extend(known.filter_map(|(kind, at)| Some(JobProblem::new(name, kind, at?))));
+    }
+    // A disabled job cannot recover.
+    problems.retain(|it| !it.is_old(now) || (it.recovered_at.is_none() && !job.spec.disabled));
+    for row in state.open_of(job) {
+        for kind in alive.problems_of(row) {
+            JobProblem::of(row, kind, row.started_at.unwrap_or(row.due)).add_to(&mut problems);
+        }
+    }
+    if let Some(first) = job.late.first()
+        && !job.late.reason.is_empty()
+        && now.saturating_since(first) >= WAITING_AFTER
+        && state.pauses().of(&job.spec).is_none()
+    {
+        problems.push(JobProblem {
+            last_at: job.late.spans.last().map_or(first, |span| span.last),
+            count: job.late.count(),
+            reason: job.late.reason.clone(),
+            ..JobProblem::new(name, Kind::Waiting, first)
+        });
+    }
+    problems
+}
+
+/// Returns when a job last had the problems that its counters show. No more is known of runs from
+/// before problems were recorded. The counters cannot tell a cancelled run from a failed one.
+fn by_counters(job: &Job) -> [(Kind, Option<Wall>); 2] {
+    let has_failed = matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed);
+    [
+        (Kind::Failed, job.last_error.filter(|_| has_failed && job.totals.cancelled == 0)),
+        (Kind::Missed, job.misses_runs().then(|| job.totals.missed_at)),
+    ]
+}
+
+/// The nodes that answer; empty if that is not known.
+struct Alive(BTreeSet<NodeId>);
+
+impl Alive {
+    fn of(members: &[Member]) -> Self {
+        let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
+        Self(alive.map(|member| member.id).collect())
+    }
+
+    /// Returns the problems of an open execution.
+    fn problems_of(&self, row: &Execution) -> impl Iterator<Item = Kind> + use<> {
+        let silent = row.node.as_ref().filter(|it| !self.0.is_empty() && !self.0.contains(&it.id));
+        Kind::all_of(row).chain(silent.map(|_| Kind::NodeSilent))
+    }
+}
+
+impl JobProblem {
+    /// Returns what is wrong, in one sentence.
+    pub fn text(&self) -> String {
+        let Self { job, count, .. } = self;
+        let (times, runs) = match count {
+            1 => (String::new(), "a run".to_owned()),
+            _ => (format!(" {count} times"), format!("{count} runs")),
+        };
+        match self.kind {
+            Kind::Failed => format!("job {job} failed{times}"),
+            Kind::Lost => format!("job {job} lost {runs}"),
+            Kind::Missed => format!("job {job} missed {runs}"),
+            Kind::Late => format!("job {job} did not start in time{times}"),
+            Kind::Overdue => format!("job {job} did not end in time{times}"),
+            Kind::Waiting => format!("job {job} has {runs} waiting for a node"),
+            Kind::NodeSilent => {
+                let node = self.node.as_ref().map_or("a node", |node| node.as_str());
+                format!("job {job} was running on {node}, which does not answer")
+            }
+        }
+    }
+
+    /// Returns what to do about the problem.
+    pub fn remedy(&self) -> String {
+        let job = &self.job;
+        match (self.kind, self.execution) {
+            (Kind::Failed | Kind::Overdue, Some(id)) => {
+                format!("read the output: cronclave job logs {job} {id}")
+            }
+            (Kind::Failed | Kind::Overdue, None) | (Kind::Lost | Kind::Missed | Kind::Late, _) => {
+                format!("see its runs: cronclave job history {job}")
+            }
+            (Kind::Waiting, _) => "start a node with the job's tags, or correct them".to_owned(),
+            (Kind::NodeSilent, _) => "start the node again; else the run ends as lost".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! What went wrong in the ended runs of each job: [`JobProblem`].
+//!
+//! It is part of the replicated state, so all servers know the same, also after a restart and after
+//! the execution history has dropped the runs.
+//!
+//! **Invariants**
+//! - A job has at most one problem of each kind, and a job without any has no entry.
+//! - A problem stays until a later run goes well, and for at least [`KEPT`] after it last occurred.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::change::Change;
+use crate::id::{ExecutionId, JobName, NodeName};
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
+use crate::jobs::run_status::JobStatus;
+use crate::jobs::text_ends::{head, last_line};
+use crate::planted::{Fault, is_planted};
+use crate::schedule::format_go_duration;
+use crate::state::State;
+use crate::state::level::Level;
+use crate::time::Wall;
+
+/// How long a problem from which its job has recovered is kept after it last occurred.
+pub const KEPT: Duration = Duration::from_secs(86_400);
+
+/// The most bytes of a reason or a line of output. Servers hold them in memory for each job.
+const TEXT_LEN_MAX: usize = 240;
+
+/// The kind of a job's problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    /// An execution failed.
+    Failed,
+    /// The node of an execution died.
+    Lost,
+    /// A run could not start in time.
+    Missed,
+    /// An execution started later than its job expects.
+    Late,
+    /// An execution took longer than its job expects.
+    Overdue,
+    /// A run is due, and no node can run it. This is never stored.
+    Waiting,
+    /// An execution is open on a node that does not answer. This is never stored.
+    NodeSilent,
+}
+
+impl Kind {
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+            Self::Missed => "missed",
+            Self::Late => "late",
+            Self::Overdue => "overdue",
+            Self::Waiting => "waiting",
+            Self::NodeSilent => "node_silent",
+        }
+    }
+
+    /// Returns the problems that the record of an execution shows.
+    pub(crate) fn all_of(row: &Execution) -> impl Iterator<Item = Self> + use<> {
+        // A run that never started is reported as missed, or was not meant to run.
+        let counts = row.started_at.is_some() || row.outcome.is_open();
+        let kinds = [
+            (Self::Failed, row.outcome == Outcome::Failed && !row.is_spare()),
+            (Self::Lost, row.outcome == Outcome::Lost && !row.is_spare()),
+            (Self::Missed, row.outcome == Outcome::Missed),
+            (Self::Late, counts && row.course.marks.is_late),
+            (Self::Overdue, counts && row.course.marks.is_overdue),
+        ];
+        kinds.into_iter().filter_map(|(kind, is_there)| is_there.then_some(kind))
+    }
+
+    /// Returns whether an ended execution without this problem shows that `job` has recovered.
+    fn is_ended_by(self, job: &Job, row: &Execution) -> bool {
+        match self {
+            Self::Failed | Self::Lost => {
+                let is_last = job.last_group.is_some_and(|group| group.id == row.group);
+                is_last && job.status == JobStatus::Success
+            }
+            Self::Missed | Self::Late | Self::Overdue | Self::Waiting | Self::NodeSilent => {
+                matches!(row.outcome, Outcome::Succeeded | Outcome::Failed)
+            }
+        }
+    }
+}
+
+/// All occurrences of one kind of problem of a job, with the details of the last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobProblem {
+    /// The job's name.
+    pub job: JobName,
+    /// The kind of the problem.
+    pub kind: Kind,
+    /// When the problem first occurred.
+    pub since: Wall,
+    /// When the problem last occurred.
+    pub last_at: Wall,
+    /// Number of executions or scheduled times with the problem.
+    pub count: u64,
+    /// When a run went well again; `None` if none has since `last_at`.
+    pub recovered_at: Option<Wall>,
+    /// The last execution with the problem.
+    pub execution: Option<ExecutionId>,
+    /// The node of that execution.
+    pub node: Option<NodeName>,
+    /// The exit code of that execution.
+    pub exit_code: Option<i32>,
+    /// The cause of the problem; may be empty.
+    pub reason: String,
+    /// The last line of the execution's output; may be empty.
+    pub last_line: String,
+}
+
+impl JobProblem {
+    /// Returns one occurrence without details.
+    pub(crate) fn new(job: &JobName, kind: Kind, at: Wall) -> Self {
+        Self {
+            job: job.clone(),
+            kind,
+            since: at,
+            last_at: at,
+            count: 1,
+            recovered_at: None,
+            execution: None,
+            node: None,
+            exit_code: None,
+            reason: String::new(),
+            last_line: String::new(),
+        }
+    }
+
+    /// Returns the problem of one execution.
+    pub(crate) fn of(row: &Execution, kind: Kind, at: Wall) -> Self {
+        let line = Some(last_line(&row.output)).filter(|line| *line != row.reason);
+        Self {
+            count: row.span.map_or(1, |span| span.count),
+            execution: Some(row.id),
+            node: row.node.as_ref().map(|node| node.name.clone()),
+            exit_code: row.exit_code,
+            reason: head(&reason(row, kind), TEXT_LEN_MAX).to_owned(),
+            last_line: head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
+            ..Self::new(&row.job, kind, at)
+        }
+    }
+
+    /// Adds this problem to those of its job, and combines it with one of the same kind.
+    pub(crate) fn add_to(mut self, problems: &mut Vec<Self>) {
+        let Some(earlier) = problems.iter_mut().find(|it| it.kind == self.kind) else {
+            return problems.push(self);
+        };
+        self.since = self.since.min(earlier.since);
+        self.count = self.count.saturating_add(earlier.count);
+        if is_planted(Fault::ProblemStaysRecovered) {
+            self.recovered_at = earlier.recovered_at;
+        }
+        *earlier = self;
+    }
+
+    /// Returns whether the problem has not occurred for [`KEPT`].
+    pub(crate) fn is_old(&self, now: Wall) -> bool {
+        now.saturating_since(self.last_at) > KEPT
+    }
+}
+
+fn reason(row: &Execution, kind: Kind) -> String {
+    let expect = row.course.expect;
+    let within = |what: &str, option: &str, limit: Option<Duration>| {
+        limit.map(|limit| format!("to {what} within {} ({option})", format_go_duration(limit)))
+    };
+    let limits = match kind {
+        Kind::Late => [within("start", "expect_start_within", expect.start_within), None],
+        Kind::Overdue => [
+            within("end", "max_runtime", expect.max_runtime),
+            within("end", "expect_end_by", expect.end_within),
+        ],
+        Kind::Failed | Kind::Lost | Kind::Missed | Kind::Waiting | Kind::NodeSilent => {
+            return row.reason.clone();
+        }
+    };
+    format!("it is expected {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" and "))
+}
+
+impl State {
+    /// Returns the recorded problems of a job.
+    pub fn problems_of(&self, job: &JobName) -> &[JobProblem] {
+        self.problems.get(job).map_or(&[], |problems| problems.as_slice())
+    }
+
+    /// Returns the names of the jobs with recorded problems.
+    pub(crate) fn jobs_with_problems(&self) -> impl Iterator<Item = &JobName> {
+        self.problems.keys()
+    }
+
+    /// Records the problems and recoveries of the executions that ended with one log entry.
+    pub(super) fn record_problems(&mut self, now: Wall, changes: &[Change]) {
+        if self.level < Level::PROBLEMS {
+            return;
+        }
+        for change in changes {
+            match change {
+                Change::Put(row) => self.record_end(now, row),
+                Change::Forget(job) => drop(self.problems.remove(job)),
+                Change::Did(_) => {}
+            }
+        }
+    }
+
+    fn record_end(&mut self, now: Wall, row: &Execution) {
+        let before = self.problems_of(&row.job);
+        if before.is_empty() && Kind::all_of(row).next().is_none() {
+            return;
+        }
+        let job = self.jobs.get(&row.job).filter(|job| job.created == row.job_created);
+        let Some(job) = job else { return };
+        let mut problems = before.to_vec();
+        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
+        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, row)) {
+            problem.recovered_at.get_or_insert(now);
+        }
+        for kind in Kind::all_of(row) {
+            JobProblem::of(row, kind, now).add_to(&mut problems);
+        }
+        if problems.is_empty() {
+            self.problems.remove(&row.job);
+        } else if problems != before {
+            problems.shrink_to_fit();
+            self.problems.insert(row.job.clone(), Arc::new(problems));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Tests of the recorded problems of jobs.
+
+use super::*;
+use crate::state::level::Level;
+use crate::state::run_problems::Kind;
+
+fn bench(level: Level) -> Bench {
+    let mut bench = Bench::default();
+    bench.run(Command::Raise { level, by: String::new() });
+    bench.put(spec("a"));
+    bench
+}
+
+/// Runs the job on one node for each outcome. Returns kind, start, count and recovery of its
+/// problems.
+fn after(bench: &mut Bench, outcomes: &[Outcome]) -> Vec<(Kind, i64, u64, Option<i64>)> {
+    let nodes = (0..outcomes.len()).map(|number| target(&format!("n{number}"))).collect();
+    bench.claim("a", Trigger::Manual, Plan::Run(nodes)).unwrap();
+    let open: Vec<ExecutionId> = bench.state.open().map(|row| row.id).collect();
+    for (execution, outcome) in open.into_iter().zip(outcomes) {
+        let output = "first\n10%\r\x1b[1;31mdisk\tfull\x1b(B\x1b[m\r\n\x1b[0m \n".to_owned();
+        bench
+            .run(Command::Finished { execution, result: RunResult { output, ..result(*outcome) } });
+    }
+    let problems = bench.state.problems_of(&name("a")).iter();
+    problems
+        .map(|it| (it.kind, it.since.as_secs(), it.count, it.recovered_at.map(Wall::as_secs)))
+        .collect()
+}
+
+#[test]
+fn failures_are_counted_until_a_day_has_gone_well() {
+    let (good, bad) = (Outcome::Succeeded, Outcome::Failed);
+    let bench = &mut bench(Level::PROBLEMS);
+    assert_eq!(after(bench.at(1), &[good]), []);
+    assert_eq!(after(bench.at(2), &[bad, good]), [(Kind::Failed, 2, 1, None)]);
+    assert_eq!(bench.state.problems_of(&name("a"))[0].last_line, "disk full");
+    assert_eq!(after(bench.at(3), &[good, good]), [(Kind::Failed, 2, 1, Some(3))]);
+    assert_eq!(after(bench.at(4), &[bad]), [(Kind::Failed, 2, 2, None)]);
+    assert_eq!(after(bench.at(100_000), &[bad]), [(Kind::Failed, 2, 3, None)]);
+    after(bench.at(100_001), &[good]);
+    assert_eq!(after(bench.at(200_000), &[good]), []);
+}
+
+#[test]
+fn problems_are_deleted_with_the_history_and_need_their_level() {
+    for command in [Command::ForgetRuns { name: name("a") }, Command::DeleteJob { name: name("a") }]
+    {
+        let bench = &mut bench(Level::PROBLEMS);
+        assert_eq!(after(bench, &[Outcome::Lost]), [(Kind::Lost, 0, 1, None)]);
+        bench.run(command);
+        assert_eq!(bench.state.problems_of(&name("a")), []);
+    }
+    assert_eq!(after(&mut bench(Level::LOST), &[Outcome::Failed]), []);
+}
