@@ -43,6 +43,7 @@ mod turn;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -274,6 +275,18 @@ impl Node {
     /// Returns the cluster's present level, as far as this server has applied its log.
     pub fn level(&self) -> Option<Level> {
         self.replica.level()
+    }
+
+    /// Returns when this node, if it is the leader, has to decide about a run next.
+    pub fn next_dispatch(&self) -> Option<Mono> {
+        self.lead.next_dispatch()
+    }
+
+    /// For simulations: lets time pass for jobs and runs, but not for Raft and gossip. The driver
+    /// calls it on all nodes while no message is on its way, and puts their wall clocks forward by
+    /// the same time. It must not skip past [`Node::next_dispatch`].
+    pub fn skip_idle_time(&mut self, by: Duration) {
+        self.lead.skip(by);
     }
 
     fn observe(&mut self, now: Now) {

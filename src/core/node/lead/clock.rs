@@ -106,6 +106,16 @@ impl ClusterClock {
         self.samples.insert(peer, Sample { offset: offset(wall, now.mono), at: now.mono });
     }
 
+    /// Puts all known clocks forward, for [`Lead::skip`].
+    pub(super) fn skip(&mut self, by: Duration) {
+        let samples = self.samples.values_mut().map(|sample| &mut sample.offset);
+        let running = self.running.as_mut().map(|running| &mut running.offset);
+        let other = self.other.as_mut().map(|other| &mut other.offset);
+        for offset in samples.chain(running).chain(other) {
+            *offset = (Wall::from_micros(*offset) + by).as_micros();
+        }
+    }
+
     /// Removes old samples, so that there are never more samples than live peers.
     pub(super) fn prune(&mut self, now: Mono) {
         self.samples.retain(|_, sample| now.saturating_since(sample.at) <= SAMPLE_AGE_MAX);

@@ -10,6 +10,7 @@
 //! | [`runs`] | due runs, orders and results |
 //! | [`voter_changes`], [`removals`] | changes of the Raft configuration |
 //! | [`handover`] | transfer of leadership |
+//! | [`idle_time`] | time that a simulation skips |
 //! | [`levels`], [`zone`], [`introduction`] | what the state contains about the cluster itself |
 //!
 //! A node acts as leader once two conditions hold: it has applied the first log entry of its term,
@@ -20,6 +21,7 @@
 
 mod clock;
 mod handover;
+mod idle_time;
 mod introduction;
 mod levels;
 mod proposals;
@@ -132,6 +134,8 @@ pub(super) struct Lead {
     booted: Mono,
     rng: StdRng,
     clock: ClusterClock,
+    /// The time that a simulation has skipped; zero in production.
+    skipped: Duration,
     /// The present term, while this node leads.
     leading: Option<Leading>,
     proposals: Proposals,
@@ -155,6 +159,8 @@ struct Leading {
     /// When it checks everything, even if nothing has happened.
     look_at: Mono,
     wake: Option<Mono>,
+    /// The part of `wake` that is about runs.
+    dispatch_at: Option<Mono>,
     /// Whether it claimed due runs when it checked last.
     claims: bool,
     /// Whether an entry that sets the cluster's clock is proposed but not applied. No other entry
@@ -199,6 +205,7 @@ impl Lead {
             booted: now,
             rng,
             clock: ClusterClock::default(),
+            skipped: Duration::ZERO,
             leading: None,
             reads: BTreeMap::new(),
             read_last: 0,
@@ -299,6 +306,7 @@ impl Lead {
                 look: Look::Everything,
                 look_at: now,
                 wake: None,
+                dispatch_at: Some(now),
                 claims: false,
                 sets_clock: false,
                 clock_off: ClockOff::default(),
@@ -411,7 +419,7 @@ impl Lead {
                 {
                     return;
                 }
-                let since = Now { mono: context.now.mono, wall };
+                let since = Now { mono: context.now.mono + self.skipped, wall };
                 let (term, patience) = (leading.term, self.config.patience);
                 let leader =
                     Leader::new(term, since, self.booted, patience, self.rng.random::<u64>());

@@ -76,11 +76,12 @@ impl Lead {
         }
         let state = context.state;
         let nodes = self.nodes.of(context.peers);
-        let Some(Leading { stage: Fresh::Yes(leader), wake, retimed, .. }) = &mut self.leading
+        let Some(Leading { stage: Fresh::Yes(leader), wake, dispatch_at, retimed, .. }) =
+            &mut self.leading
         else {
             return;
         };
-        let now = Now { mono: context.now.mono, wall };
+        let now = Now { mono: context.now.mono + self.skipped, wall };
         let mut step = leader.step(now, state, &nodes);
         let end_pauses = leader.end_pauses(now, state, &mut step);
         if !step.placements.is_empty() {
@@ -92,7 +93,8 @@ impl Lead {
                 leader.on_placed();
             }
         }
-        if let Some(at) = step.wake {
+        *dispatch_at = step.wake.map(|at| at - self.skipped);
+        if let Some(at) = *dispatch_at {
             *wake = Some(wake.map_or(at, |wake| wake.min(at)));
         }
         if !step.claims.is_empty() {

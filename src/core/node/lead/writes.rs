@@ -196,7 +196,7 @@ impl Lead {
         let Some(name) = write.defines().filter(|_| !state.has_carried_out(id)) else {
             return Ok(());
         };
-        let at = Now { mono: context.now.mono, wall: stamp };
+        let at = Now { mono: context.now.mono + self.skipped, wall: stamp };
         let nodes = self.nodes.of(context.peers);
         let Some(Leading { stage: Fresh::Yes(leader), claims: may_claim, retimed, .. }) =
             &mut self.leading
