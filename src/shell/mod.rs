@@ -72,7 +72,6 @@ mod run_event_batches;
 pub mod setting_values;
 pub mod stderr;
 pub mod telemetry;
-pub mod text_encoding;
 pub mod tls;
 pub mod trust;
 mod url;
@@ -80,3 +79,5 @@ pub mod yaml;
 
 pub(crate) use outbound::USER_AGENT;
 pub use run::run;
+
+pub use crate::codec::text_encoding;

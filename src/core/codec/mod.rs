@@ -9,12 +9,14 @@
 //! - Decoding consumes all of its input; trailing bytes are an error.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+pub mod backup;
 pub mod frame;
 pub mod log;
 pub mod memory_disk;
 pub mod memory_snapshots;
 pub mod record;
 pub mod snapshot;
+pub mod text_encoding;
 pub mod value;
 
 use bytes::Bytes;

@@ -45,6 +45,7 @@ mod retries;
 pub mod run_counts;
 pub mod run_problems;
 mod run_queues;
+pub mod saved_rules;
 mod schedule_lag;
 pub mod secrets;
 #[cfg(test)]

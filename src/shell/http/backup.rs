@@ -10,9 +10,10 @@
 //! so that memory use does not grow with it.
 //!
 //! **Left out on purpose**
-//! - Data that belongs to this cluster only: its members, the current runs, and the number of
-//!   executions that ended on each day.
+//! - Data that belongs to this cluster only: the current runs, and the number of executions that
+//!   ended on each day. Its nodes are listed for rehearsals, and are not restored.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -22,26 +23,25 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::stream;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::audit::DeedView;
+use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::rules::{PauseView, days};
 use super::tokens::RoleView;
 use super::{ANSWER_TIMEOUT, Asked, Backend, NO_ANSWER};
+use crate::codec::backup::{End, FORMAT, Header};
 use crate::collections::string_map::StringMap;
 use crate::history::query::{Page, Select, Subject};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::{Rank, Token};
 use crate::jobs::notifications::Notify;
 use crate::jobs::view::{ExecutionView, JobView, MisfireView};
-use crate::node::request::{Consistency, Reply, Request, View};
+use crate::node::request::{Consistency, MemberStatus, RaftRole, Reply, Request, View};
 use crate::schedule::format_go_duration;
-
-/// The version of the format. A greater one is rejected when a backup is restored.
-pub(super) const FORMAT: u32 = 1;
 
 /// Length of the pieces in which the file is sent, in bytes.
 const CHUNK_LEN: usize = 64 << 10;
@@ -66,39 +66,6 @@ const ADMINS_ONLY: &str = "notification rules, roles, tokens, expelled agents an
 
 /// The missing part for a role for some jobs only.
 const OTHER_JOBS: &str = "jobs that the role of the caller does not cover";
-
-/// The first line of a backup.
-#[derive(Debug, Default, Deserialize, Serialize)]
-pub(super) struct Header {
-    /// The version of the format.
-    pub(super) cronclave_backup: u32,
-    /// The version of the program.
-    #[serde(default)]
-    pub(super) version: String,
-    /// The id of the cluster.
-    #[serde(default)]
-    pub(super) cluster: String,
-    /// The index of the last log entry that the backup includes.
-    #[serde(default)]
-    pub(super) index: u64,
-    /// The cluster's clock at that entry.
-    #[serde(default)]
-    pub(super) taken_at: String,
-    /// The parts that are known to be missing at the start. Version 0.3.0 does not write this
-    /// field.
-    #[serde(default)]
-    pub(super) missing: Option<Vec<String>>,
-}
-
-/// The last line of a backup.
-#[derive(Debug, Deserialize, Serialize)]
-pub(super) struct End {
-    pub(super) lines: u64,
-    pub(super) crc32c: String,
-    /// All missing parts.
-    #[serde(default)]
-    pub(super) missing: Vec<String>,
-}
 
 /// The lines between the first and the last.
 #[derive(Serialize)]
@@ -150,12 +117,21 @@ enum Line<'a> {
         node: &'a str,
         until: String,
     },
+    /// A member of the cluster, as this server knows it.
+    Node {
+        name: &'a str,
+        tags: &'a BTreeMap<String, String>,
+        alive: bool,
+        leader: bool,
+    },
     Job {
         #[serde(flatten)]
         job: Box<JobView<'a>>,
         /// The time up to which the schedule has been processed. Late runs before it can still be
         /// waiting.
         cursor: String,
+        /// The time from which `@every` counts.
+        anchor: String,
     },
     Execution(Box<ExecutionView<'a>>),
     /// An entry of the audit log.
@@ -293,9 +269,11 @@ async fn write_all<B: Backend>(asked: &Asked<B>, view: &View, to: &mut Writer) -
     if is_admin {
         write_access(view, to).await?;
     }
+    write_nodes(asked, to).await?;
     for job in state.jobs() {
         let shown = Box::new(JobView::within(job, state));
-        to.line(&Line::Job { job: shown, cursor: job.cursor.to_string() }).await?;
+        let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
+        to.line(&Line::Job { job: shown, cursor, anchor }).await?;
     }
     if has_history {
         missing.extend(write_executions(asked, view, to).await?);
@@ -306,6 +284,22 @@ async fn write_all<B: Backend>(asked: &Asked<B>, view: &View, to: &mut Writer) -
     let (lines, crc32c) = (to.lines, format!("{:08x}", to.crc));
     to.line(&Line::End(End { lines, crc32c, missing })).await?;
     to.send().await
+}
+
+/// Writes the members that have not left the cluster.
+async fn write_nodes<B: Backend>(asked: &Asked<B>, to: &mut Writer) -> Result<(), Stop> {
+    let members = fetch_members(asked, Asked::<B>::deadline()).await;
+    let members = members.map_err(|error| Stop::Failed(error.to_string()))?;
+    for member in members.iter().filter(|member| member.status != MemberStatus::Left) {
+        to.line(&Line::Node {
+            name: member.name.as_str(),
+            tags: &member.tags,
+            alive: member.status == MemberStatus::Alive,
+            leader: member.raft == RaftRole::Leader,
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 /// Writes notification rules, roles, tokens and expelled agents.

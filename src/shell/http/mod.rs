@@ -52,7 +52,6 @@ mod page;
 mod problems;
 mod query;
 mod restore;
-mod restore_file;
 mod restore_jobs;
 mod restore_settings;
 mod rules;

@@ -18,10 +18,10 @@ use tokio::time::timeout;
 
 use super::cluster::fetch_plugins;
 use super::error::{ApiError, refused};
-use super::restore_file::{File, Reader};
 use super::restore_jobs::{Jobs, Rejected, SavedJob};
 use super::restore_settings::{Scene, SetAgain, Setting, read_setting, set_all};
 use super::{Api, Asked, Backend, DRAIN_LEN_MAX};
+use crate::codec::backup::{File, ReadError, Reader};
 use crate::dispatch::explain::next_after;
 use crate::executors::plugins::Plugins;
 use crate::jobs::access::Rank;
@@ -203,7 +203,10 @@ async fn read_file(
             break;
         }
     }
-    wrong.map_or_else(|| reader.finish(), Err)
+    wrong.map_or_else(|| reader.finish(), Err).map_err(|error| match error {
+        ReadError::TooLarge(len) => ApiError::TooLarge(len),
+        ReadError::Invalid(text) => ApiError::Payload(text),
+    })
 }
 
 fn read_list(text: &[u8], plugins: &Plugins) -> Result<Jobs, ApiError> {

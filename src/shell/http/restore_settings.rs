@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use chrono::DateTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,18 +16,15 @@ use super::error::ApiError;
 use super::notifications::{self, NotifyBody};
 use super::{Asked, Backend};
 use crate::executors::secret_refs::is_name;
-use crate::id::{JobName, NodeName};
+use crate::id::NodeName;
 use crate::jobs::access::{AccessChange, Rank, Role, Token};
-use crate::jobs::calendars::{Calendar, Days};
-use crate::jobs::json::parse_misfire;
-use crate::jobs::pause_scope::{PauseEnd, Scope};
 use crate::jobs::secrets::Secret;
 use crate::node::request::{RequestError, Write};
 use crate::shell::trust::Vault;
 use crate::state::State;
 use crate::state::command::ClusterRule;
 use crate::state::command_result::Applied;
-use crate::time::Wall;
+use crate::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
 
 /// A setting that was not restored and has to be set by hand.
 #[derive(Debug, JsonSchema, PartialEq, Serialize)]
@@ -184,53 +180,6 @@ fn why_not(scene: &Scene<'_>, write: &Write) -> Option<String> {
         return None;
     };
     Some(reason.to_owned())
-}
-
-fn text(value: &Value, field: &str) -> Option<String> {
-    value[field].as_str().map(str::to_owned)
-}
-
-fn texts(value: &Value, field: &str) -> Option<Vec<String>> {
-    let items = value[field].as_array().into_iter().flatten();
-    items.map(|item| item.as_str().map(str::to_owned)).collect()
-}
-
-fn time(value: &Value, field: &str) -> Option<Wall> {
-    let time = DateTime::parse_from_rfc3339(value[field].as_str()?).ok()?;
-    Some(Wall::from_utc(&time))
-}
-
-fn misfire(value: &Value) -> Option<ClusterRule> {
-    parse_misfire(value.to_string().as_bytes()).ok().map(ClusterRule::Misfire)
-}
-
-fn calendar(value: &Value) -> Option<ClusterRule> {
-    let days = texts(value, "days")?;
-    let days = days.iter().map(|day| day.parse::<Days>().ok()).collect::<Option<Vec<Days>>>()?;
-    Some(ClusterRule::Calendar {
-        name: text(value, "name")?,
-        days: Some(Arc::new(Calendar { days })),
-    })
-}
-
-fn limit(value: &Value) -> Option<ClusterRule> {
-    let max = u32::try_from(value["max"].as_u64()?).ok()?;
-    Some(ClusterRule::Limit { label: text(value, "label")?, max: Some(max) })
-}
-
-fn pause(value: &Value) -> Option<ClusterRule> {
-    let scope = match (text(value, "job"), text(value, "label")) {
-        (Some(job), _) => Scope::Job(JobName::new(&job).ok()?),
-        (None, Some(label)) => Scope::Label(label),
-        (None, None) => Scope::Cluster,
-    };
-    let (reason, allows_edits) =
-        (text(value, "reason").unwrap_or_default(), value["edits"] == true);
-    if value["until"].is_null() {
-        return Some(ClusterRule::Pause { scope, reason, allows_edits });
-    }
-    let end = PauseEnd::At(time(value, "until")?);
-    Some(ClusterRule::PauseUntil { scope, reason, allows_edits, end })
 }
 
 fn secret(value: &Value) -> Option<ClusterRule> {

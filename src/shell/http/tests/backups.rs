@@ -54,6 +54,7 @@ async fn a_backup_makes_another_cluster_what_this_one_was() {
     let backup = old.get("/v1/backup?history").await;
     assert_eq!(backup.header("content-type"), "application/x-ndjson");
     assert_eq!(backup.text.matches("{\"execution\":").count(), 1);
+    assert_eq!(lines_of(&backup.text, "node").len(), 1);
 
     let dry = new.restore("dry_run", &backup.text).await.json();
     let told = |name: &str, result: &str| json!({ "job": name, "result": result });

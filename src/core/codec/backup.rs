@@ -1,26 +1,77 @@
-//! [`Reader`]: reads a file to restore while it arrives.
+//! [`Reader`]: reads a backup, or another file to restore, while it arrives.
 //!
-//! In a [backup](super::backup), the lines of the history are checked and counted but not kept, so
+//! In a backup, the lines of the history are checked and counted but not kept, so
 //! that memory use does not grow with them.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::backup::{End, FORMAT, Header};
-use super::error::ApiError;
-use crate::shell::text_encoding;
+use super::text_encoding;
+
+/// The version of the format. A greater one is rejected when a backup is restored.
+pub const FORMAT: u32 = 1;
 
 /// Maximum number of bytes kept of a file, which is enough for about a million jobs.
 const KEPT_LEN_MAX: usize = 1 << 30;
 
-/// The start of the lines with the history.
-const EXECUTION: &[u8] = b"{\"execution\":";
+/// The start of a line with an execution.
+pub const EXECUTION: &[u8] = b"{\"execution\":";
+
+/// The start of a line with an entry of the audit log.
 const CHANGE: &[u8] = b"{\"change\":";
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// The first line of a backup.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct Header {
+    /// The version of the format.
+    pub cronclave_backup: u32,
+    /// The version of the program.
+    #[serde(default)]
+    pub version: String,
+    /// The id of the cluster.
+    #[serde(default)]
+    pub cluster: String,
+    /// The index of the last log entry that the backup includes.
+    #[serde(default)]
+    pub index: u64,
+    /// The cluster's clock at that entry.
+    #[serde(default)]
+    pub taken_at: String,
+    /// The parts that are known to be missing at the start. Version 0.3.0 does not write this
+    /// field.
+    #[serde(default)]
+    pub missing: Option<Vec<String>>,
+}
+
+/// The last line of a backup.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct End {
+    /// Number of lines before this one.
+    pub lines: u64,
+    /// Checksum of the lines before this one, in hexadecimal.
+    pub crc32c: String,
+    /// All missing parts.
+    #[serde(default)]
+    pub missing: Vec<String>,
+}
+
+/// The reason why a file cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// The file has more than this number of bytes, not counting its history.
+    #[error("the file is longer than {0} bytes, not counting its history")]
+    TooLarge(usize),
+    /// The file is damaged, truncated or in a newer format. The text says which.
+    #[error("{0}")]
+    Invalid(String),
+}
+
 /// The type of a file.
 #[derive(Debug)]
-pub(super) enum File {
+pub enum File {
+    /// A backup.
     Backup(Backup),
     /// Any other text.
     Text(Vec<u8>),
@@ -28,21 +79,22 @@ pub(super) enum File {
 
 /// A complete backup.
 #[derive(Debug, Default)]
-pub(super) struct Backup {
-    pub(super) header: Header,
+pub struct Backup {
+    /// The first line.
+    pub header: Header,
     /// The lines between the first and the last, each with its key, without the history.
-    pub(super) lines: Vec<(String, Value)>,
+    pub lines: Vec<(String, Value)>,
     /// Data that the backup does not contain, according to the file itself.
-    pub(super) missing: Vec<String>,
+    pub missing: Vec<String>,
     /// Number of executions in the backup.
-    pub(super) executions: u64,
+    pub executions: u64,
     /// Number of audit log entries in the backup.
-    pub(super) changes: u64,
+    pub changes: u64,
 }
 
 /// The state of a file that is being read.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub struct Reader {
     form: Form,
     /// Text that is not parsed yet: an incomplete line, or all of a file that is not a backup.
     text: Vec<u8>,
@@ -71,10 +123,10 @@ impl Reader {
     ///
     /// # Errors
     /// If the file is damaged, too long, or in a newer format. The message says which.
-    pub(super) fn take(&mut self, piece: &[u8]) -> Result<(), ApiError> {
+    pub fn take(&mut self, piece: &[u8]) -> Result<(), ReadError> {
         self.text.extend_from_slice(piece);
         if self.text.len() + self.kept_len > KEPT_LEN_MAX {
-            return Err(ApiError::TooLarge(KEPT_LEN_MAX));
+            return Err(ReadError::TooLarge(KEPT_LEN_MAX));
         }
         if self.form == Form::Text || !piece.contains(&b'\n') {
             return Ok(());
@@ -83,7 +135,7 @@ impl Reader {
             self.form = if is_backup(&self.text) { Form::Backup } else { Form::Text };
         }
         if self.form == Form::Backup {
-            self.read_lines().map_err(ApiError::Payload)
+            self.read_lines().map_err(ReadError::Invalid)
         } else {
             Ok(())
         }
@@ -93,7 +145,7 @@ impl Reader {
     ///
     /// # Errors
     /// If it is a backup that is damaged or truncated.
-    pub(super) fn finish(mut self) -> Result<File, ApiError> {
+    pub fn finish(mut self) -> Result<File, ReadError> {
         if self.form != Form::Backup {
             // An editor may have saved a backup in another text format.
             let text = text_encoding::plain(&self.text).into_owned();
@@ -103,17 +155,17 @@ impl Reader {
             self.text = text;
         }
         self.text.push(b'\n');
-        self.read_lines().map_err(ApiError::Payload)?;
+        self.read_lines().map_err(ReadError::Invalid)?;
         match (self.is_whole, self.failure) {
             (true, _) => Ok(File::Backup(self.backup)),
             (false, Some(failure)) => {
                 let text =
                     format!("the backup is incomplete, because its server aborted it: {failure}");
-                Err(ApiError::Payload(text))
+                Err(ReadError::Invalid(text))
             }
             (false, None) => {
                 let text = "the backup is incomplete: the line \"end\" is missing";
-                Err(ApiError::Payload(text.to_owned()))
+                Err(ReadError::Invalid(text.to_owned()))
             }
         }
     }
