@@ -1,5 +1,5 @@
-# Two images of the same static binary: `docker build -t cronclave .` runs shell commands too, and
-# `docker build --target scratch -t cronclave:scratch .` has nothing but the binary, for servers and for
+# Two images of the same static binaries: `docker build -t cronclave .` runs shell commands too, and
+# `docker build --target scratch -t cronclave:scratch .` has nothing but these, for servers and for
 # jobs without a shell. The node is process 1, and reaps what jobs leave behind.
 #
 # With `--build-context files=target/static` both are made of binaries that are built already, for several
@@ -9,7 +9,7 @@ RUN apk add --no-cache build-base
 WORKDIR /src
 COPY . .
 ARG TARGETARCH
-RUN cargo build --locked --release --bin cronclave \
+RUN cargo build --locked --release --bin cronclave --bin cronclave-rehearse --features rehearse \
     && packaging/symbols.sh target/release/cronclave "/files/$TARGETARCH" \
     && cp /etc/ssl/certs/ca-certificates.crt /files/ \
     && mkdir /files/data
@@ -20,7 +20,7 @@ COPY --from=compile /files /
 FROM scratch AS scratch
 ARG TARGETARCH
 COPY --from=files /ca-certificates.crt /etc/ssl/certs/
-COPY --from=files /$TARGETARCH/cronclave /usr/bin/
+COPY --from=files /$TARGETARCH/cronclave /$TARGETARCH/cronclave-rehearse /usr/bin/
 COPY --from=files --chown=10001:10001 /data /data
 ENV CRONCLAVE_DATA_DIR=/data
 USER 10001:10001
@@ -32,7 +32,7 @@ CMD ["agent"]
 FROM debian:stable-slim AS debian
 ARG TARGETARCH
 COPY --from=files /ca-certificates.crt /etc/ssl/certs/
-COPY --from=files /$TARGETARCH/cronclave /usr/bin/
+COPY --from=files /$TARGETARCH/cronclave /$TARGETARCH/cronclave-rehearse /usr/bin/
 COPY --from=files --chown=10001:10001 /data /data
 ENV CRONCLAVE_DATA_DIR=/data
 USER 10001:10001

@@ -15,6 +15,7 @@
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
+#   make test-rehearsal              a rehearsal, compared with the same faults of real servers
 #   make alerts                      the alerts for Prometheus, tried with its own tool
 #   make api                         requests made from the API's description, to three servers
 #   make dist                        packages with a unit for systemd, in target/dist (needs cargo-deb)
@@ -105,6 +106,12 @@ transcripts: export CRONCLAVE_TRANSCRIPTS = write
 transcripts:
 	$(CARGO) test --locked --features sim --test transcripts
 
+# With the programs of `test`. It takes four minutes, so it is not a part of `ci`.
+.PHONY: test-rehearsal
+test-rehearsal:
+	$(CARGO) test --locked -q --features sim --no-run --test processes --test rehearsal
+	tests/rehearsal/reality.py
+
 alerts:
 	tests/alerts.sh
 
@@ -148,16 +155,16 @@ doc:
 	  $(CARGO) doc --locked --no-deps --document-private-items --lib --examples
 
 # What ships has neither madsim nor planted faults. Cargo unifies features over all packages of a
-# command, so the tree is that of `cargo build --bin cronclave`, which selects the simulator too. With
+# command, so the tree is that of the build in `dist`, which selects the simulator too. With
 # the simulator's features the same question has to find them, or it would find nothing at all.
 PLANTED = $(CARGO) tree --locked -e normal -i cronclave-core --depth 0 -f '{p} {f}'
 shipped:
-	@if $(CARGO) tree --locked -p cronclave -e normal --prefix none | grep -w madsim; then \
+	@if $(CARGO) tree --locked --features rehearse -e normal --prefix none | grep -w madsim; then \
 	  echo "shipped: the binary depends on madsim, which only sim/ may"; exit 1; \
 	else echo "shipped: no madsim in the binary"; fi
 	@$(PLANTED) --features sim | grep -q planted-faults || { \
 	  echo "shipped: the simulator has no planted faults, or cargo tree does not show them"; exit 1; }
-	@if $(PLANTED) | grep planted-faults; then \
+	@if $(PLANTED) --features rehearse | grep planted-faults; then \
 	  echo "shipped: the binary is built with planted faults, which only sim/ may have"; exit 1; \
 	else echo "shipped: no planted faults in the binary"; fi
 
@@ -175,8 +182,9 @@ corpus:
 	fuzz/run.py $(T) --minimize
 
 # What ships is stripped; its symbols are in an archive beside the packages.
+PROGRAMS = --bin cronclave --bin cronclave-rehearse --features rehearse
 dist:
-	$(CARGO) build --locked --release --bin cronclave
+	$(CARGO) build --locked --release $(PROGRAMS)
 	packaging/files.sh target/release/cronclave target/dist/files
 	packaging/symbols.sh target/release/cronclave target/dist/binary
 	$(CARGO) deb --locked --no-build --no-strip -o target/dist
@@ -190,7 +198,7 @@ dist-arm64: export OBJCOPY = aarch64-linux-gnu-objcopy
 dist-arm64:
 	$(CARGO) build --locked --release --bin cronclave
 	packaging/files.sh target/release/cronclave target/dist/files
-	$(CARGO) build --locked --release --bin cronclave --target aarch64-unknown-linux-gnu
+	$(CARGO) build --locked --release $(PROGRAMS) --target aarch64-unknown-linux-gnu
 	packaging/symbols.sh target/aarch64-unknown-linux-gnu/release/cronclave target/dist/binary
 	$(CARGO) deb --locked --no-build --no-strip --target aarch64-unknown-linux-gnu -o target/dist
 

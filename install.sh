@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the program `cronclave` from a release, after a look at its checksum:
+# Installs `cronclave` and `cronclave-rehearse` from a release, after a look at its checksum:
 #
 #   curl -fsSL https://github.com/cronclave/cronclave/releases/latest/download/install.sh | sh
 #
@@ -66,8 +66,10 @@ main() {
 
     mkdir -p "$dir" || fail "cannot create $dir: choose another one with --dir"
     # A rename replaces the program even while it runs.
-    { cp "$work/$name/cronclave" "$dir/.cronclave.new" && chmod 755 "$dir/.cronclave.new" &&
-        mv "$dir/.cronclave.new" "$dir/cronclave"; } || fail "cannot write to $dir: choose another one with --dir"
+    for program in cronclave-rehearse cronclave; do
+        { cp "$work/$name/$program" "$dir/.$program.new" && chmod 755 "$dir/.$program.new" &&
+            mv "$dir/.$program.new" "$dir/$program"; } || fail "cannot write to $dir: choose another one with --dir"
+    done
     echo "installed $("$dir/cronclave" --version | head -n 1) as $dir/cronclave"
     case :${PATH:-}: in
         *:"$dir":*) ;;

@@ -17,7 +17,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 name=cronclave-$arch-linux
 mkdir -p "$work/$name/completions"
-install -m 755 "$split/cronclave" "$work/$name/"
+install -m 755 "$split/cronclave" "$split/cronclave-rehearse" "$work/$name/"
 install -m 644 "$here/../LICENSE" "$here/../CHANGELOG.md" "$here/cronclave.yml" "$here/cronclave.service" \
     "$work/$name/"
 cp -r "$files/man" "$work/$name/"

@@ -20,6 +20,7 @@ Dkron's configuration and answers Dkron's REST API.
 
 %install
 install -Dm 755 %{binary} %{buildroot}/usr/bin/cronclave
+install -Dm 755 %{rehearse} %{buildroot}/usr/bin/cronclave-rehearse
 install -Dm 640 %{source}/cronclave.yml %{buildroot}/etc/cronclave/cronclave.yml
 install -Dm 644 %{source}/cronclave.service %{buildroot}/usr/lib/systemd/system/cronclave.service
 install -Dm 644 %{source}/root.conf %{buildroot}/usr/share/doc/cronclave/root.conf
@@ -53,6 +54,7 @@ fi
 
 %files
 /usr/bin/cronclave
+/usr/bin/cronclave-rehearse
 %dir %attr(750, root, cronclave) /etc/cronclave
 %config(noreplace) %attr(640, root, cronclave) /etc/cronclave/cronclave.yml
 /usr/lib/systemd/system/cronclave.service

@@ -17,7 +17,7 @@ class Cronclave < Formula
   end
 
   def install
-    bin.install "cronclave"
+    bin.install "cronclave", "cronclave-rehearse"
     man1.install Dir["man/*"]
     bash_completion.install "completions/bash" => "cronclave"
     zsh_completion.install "completions/zsh" => "_cronclave"

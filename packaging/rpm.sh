@@ -1,6 +1,6 @@
 #!/bin/sh
-# Packs BINARY, and what packaging/files.sh has written to DIR/files, as an rpm in DIR. The same source gives
-# the same package. `packaging/rpm.sh BINARY DIR`.
+# Packs BINARY, BINARY-rehearse, and what packaging/files.sh has written to DIR/files, as an rpm in DIR. The same
+# source gives the same package. `packaging/rpm.sh BINARY DIR`.
 set -eu
 source=$(cd "$(dirname "$0")" && pwd)
 binary=$(realpath "$1") dir=$(realpath "$2")
@@ -13,7 +13,8 @@ SOURCE_DATE_EPOCH=$(git -C "$source" log -1 --format=%ct)
 export SOURCE_DATE_EPOCH
 strip -o "$dir/cronclave" "$binary"
 rpmbuild -bb --quiet --define "_topdir $dir/rpm" --define "_rpmdir $dir" --define "of $version" \
-    --define "binary $dir/cronclave" --define "source $source" --define "made $dir/files" \
+    --define "binary $dir/cronclave" --define "rehearse $binary-rehearse" \
+    --define "source $source" --define "made $dir/files" \
     --define "day $(LC_ALL=C date -u -d "@$SOURCE_DATE_EPOCH" '+%a %b %d %Y')" \
     --define "_buildhost localhost" --define "use_source_date_epoch_as_buildtime 1" \
     --define "clamp_mtime_to_source_date_epoch 1" "$source/cronclave.spec"

@@ -73,6 +73,9 @@ refuses() {
 install || failed "the newest version was not installed"
 "$bin" --version | grep -qF "$version" || failed "what was installed does not start"
 [ "$(stat -c %a "$bin")" = 755 ] || failed "the program has wrong rights"
+"$bin" rehearse sim/scenarios/shop.jsonl --hours 0.1 | grep -q "^7 jobs" || failed "the rehearsal does not start"
+rm "$bin-rehearse"
+PATH=$work/bin "$bin" rehearse --help 2>&1 | grep -q "nor in PATH" || failed "a missing rehearsal is not named"
 install --version "v$version" || failed "a version was not installed by its number"
 refuses "v9.9.9/SHA256SUMS" --version 9.9.9
 refuses "unknown option --verison" --verison 1

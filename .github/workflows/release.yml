@@ -52,7 +52,9 @@ jobs:
       - uses: actions/upload-artifact@v7
         with:
           name: binary-${{ matrix.arch }}
-          path: target/static/${{ matrix.arch }}/cronclave
+          path: |
+            target/static/${{ matrix.arch }}/cronclave
+            target/static/${{ matrix.arch }}/cronclave-rehearse
           if-no-files-found: error
 
   # Packages use the C library of the system, which knows users and names from directories. That of Debian 12 makes
@@ -103,7 +105,7 @@ jobs:
           mkdir -p target/static/data
           cp /etc/ssl/certs/ca-certificates.crt target/static/
           for arch in amd64 arm64; do
-            install -D "target/binaries/binary-$arch/cronclave" "target/static/$arch/cronclave"
+            install -D -t "target/static/$arch" "target/binaries/binary-$arch"/cronclave*
           done
       - name: Log in to the registry
         if: env.PUSH == 'true'

@@ -74,6 +74,16 @@ impl Heap {
         self.todo = todo;
     }
 
+    /// Returns the time of the next event, and all future events in no particular order.
+    pub(crate) fn pending(
+        &mut self,
+        sim: &mut Sim,
+    ) -> (Option<Mono>, impl Iterator<Item = (Mono, &Event)> + use<'_>) {
+        self.take(sim);
+        let next = self.heap.peek().map(|Reverse(due)| due.at);
+        (next, self.heap.iter().map(|Reverse(due)| (due.at, &due.event)))
+    }
+
     fn push(&mut self, at: Mono, event: Event) {
         self.number += 1;
         self.heap.push(Reverse(Due { at, number: self.number, event }));

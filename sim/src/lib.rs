@@ -17,6 +17,7 @@
 //! | `both` | runs a plan in both worlds, which have to agree |
 //! | [`check`] | the checkers, and the reference model of jobs and runs |
 //! | [`recording`] | shows a recorded run of real processes to the checkers |
+//! | [`rehearsal`] | simulates the jobs and nodes of a backup |
 //! | `campaign` | the totals of many runs, and whether they prove anything |
 //! | `shrink` | makes a failing plan smaller |
 //! | [`story`] | the log of a run, as text and as a page |
@@ -47,6 +48,7 @@ pub mod mutants;
 pub mod plan;
 mod random;
 pub mod recording;
+pub mod rehearsal;
 pub mod run;
 #[cfg(all(feature = "sim", madsim))]
 pub mod shrink;

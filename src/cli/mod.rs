@@ -37,6 +37,7 @@
 //! | `manual` | `completions`, `man` |
 //! | `notify` | `notify`: notification rules |
 //! | `raft` | `raft`: voters, leader, recovery without a quorum |
+//! | `rehearse` | `rehearse`: starts the program `cronclave-rehearse` |
 //! | `schema` | `schema`: JSON Schemas of job files and of settings |
 //! | `secret` | `secret`: secrets that jobs use |
 //! | `timezone` | `timezone`: the default time zone of the cluster |
@@ -86,6 +87,7 @@ mod manual;
 mod notify;
 mod print_config;
 mod raft;
+mod rehearse;
 mod schema;
 mod secret;
 mod setting_keys;
@@ -146,6 +148,9 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::Asking,
     },
+    /// Simulate what happens to the jobs of a backup when nodes fail
+    #[command(disable_help_flag = true)]
+    Rehearse(rehearse::RehearseArgs),
     /// Import jobs from Dkron, a crontab, systemd timers or Kubernetes
     Import {
         #[command(subcommand)]
@@ -270,6 +275,7 @@ pub fn run(
         Command::Job { command, asking } => job::run(&command, &asking),
         Command::Backup { args, asking } => backup::backup(&args, &asking),
         Command::Restore { args, asking } => backup::restore(&args, &asking),
+        Command::Rehearse(args) => Err(rehearse::start(&args)),
         Command::Import { command, asking } => import::run(&command, &asking),
         Command::Status { check, asking } => cluster::status(check, &asking),
         Command::Members { asking } => cluster::members(&asking),

@@ -67,6 +67,12 @@ impl Clock {
         self.ahead = self.ahead.saturating_add(by);
     }
 
+    /// Moves the wall clock, and the time to which it is corrected, by `by` microseconds.
+    pub(crate) fn shift(&mut self, by: i64) {
+        self.jump(by);
+        self.skew = self.skew.saturating_add(by);
+    }
+
     /// Makes both clocks run fast by this many parts in a million.
     pub(crate) fn set_drift(&mut self, at: Mono, ppm: i32) {
         self.shown = self.mono(at);

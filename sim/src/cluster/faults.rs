@@ -10,7 +10,7 @@ use cronclave::node::request::Request;
 
 use super::clients::Requester;
 use super::log_events::last_entry;
-use super::machine::{host_name, kept};
+use super::machine::kept;
 use super::running_node::AfterStop;
 use super::{Control, Event, NewIdentity, Sim};
 use crate::check::coverage::Situation;
@@ -453,7 +453,7 @@ impl Sim {
             other != host && self.options.is_server(other) && self.machines[other].host.is_some()
         };
         if let Some(via) = (0..self.machines.len()).find(runs) {
-            let member = host_name(host);
+            let member = self.machines[host].config.name.to_string();
             self.ask(Requester::Nobody, via, |_, _| Request::Remove { member, is_forced: false });
         }
     }
@@ -462,7 +462,7 @@ impl Sim {
         let runs =
             |&other: &usize| self.options.is_server(other) && self.machines[other].host.is_some();
         if let Some(via) = (0..self.machines.len()).find(runs) {
-            let to = Some(host_name(host));
+            let to = Some(self.machines[host].config.name.to_string());
             self.ask(Requester::Nobody, via, |_, _| Request::HandOver { to });
         }
     }

@@ -21,6 +21,7 @@
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
 //! | `situations` | situations that only the simulated cluster can see |
+//! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
 //! | `ending` | the end of a run |
 
 mod admin;
@@ -43,6 +44,7 @@ mod observers;
 mod probes;
 mod random_jobs;
 mod random_rules;
+pub(crate) mod rehearsed;
 mod running_node;
 pub(crate) mod sessions;
 mod situations;
@@ -53,7 +55,7 @@ use std::time::Duration;
 use cronclave::codec::snapshot::History;
 use cronclave::consensus::{SnapshotTask, TaskId};
 use cronclave::id::{ClusterId, ExecutionId, NodeId};
-use cronclave::node::io::Input;
+use cronclave::node::io::{Input, Output};
 use cronclave::time::Mono;
 
 use self::bulk_jobs::BulkJobs;
@@ -301,6 +303,8 @@ pub(crate) struct Sim {
     traced: Option<Trace>,
     /// Whether the checkers get observations.
     pub(crate) is_watched: bool,
+    /// In a rehearsal, the outputs that it carries out itself, each with its machine.
+    diverted: Option<Vec<(usize, Output)>>,
     serial: u64,
     /// Ids that nodes had, and the machines on which they ran, oldest first.
     ids: Vec<(NodeId, usize)>,
@@ -320,13 +324,20 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
 impl Sim {
     pub(crate) fn new(plan: &Plan, look: Look) -> Self {
+        let mut sim = Self::switched_off(plan, look);
+        sim.begin();
+        sim
+    }
+
+    /// Returns the machines of a plan, on which nothing runs yet.
+    fn switched_off(plan: &Plan, look: Look) -> Self {
         let Look { detail, traced, watched } = look;
         let options = plan.options.clone();
         let count = options.machines();
         let mut draws = Streams::new(options.seed);
         let machines =
             (0..count).map(|host| Machine::new(&options, host, &mut draws.boot)).collect();
-        let mut sim = Self {
+        Self {
             net: Net::new(&options),
             hung: vec![vec![false; count]; count],
             clients: Clients::new(&options),
@@ -358,6 +369,7 @@ impl Sim {
             detail,
             traced: traced.then(Trace::default),
             is_watched: watched,
+            diverted: None,
             serial: 0,
             ids: Vec::new(),
             events: 0,
@@ -369,9 +381,7 @@ impl Sim {
             is_settling: false,
             end_checks: ending::EndChecks::default(),
             is_over: false,
-        };
-        sim.begin();
-        sim
+        }
     }
 
     fn begin(&mut self) {

@@ -522,6 +522,7 @@ impl Sim {
     }
 
     fn perform(&mut self, index: usize, output: Output) {
+        let Some(output) = self.divert(index, output) else { return };
         let life = self.machines[index].life;
         match output {
             Output::Dial { dial, addr } => self.dial(index, dial, &addr),

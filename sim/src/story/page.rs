@@ -56,12 +56,24 @@ pub fn render(story: &Story) -> String {
     why::write(&mut page, story, &moments, &faults);
     page.push_str(TIMELINE);
     table(&mut page, story, &faults);
+    end(&mut page, story, &moments, &faults);
+    page
+}
+
+/// Ends another page, whose `main` element is open, with the timeline of a story. Its events have
+/// to be in order.
+pub(crate) fn end_with_timeline(page: &mut String, story: &Story) {
+    page.push_str(TIMELINE);
+    end(page, story, &story.moments.iter().collect::<Vec<_>>(), &faults(story));
+}
+
+/// Writes the data and the scripts of the timeline.
+fn end(page: &mut String, story: &Story, moments: &[&Moment], faults: &[Fault]) {
     page.push_str("</main>\n<script type=\"application/json\" id=\"story\">");
-    page.push_str(&pack(story, &moments, &faults));
+    page.push_str(&pack(story, moments, faults));
     page.push_str("</script>\n<script>\n(function () {\n\"use strict\";\n");
     page.extend(SCRIPTS);
     page.push_str("})();\n</script>\n</body>\n</html>\n");
-    page
 }
 
 fn put(page: &mut String, text: std::fmt::Arguments<'_>) {
@@ -70,7 +82,7 @@ fn put(page: &mut String, text: std::fmt::Arguments<'_>) {
 
 /// Escapes text for HTML elements and quoted attributes. Control characters are replaced, because
 /// HTML cannot express them.
-fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
@@ -87,7 +99,8 @@ fn escape(text: &str) -> String {
     escaped
 }
 
-fn head(page: &mut String, title: &str) {
+/// Begins a page, up to its `body`.
+pub(crate) fn head(page: &mut String, title: &str) {
     put(
         page,
         format_args!(
@@ -183,7 +196,7 @@ fn link(at: Mono) -> String {
 }
 
 /// Returns `1 fault`, `2 faults` and so on.
-fn count(number: usize, what: &str) -> String {
+pub(crate) fn count(number: usize, what: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {what}{plural}")
 }

@@ -111,6 +111,8 @@ enum Command {
         /// The directory of the recording.
         dir: PathBuf,
     },
+    /// Simulates what happens to the jobs of a backup when nodes fail.
+    Rehearse(Box<cronclave_sim::rehearsal::command::Arguments>),
     /// Prints the plan of a seed.
     Plan {
         /// The seed.
@@ -184,6 +186,7 @@ fn main() -> ExitCode {
             drop(write!(stdout(), "{}", cronclave_sim::plan::generate(seed)));
             0
         }
+        Command::Rehearse(arguments) => arguments.run(),
         Command::Hunt(hunt) => hunt.run(),
         Command::Shrink { what, world, seconds, mutant, out } => {
             one::shrink(&what, world.into(), seconds, mutant, out)

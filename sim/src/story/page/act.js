@@ -12,7 +12,7 @@ function cells(row, tag, list) {
 
 function showState() {
   const t = view.cursor;
-  $("state-title").textContent = "Machines at the cursor, " + seconds(t);
+  $("state-title").textContent = "Machines at the cursor, " + shownTime(t);
   const table = $("state");
   table.replaceChildren();
   const head = table.createTHead().insertRow();
@@ -81,7 +81,7 @@ function nearRow(i) {
   row.className = CLASS[D.k[i]] || "";
   const link = document.createElement("a");
   link.href = "#t=" + seconds(at[i]);
-  link.textContent = seconds(at[i]);
+  link.textContent = shownTime(at[i]);
   row.insertCell().append(link);
   cells(row, "td", [since(at[i] - view.cursor)]);
   cells(row, "th", [D.k[i] === "C" && D.h[i] < 0 ? "client" : name(D.h[i])]);
@@ -262,7 +262,7 @@ function tip(event) {
   }
   const box = $("tip");
   box.hidden = px < GUTTER;
-  box.textContent = [seconds(timeAt(px)) + " s", ...new Set(found)].join("\n");
+  box.textContent = [shownTime(timeAt(px), 6, " s"), ...new Set(found)].join("\n");
   const left = px + 14 + box.offsetWidth > width ? px - 14 - box.offsetWidth : px + 14;
   box.style.left = Math.max(0, left) + "px";
   box.style.top = py + 34 + 16 + "px";

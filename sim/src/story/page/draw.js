@@ -152,6 +152,8 @@ function paint() {
 
 function step(span) {
   const raw = span / Math.max(2, (width - GUTTER) / 110);
+  const round = [30, 60, 300, 900, 1800, 3600, 10800, 21600, 86400].find((s) => s * 1e6 >= raw);
+  if (BEGINS >= 0 && raw > 1e7 && round) return round * 1e6;
   const ten = Math.pow(10, Math.floor(Math.log10(raw)));
   return [1, 2, 5, 10].map((m) => m * ten).find((s) => s >= raw);
 }
@@ -168,7 +170,7 @@ function paintAxis() {
     ctx.lineTo(px, height);
     ctx.stroke();
     ctx.fillStyle = colours.soft;
-    ctx.fillText((t / 1e6).toFixed(digits) + " s", px + 4, 12);
+    ctx.fillText(shownTime(t, digits, " s"), px + 4, 12);
   }
 }
 
@@ -263,8 +265,8 @@ function paintTouched(f, host, side, row, x1, right) {
 }
 
 function faultText(f) {
-  const until = f.once ? "" : f.open ? ", never repaired" : " until " + seconds(f.to);
-  return "FAULT " + f.label + "\n" + seconds(f.from) + until
+  const until = f.once ? "" : f.open ? ", never repaired" : " until " + shownTime(f.to);
+  return "FAULT " + f.label + "\n" + shownTime(f.from) + until
     + (f.mended ? "\nrepaired by: " + f.mended : "");
 }
 
@@ -307,8 +309,8 @@ function paintLane(lane) {
 function paintSpan(lane, s, x1, x2) {
   const [y, h] = [lane.y + 3, 20];
   const w = x2 - x1;
-  hit(x1, x2, y, y + h, () => name(lane.host) + ": " + spanText(s) + "\n" + seconds(s.from)
-    + " to " + seconds(s.to) + ", " + since(s.to - s.from).slice(1));
+  hit(x1, x2, y, y + h, () => name(lane.host) + ": " + spanText(s) + "\n" + shownTime(s.from)
+    + " to " + shownTime(s.to) + ", " + since(s.to - s.from).slice(1));
   if (s.kind === "D") {
     ctx.fillStyle = colours.gone;
     ctx.fillRect(x1, y, w, h);
@@ -362,7 +364,7 @@ function plate(label, x1, x2, y) {
   ctx.fillText(shown, left, y);
 }
 
-const momentText = (i) => name(D.h[i]) + " at " + seconds(at[i]) + "\n" + say(i);
+const momentText = (i) => name(D.h[i]) + " at " + shownTime(at[i]) + "\n" + say(i);
 
 function spanText(s) {
   if (s.kind === "D") return "down: " + text(D.p[off[s.first]]);

@@ -89,6 +89,12 @@ const faults = D.f.map((f) => {
 const name = (host) => (host < 0 ? "all" : host < HOSTS ? D.hosts[host] : "#" + host);
 const text = (n) => D.texts[n];
 const seconds = (t) => (t / 1e6).toFixed(6);
+// A rehearsal shows times of day. It names the second of the day at which it begins.
+const BEGINS = Number(document.querySelector("main").dataset.begins) * 1e6;
+function shownTime(t, digits = 6, unit = "") {
+  if (Number.isNaN(BEGINS)) return (t / 1e6).toFixed(digits) + unit;
+  return new Date((BEGINS + t) / 1e3).toISOString().slice(11, digits ? 23 : 19);
+}
 const index = (n) => (n < 0 ? "-" : String(n));
 
 function since(us) {

@@ -1,0 +1,349 @@
+//! Finds the runs that did not go as scheduled, each with its cause: [`find`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cronclave::dispatch::timing::{self, Schedules};
+use cronclave::id::{ExecutionId, JobName};
+use cronclave::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave::jobs::job::Concurrency;
+use cronclave::jobs::late_times::Span;
+use cronclave::schedule::ClockChange;
+use cronclave::time::Wall;
+use serde::{Serialize, Serializer};
+
+use super::backup::{Backup, Job};
+use super::record::{NEVER, Periods, Record};
+use super::scenario::Scenario;
+
+/// What has happened to a run, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Kind {
+    Missed,
+    Lost,
+    /// At the end of the period it still waits for a node or a leader.
+    Blocked,
+    /// It starts or ends later than its job expects.
+    Overdue,
+    /// Its process was started again after it was lost.
+    Twice,
+    Skipped,
+    /// A later run has ended it.
+    Replaced,
+    /// It ran on fewer nodes than it would without faults.
+    Partial,
+    Late,
+    /// At the end of the period it still waits for a limit or an earlier run.
+    Queued,
+    /// It started while an earlier run of its job was running.
+    Overlap,
+    /// Its local time is skipped or repeated by a clock change.
+    Shifted,
+}
+
+impl Kind {
+    /// Returns whether a rehearsal fails because of such a run.
+    pub(super) fn is_serious(self) -> bool {
+        self <= Self::Overdue
+    }
+}
+
+/// The cause of an incident.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cause {
+    /// No node of the cluster has the tags of the job.
+    NoMatch,
+    /// All nodes of the job are unavailable.
+    AllNodes,
+    /// The node of this execution is unavailable.
+    Node(usize),
+    /// The same, and the retry is missed.
+    RetryWithoutNode(usize),
+    NoLeader,
+    Limit(String),
+    EarlierRun,
+    Parent,
+    /// The duration of the run itself.
+    Duration,
+    SkippedHour,
+    RepeatedHour,
+    Unknown,
+}
+
+/// A run that did not go as scheduled, or several consecutive ones that did not start.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Incident {
+    pub(super) job: JobName,
+    pub(super) kind: Kind,
+    #[serde(serialize_with = "as_text")]
+    pub(super) due: Wall,
+    #[serde(serialize_with = "as_text")]
+    pub(super) due_last: Wall,
+    pub(super) count: u64,
+    /// Seconds from the scheduled time to the start.
+    pub(super) lateness: Option<f64>,
+    /// The reason in the execution history.
+    pub(super) reason: String,
+    #[serde(skip)]
+    pub(super) cause: Cause,
+}
+
+/// Writes a time as in the API.
+pub(super) fn as_text<S: Serializer>(time: &Wall, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_str(time)
+}
+
+struct Finder<'a> {
+    backup: &'a Backup,
+    scenario: &'a Scenario,
+    record: &'a Record,
+    found: Vec<Incident>,
+}
+
+/// Returns the number of runs that have started, and all incidents by scheduled time.
+pub(super) fn find(
+    backup: &Backup,
+    scenario: &Scenario,
+    record: &Record,
+) -> (usize, Vec<Incident>) {
+    let mut runs: BTreeMap<ExecutionId, Vec<&Execution>> = BTreeMap::new();
+    for row in record.executions.values().filter(|row| row.due < scenario.to) {
+        runs.entry(row.group).or_default().push(row);
+    }
+    let mut finder = Finder { backup, scenario, record, found: Vec::new() };
+    let mut started: BTreeMap<&JobName, Vec<(Wall, Wall, &Execution)>> = BTreeMap::new();
+    for rows in runs.values() {
+        let processes = rows.iter().filter_map(|row| record.processes.get(&row.id));
+        let times =
+            processes.map(|it| (it.start, it.end)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        if let Some((start, end)) = times {
+            started.entry(&rows[0].job).or_default().push((start, end, rows[0]));
+            finder.check_start(rows, start);
+        }
+        finder.check_results(rows);
+    }
+    for (name, runs) in &mut started {
+        runs.sort_unstable_by_key(|(start, ..)| *start);
+        finder.check_sequence(&scenario.jobs[*name], runs);
+    }
+    finder.check_undecided();
+    finder.found.sort_by_key(|incident| incident.due);
+    (started.values().map(Vec::len).sum(), finder.found)
+}
+
+impl Finder<'_> {
+    fn add(&mut self, row: &Execution, kind: Kind, cause: Cause) {
+        let start = self.record.processes.get(&row.id).map(|process| process.start);
+        self.found.push(Incident {
+            job: row.job.clone(),
+            kind,
+            due: row.due,
+            due_last: row.span.map_or(row.due, |span| span.last),
+            count: row.span.map_or(1, |span| span.count),
+            lateness: start.map(|start| start.saturating_since(row.due).as_secs_f64()),
+            reason: row.reason.clone(),
+            cause,
+        });
+    }
+
+    fn host_of(&self, row: &Execution) -> Option<usize> {
+        let name = &row.node.as_ref()?.name;
+        self.backup.nodes.iter().position(|node| node.name == *name)
+    }
+
+    fn is_down(&self, host: usize, from: Wall, to: Wall) -> bool {
+        self.record.outages[host].during(from, to).next().is_some()
+    }
+
+    /// Returns why a run of `job` that was due at `due` had not started by `until`.
+    fn cause(&self, job: &Job, due: Wall, until: Wall, host: Option<usize>) -> Cause {
+        let total = |periods: &Periods| periods.lengths(due, until).sum::<Duration>();
+        // An election of some milliseconds does not explain a long delay.
+        let matters = |periods: &Periods| total(periods) * 10 > until.saturating_since(due);
+        let mut limits = self.record.limits.iter();
+        if job.hosts.is_empty() {
+            Cause::NoMatch
+        } else if matters(&self.record.leaderless) {
+            Cause::NoLeader
+        } else if job
+            .hosts
+            .iter()
+            .all(|&host| self.is_down(host, due, due) || matters(&self.record.outages[host]))
+        {
+            Cause::AllNodes
+        } else if let Some(host) = host.filter(|&host| self.is_down(host, due, until)) {
+            Cause::Node(host)
+        } else if let Some((label, _)) =
+            limits.find(|(label, full)| job.spec.has_label(label) && matters(full))
+        {
+            Cause::Limit(label.clone())
+        } else if self.record.leaderless.during(due, due).next().is_some() {
+            Cause::NoLeader
+        } else if job.spec.concurrency != Concurrency::Allow {
+            Cause::EarlierRun
+        } else {
+            Cause::Unknown
+        }
+    }
+
+    /// Returns why an execution did not start on time.
+    fn delay(&self, row: &Execution) -> Cause {
+        let start = self.record.processes.get(&row.id).map(|process| process.start);
+        let until = start.or(row.finished_at).unwrap_or(self.scenario.to);
+        let before = row.course.after.filter(|_| row.attempt > 1);
+        let before = before.and_then(|id| self.host_of(self.record.executions.get(&id)?));
+        self.cause(
+            &self.scenario.jobs[&row.job],
+            row.due,
+            until,
+            before.or_else(|| self.host_of(row)),
+        )
+    }
+
+    /// Checks when and where a run has started. Its first process started at `start`.
+    fn check_start(&mut self, rows: &[&Execution], start: Wall) {
+        let started =
+            rows.iter().filter_map(|row| Some((self.record.processes.get(&row.id)?.start, *row)));
+        let firsts = started.filter(|(at, row)| row.attempt == 1 || *at == start);
+        if let Some((at, row)) = firsts.max_by_key(|(at, _)| *at)
+            && at > row.due + self.scenario.late_after
+        {
+            self.add(row, Kind::Late, self.delay(row));
+        }
+        let job = &self.scenario.jobs[&rows[0].job];
+        let counts = job.spec.tags.iter().filter_map(|(_, it)| it.split_once(':')?.1.parse().ok());
+        let wanted = counts.fold(job.hosts.len(), usize::min);
+        let is_out = |host: &&usize| {
+            self.backup.nodes[**host].alive && self.is_down(**host, rows[0].due, start)
+        };
+        if rows.iter().filter(|row| row.attempt == 1).count() < wanted
+            && let Some(&host) = job.hosts.iter().find(is_out)
+        {
+            self.add(rows[0], Kind::Partial, Cause::Node(host));
+        }
+    }
+
+    /// Checks how the executions of a run have ended. Each kind counts once for a run.
+    fn check_results(&mut self, rows: &[&Execution]) {
+        let mut kinds = BTreeMap::new();
+        for &row in rows {
+            if let Some((kind, cause)) = self.result(row) {
+                kinds.entry(kind).or_insert((row, cause));
+            }
+            let Some(process) = self.record.processes.get(&row.id) else { continue };
+            if row.course.marks.is_late || row.course.marks.is_overdue {
+                let is_late = process.start > row.due + self.scenario.late_after;
+                let cause = if is_late { self.delay(row) } else { Cause::Duration };
+                kinds.entry(Kind::Overdue).or_insert((row, cause));
+            }
+            let lost = row.course.recovery.as_ref().filter(|it| it.first != row.id);
+            if let Some(first) = lost.and_then(|it| self.record.processes.get(&it.first)) {
+                kinds.entry(Kind::Twice).or_insert((row, Cause::Node(first.host)));
+            }
+        }
+        if let Some((_, cause)) = kinds.get_mut(&Kind::Lost)
+            && let Cause::Node(host) = *cause
+            && rows.iter().any(|row| row.outcome == Outcome::Missed)
+        {
+            *cause = Cause::RetryWithoutNode(host);
+        }
+        kinds.into_iter().for_each(|(kind, (row, cause))| self.add(row, kind, cause));
+    }
+
+    fn result(&self, row: &Execution) -> Option<(Kind, Cause)> {
+        let (job, end) = (&self.scenario.jobs[&row.job], self.scenario.to);
+        let node = || self.host_of(row).map_or(Cause::Unknown, Cause::Node);
+        match row.outcome {
+            Outcome::Lost => Some((Kind::Lost, node())),
+            // The period ends before the leader has given up the node.
+            Outcome::Running | Outcome::Claimed if self.record.unreported.contains(&row.id) => {
+                Some((Kind::Lost, node()))
+            }
+            Outcome::Succeeded | Outcome::Failed | Outcome::Running => None,
+            // The first attempt of the run has been reported, or has failed by itself.
+            Outcome::Missed
+            | Outcome::Cancelled
+            | Outcome::Skipped
+            | Outcome::Waiting
+            | Outcome::Claimed
+                if row.attempt > 1 =>
+            {
+                None
+            }
+            Outcome::Missed => Some((Kind::Missed, self.delay(row))),
+            Outcome::Cancelled => Some((Kind::Replaced, Cause::EarlierRun)),
+            Outcome::Skipped if row.reason.contains(" paused at ") => None,
+            Outcome::Skipped if row.reason.starts_with("concurrency forbid: execution") => {
+                Some((Kind::Skipped, Cause::EarlierRun))
+            }
+            Outcome::Skipped if row.trigger == Trigger::Parent => {
+                let has_failed = row.reason.ends_with("runs on success") && !job.spec.disabled;
+                has_failed.then_some((Kind::Skipped, Cause::Parent))
+            }
+            Outcome::Skipped => Some((Kind::Skipped, self.delay(row))),
+            Outcome::Waiting | Outcome::Claimed => {
+                let waits = end > row.due + self.scenario.late_after
+                    && !self.record.processes.contains_key(&row.id);
+                waits.then(|| (self.waiting(job, self.host_of(row)), self.delay(row)))
+            }
+        }
+    }
+
+    /// Returns the kind of a run that waits at the end, for `host` if it has one.
+    fn waiting(&self, job: &Job, host: Option<usize>) -> Kind {
+        let lasts = |periods: &Periods| periods.0.last().is_some_and(|last| last.end == NEVER);
+        let is_down = |host: usize| lasts(&self.record.outages[host]);
+        let has_no_node = host.is_some_and(is_down) || job.hosts.iter().copied().all(is_down);
+        if has_no_node || lasts(&self.record.leaderless) { Kind::Blocked } else { Kind::Queued }
+    }
+
+    /// Checks the runs of one job, each with its start and end, for overlaps and clock changes.
+    fn check_sequence(&mut self, job: &Job, runs: &[(Wall, Wall, &Execution)]) {
+        let schedule = timing::parse(&job.spec, self.backup.zone.name()).ok();
+        let schedule = schedule.filter(|_| !job.spec.is_child());
+        let (mut busy_until, mut repeated) = (Wall::EPOCH, Vec::new());
+        for &(start, end, row) in runs {
+            if start < busy_until {
+                self.add(row, Kind::Overlap, Cause::EarlierRun);
+            }
+            busy_until = busy_until.max(end);
+            let before = row.due - Duration::from_micros(1);
+            let due =
+                schedule.as_ref().and_then(|it| it.upcoming(before, job.anchor, row.due, 1).pop());
+            match due.and_then(|due| due.change) {
+                Some(ClockChange::Skipped { .. }) => {
+                    self.add(row, Kind::Shifted, Cause::SkippedHour)
+                }
+                Some(ClockChange::First) => repeated.push(row),
+                // A job that runs in both hours keeps its rhythm.
+                Some(ClockChange::Second) => repeated.clear(),
+                None => {}
+            }
+        }
+        repeated.into_iter().for_each(|row| self.add(row, Kind::Shifted, Cause::RepeatedHour));
+    }
+
+    /// Adds the scheduled times about which no leader has decided by the end.
+    fn check_undecided(&mut self) {
+        let (state, end) = (&self.record.state, self.scenario.to);
+        let (mut schedules, until) = (Schedules::default(), end - self.scenario.late_after);
+        for stored in state.jobs().filter(|job| state.pauses().of(&job.spec).is_none()) {
+            let job = &self.scenario.jobs[&stored.spec.name];
+            let next = stored.next.filter(|next| *next < until && *next > stored.cursor);
+            let unclaimed = next.map(|next| schedules.span(state, stored, next, until).0);
+            for Span { first, last, count } in stored.late.spans.iter().copied().chain(unclaimed) {
+                self.found.push(Incident {
+                    job: job.spec.name.clone(),
+                    kind: self.waiting(job, None),
+                    due: first,
+                    due_last: last,
+                    count,
+                    lateness: None,
+                    reason: stored.late.reason.clone(),
+                    cause: self.cause(job, first, end, None),
+                });
+            }
+        }
+    }
+}
