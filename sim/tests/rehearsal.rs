@@ -243,5 +243,7 @@ fn the_example_in_the_docs_has_these_findings() {
     let docs = include_str!("../../docs/rehearsal.md").lines();
     let findings: Vec<&str> = docs.filter(|line| line.starts_with("  ! ")).collect();
     assert_eq!(findings.len(), 2);
+    // Without faults, its three jobs take 45, 40 and 15 minutes.
+    says(&report, "The limit of heavy is reached for 1h40m");
     findings.iter().for_each(|line| says(&report, line));
 }

@@ -133,8 +133,10 @@ impl Case<'_> {
             Cause::EarlierRun => "an earlier run has not ended",
             Cause::Parent => "a parent job does not succeed",
             Cause::Duration => &format!("a run takes {}", length(self.job.duration)),
-            Cause::SkippedHour => "its local time does not exist: it runs when the clocks change",
-            Cause::RepeatedHour => "its local time occurs twice: it runs only the first time",
+            Cause::SkippedHour => {
+                "the local time does not exist: the job runs when the clocks change"
+            }
+            Cause::RepeatedHour => "the local time occurs twice: the job runs the first time",
             Cause::Unknown if self.all[0].reason.is_empty() => "",
             Cause::Unknown => return format!(" ({})", self.all[0].reason),
         };

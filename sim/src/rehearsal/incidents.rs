@@ -58,7 +58,7 @@ pub(super) enum Cause {
     AllNodes,
     /// The node of this execution is unavailable.
     Node(usize),
-    /// The same, and the retry is missed.
+    /// The same, and the retry has found no node.
     RetryWithoutNode(usize),
     NoLeader,
     Limit(String),
@@ -244,7 +244,7 @@ impl Finder<'_> {
         }
         if let Some((_, cause)) = kinds.get_mut(&Kind::Lost)
             && let Cause::Node(host) = *cause
-            && rows.iter().any(|row| row.outcome == Outcome::Missed)
+            && rows.iter().any(|row| row.outcome == Outcome::Failed && row.node.is_none())
         {
             *cause = Cause::RetryWithoutNode(host);
         }

@@ -43,6 +43,7 @@ impl Run<'_> {
         self.record.processes.insert(execution, Process { job: spec.job, host, start, end });
         self.cluster.give(host, Input::RunStarted { execution, at: start });
         self.at(end, Task::ProcessEnds(execution));
+        self.observe_limits();
     }
 
     pub(super) fn kill(&mut self, execution: ExecutionId, reason: String) {
