@@ -51,6 +51,8 @@ scenarios! {
     doubt_of_one_rotten_end_of_three,
     doubt_without_quorum,
     five_voters_founded_by_three,
+    folder_of_200_jobs,
+    folder_through_outages,
     full_agent,
     full_follower_and_dead_leader,
     full_leader_of_five,

@@ -156,8 +156,8 @@ pub(crate) fn audit(args: &AuditArgs, asking: &Asking) -> Result<(), ExitError> 
     query.extend(args.by.as_deref().map(|by| ("by", by)));
     let deeds = asking.get(&["v1", "audit"], &query)?;
     asking.show(&deeds, || {
-        let fields = ["at", "by", "from", "act", "job", "note"];
-        table(&["TIME", "TOKEN", "FROM", "ACT", "JOB", "NOTE"], rows(&deeds, &fields))
+        let fields = ["at", "by", "from", "act", "job", "note", "id"];
+        table(&["TIME", "TOKEN", "FROM", "ACT", "JOB", "NOTE", "ID"], rows(&deeds, &fields))
     });
     Ok(())
 }

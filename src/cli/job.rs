@@ -1,12 +1,12 @@
 //! `cronclave job`: shows, changes and runs jobs.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Subcommand;
 use reqwest::Method;
 use serde_json::Value;
 
+use crate::cli::apply;
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
 use crate::cli::say;
 use crate::jobs::exit_status;
@@ -14,7 +14,6 @@ use crate::shell::exit::ExitError;
 use crate::shell::job_definition;
 use crate::values;
 
-mod apply;
 mod edit;
 
 /// The subcommands of `cronclave job`.
@@ -39,13 +38,7 @@ pub(crate) enum JobCommand {
     },
     /// Create or update jobs from files or folders: YAML, JSON or TOML, one job or a list in each
     /// file
-    Apply {
-        /// Files and folders
-        #[arg(required = true, value_name = "PATH")]
-        paths: Vec<PathBuf>,
-        #[command(flatten)]
-        how: apply::How,
-    },
+    Apply(apply::ApplyArgs),
     /// Edit a job in an editor: $VISUAL, $EDITOR or vi
     Edit {
         /// The name of the job
@@ -117,8 +110,8 @@ pub(crate) enum JobCommand {
     },
 }
 
-/// Runs a subcommand of `cronclave job`.
-pub(crate) fn run(command: &JobCommand, asking: &Asking) -> Result<(), ExitError> {
+/// Runs a subcommand of `cronclave job`. A dry run may set the exit `code` without an error.
+pub(crate) fn run(command: &JobCommand, asking: &Asking, code: &mut u8) -> Result<(), ExitError> {
     match command {
         JobCommand::List { query, label, status } => list(asking, query, label, status),
         JobCommand::Show { job } => {
@@ -126,7 +119,7 @@ pub(crate) fn run(command: &JobCommand, asking: &Asking) -> Result<(), ExitError
             asking.show(&stored, || job_definition::yaml(&stored));
             Ok(())
         }
-        JobCommand::Apply { paths, how } => apply::run(asking, &apply::Files::read(paths)?, how),
+        JobCommand::Apply(args) => apply::jobs(args, asking).map(|it| *code = it),
         JobCommand::Edit { job } => edit::run(asking, job),
         JobCommand::Run { job, wait, force, set } => {
             start(asking, job, wait.as_deref(), *force, set)

@@ -25,6 +25,7 @@
 //! | `job_problems` | prints the problems of jobs for `status` |
 //! | **commands** | |
 //! | `access` | `token`, `role`, `audit`, `expel` |
+//! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
 //! | `backup` | `backup`, `restore` |
 //! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
@@ -44,6 +45,7 @@
 //!
 //! **Invariants**
 //! - Exit codes: 0 success, 1 environment, 2 usage, 3 damaged data.
+//!   Where a dry run ends with 2 for changes, every error is 1.
 //! - An error about a wrong value names the setting, the source of the value and what would be
 //!   valid.
 //! - A secret is never printed.
@@ -64,6 +66,7 @@ mod access;
 pub mod addr;
 mod agent;
 mod agent_config;
+mod apply;
 mod backup;
 mod cluster;
 mod cluster_client;
@@ -132,6 +135,8 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::Asking,
     },
+    #[command(flatten)]
+    Files(apply::ApplyCommand),
     /// Write the jobs, settings and counters of the cluster to a file
     Backup {
         #[command(flatten)]
@@ -247,16 +252,37 @@ pub fn run(
     args: impl IntoIterator<Item = OsString>,
     start: impl FnOnce(AgentConfig) -> Result<(), ExitError>,
 ) -> ExitCode {
+    let args: Vec<OsString> = args.into_iter().collect();
+    let error_max = if apply::reserves_code_2(&args) { 1 } else { u8::MAX };
     let cli = match Cli::try_parse_from(args) {
         Ok(cli) => cli,
         Err(error) => {
             // Help and version are returned as errors too, with exit code 0. A closed pipe is not a
             // failure.
             let _ = error.print();
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
+            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2).min(error_max));
         }
     };
-    let result = match cli.command {
+    let mut code = 0;
+    match carry_out(cli.command, start, &mut code) {
+        Ok(()) => {
+            stderr::flush(COMPLAINT_TIME_MAX);
+            ExitCode::from(code)
+        }
+        Err(error) => {
+            complain(&without_password(&format!("cronclave: {error}\n")));
+            ExitCode::from(error.code().min(error_max))
+        }
+    }
+}
+
+/// Runs a command. A dry run may set the exit `code` without an error.
+fn carry_out(
+    command: Command,
+    start: impl FnOnce(AgentConfig) -> Result<(), ExitError>,
+    code: &mut u8,
+) -> Result<(), ExitError> {
+    match command {
         Command::Agent(args) => agent::run(args, start),
         Command::Init(args) => init::init(args),
         Command::Keygen => {
@@ -267,7 +293,8 @@ pub fn run(
         Command::Log(command) => log::run(&command),
         Command::Raft(command) => raft::run(&command),
         Command::Demo(args) => demo::run(&args),
-        Command::Job { command, asking } => job::run(&command, &asking),
+        Command::Job { command, asking } => job::run(&command, &asking, code),
+        Command::Files(command) => apply::run(&command).map(|it| *code = it),
         Command::Backup { args, asking } => backup::backup(&args, &asking),
         Command::Restore { args, asking } => backup::restore(&args, &asking),
         Command::Import { command, asking } => import::run(&command, &asking),
@@ -295,16 +322,6 @@ pub fn run(
         Command::Version => {
             say(&version::text());
             Ok(())
-        }
-    };
-    match result {
-        Ok(()) => {
-            stderr::flush(COMPLAINT_TIME_MAX);
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            complain(&without_password(&format!("cronclave: {error}\n")));
-            ExitCode::from(error.code())
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::jobs::job::Concurrency::{self, Allow, Forbid, Queue, Replace};
 use crate::jobs::json::DURATIONS;
 use crate::jobs::options::{CatchUp, Keeps, RetryOn, RunOn};
 use crate::jobs::view::JobView;
+use crate::shell::cluster_file::ClusterFile;
 use crate::shell::job_definition::KEPT;
 use crate::values::{self, ValueError};
 
@@ -56,7 +57,8 @@ fn fields_of<T: JsonSchema>() -> Value {
 fn job_file() -> Value {
     let one = json!({ "$ref": "#/definitions/job" });
     let list = json!({ "type": "array", "items": one });
-    let sections = json!({ "jobs": list });
+    let mut sections = fields_of::<ClusterFile>();
+    sections["jobs"] = list.clone();
     json!({
         "$schema": DRAFT,
         "title": "Cronclave jobs",

@@ -55,6 +55,8 @@ faults! {
     pub enum Fault {
         /// The level is raised without a server that is down, whose version is unknown.
         AbsentServerNotAsked = "absent-server-not-asked",
+        /// The edits of a batch before a rejected one stay saved.
+        BatchSavedInPart = "batch-saved-in-part",
         /// A cancelled execution is retried.
         CancelledRunRetried = "cancelled-run-retried",
         /// A new leader starts no child runs that were created under the previous leader.
@@ -155,6 +157,8 @@ faults! {
         PauseStaysADeadline = "pause-stays-a-deadline",
         /// A pause begins in the future after the clock was set back.
         PauseStaysAhead = "pause-stays-ahead",
+        /// The plan of a change promises runs of jobs that are paused.
+        PlanIgnoresPauses = "plan-ignores-pauses",
         /// A job that fails again after a success still counts as recovered.
         ProblemStaysRecovered = "problem-stays-recovered",
         /// A run that was put off just before the pause of its job starts after the pause.

@@ -36,6 +36,7 @@
 //! | [`tls`] | TLS settings and certificate files |
 //! | `url` | escapes texts for URLs |
 //! | **process** | |
+//! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
 //! | [`config`] | the checked configuration of a node |
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
 //! | [`text_encoding`] | converts text files to UTF-8 |
@@ -48,6 +49,7 @@
 pub mod aws;
 mod backoff;
 pub mod client;
+pub mod cluster_file;
 pub mod config;
 pub mod counters;
 pub mod discovery;

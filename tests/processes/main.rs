@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stderr, reason = "a failed test shows the logs of its nodes")]
 
+mod apply;
 mod cluster;
 mod commands;
 mod contained;

@@ -7,6 +7,7 @@
 mod cluster;
 mod commands;
 mod expected;
+mod plans;
 mod report;
 
 use std::fs;

@@ -51,6 +51,7 @@ use crate::check::runs::job_rules::JobRules;
 use crate::check::runs::ledger::Ledger;
 use crate::check::runs::next_run_times::NextRunTimes;
 use crate::check::runs::notifications::Notifications;
+use crate::check::runs::planned_runs::PlannedRuns;
 use crate::check::runs::reasons::Reasons;
 use crate::check::runs::started_commands::StartedCommands;
 use crate::check::runs::targets::Targets;
@@ -82,6 +83,7 @@ pub struct Checkers {
     reasons: Reasons,
     job_rules: JobRules,
     next_run_times: NextRunTimes,
+    planned_runs: PlannedRuns,
     started_commands: StartedCommands,
     audit_log: AuditLog,
     notifications: Notifications,
@@ -121,6 +123,7 @@ impl Checkers {
             reasons: Reasons::new(),
             job_rules: JobRules::new(),
             next_run_times: NextRunTimes::new(),
+            planned_runs: PlannedRuns::new(),
             started_commands: StartedCommands::new(),
             audit_log: AuditLog::new(),
             notifications: Notifications::new(),
@@ -350,6 +353,7 @@ impl Checkers {
                 self.execution_lists.verdict(judge),
             ]);
             verdicts.extend(self.job_rules.verdicts(judge));
+            verdicts.extend(self.planned_runs.verdict(judge));
         }
         verdicts
     }
@@ -701,6 +705,7 @@ impl Checkers {
             });
         }
         let made = AppliedEntry { index, term, state, changes };
+        self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
         if let Command::SetClock { to } = entry.command {
             let from = entry.stamp.max(before.last_stamp());
             self.clock_changes.on_set(judge, coverage, (before, state), (from, to));

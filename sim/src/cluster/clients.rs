@@ -192,7 +192,8 @@ impl Sim {
         let id = host.open(op);
         let request = self.layer.request(request);
         // The audit log has the name of the client.
-        let request = if matches!(requester, Requester::Client(_))
+        let is_batch = matches!(request, Request::Write(Write::Batch(_)));
+        let request = if (is_batch || matches!(requester, Requester::Client(_)))
             && let Request::Write(write) = request
         {
             let (name, from) = (format!("op-{}", op.0), String::new());
@@ -343,6 +344,7 @@ fn label(request: &Request) -> String {
         Request::Write(Write::Rule(rule)) => format!("rule {rule:?}"),
         Request::Write(Write::RunWith { name, .. }) => format!("run {name} with settings"),
         Request::Write(Write::Access(change)) => change.to_string(),
+        Request::Write(Write::Batch(edits)) => format!("apply {} edits", edits.len()),
         Request::WriteBy(by, _) => format!("write of {}", by.name),
         Request::Read(_) => "read".to_owned(),
         Request::Executions { job, .. } => format!("executions of {job}"),

@@ -70,6 +70,7 @@ impl Sim {
             Action::Copy(from, to) => self.start_copy(self.target(*from), self.target(*to)),
             Action::Expel(target) => self.expel(self.target(*target)),
             Action::Admin(count) => self.on_admin(*count),
+            Action::Apply(rollout) => self.roll_out(*rollout),
             Action::Stop(target) => self.stop(self.target(*target)),
             Action::Restart(target) => self.boot(self.target(*target)),
             Action::Config(target, setting) => {

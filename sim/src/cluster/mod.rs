@@ -16,6 +16,7 @@
 //! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
+//! | `rollouts` | a folder of jobs and settings that is changed in batches |
 //! | `admin`, `copies` | changes of access and notifications; copies of data directories |
 //! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
@@ -43,6 +44,7 @@ mod observers;
 mod probes;
 mod random_jobs;
 mod random_rules;
+mod rollouts;
 mod running_node;
 pub(crate) mod sessions;
 mod situations;
@@ -69,7 +71,7 @@ use self::situations::Situations;
 use crate::check::Checkers;
 use crate::check::nodes::busy_loops::BusyLoops;
 use crate::mutant::Layer;
-use crate::plan::{During, Keep, Options, Plan, Step};
+use crate::plan::{During, Keep, Options, Plan, Rollout, Step};
 use crate::random::RandomStream;
 use crate::run::Look;
 use crate::story::Story;
@@ -124,6 +126,8 @@ pub(crate) enum Event {
     Pauses,
     /// The administrator makes the next of this many changes.
     Admin(u32),
+    /// The next of this many random changes of the folder is applied.
+    Rollout(u32),
     /// The time for the election after the death of a leader may be over.
     Failover,
     /// The load of all nodes is sampled.
@@ -160,6 +164,7 @@ impl Event {
             | Self::Probe(_)
             | Self::Pauses
             | Self::Admin(_)
+            | Self::Rollout(_)
             | Self::Failover
             | Self::Sample
             | Self::Settle => None,
@@ -476,6 +481,7 @@ impl Sim {
             Event::Probe(probe) => self.on_probe(probe),
             Event::Pauses => self.on_pauses(),
             Event::Admin(left) => self.on_admin(left),
+            Event::Rollout(left) => self.roll_out(Rollout::Random(left)),
             Event::Failover => self.on_failover(),
             Event::Sample => self.on_sample(),
             Event::Settle => self.on_settle(),

@@ -86,6 +86,9 @@ impl From<Fault> for Detection {
             Fault::AbsentServerNotAsked => {
                 by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
             }
+            Fault::BatchSavedInPart | Fault::PlanIgnoresPauses => {
+                by(&["planned runs"]).plan("scenarios/folder_through_outages")
+            }
             Fault::CancelledRunRetried => {
                 by(&["cancelled runs"]).plan_with("scenarios/rules_of_runs", 1..=2)
             }

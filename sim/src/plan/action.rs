@@ -1,5 +1,6 @@
 //! The steps of a plan: [`Action`].
 
+use std::fmt;
 use std::time::Duration;
 
 use super::{Expect, Range};
@@ -103,6 +104,47 @@ pub enum During {
     Lead,
 }
 
+/// A change of a folder of jobs and settings, which is saved as one batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rollout {
+    /// Creates this many jobs, and a calendar in which today is a holiday for some of them.
+    Jobs(u32),
+    /// Moves the default time zone by an hour.
+    Zone,
+    /// Deletes the calendar, and removes it from the jobs.
+    NoCalendar,
+    /// Sets a limit for every other job.
+    Limit(u32),
+    /// This many batches of random changes, about one a second. Some are invalid or in conflict.
+    Random(u32),
+}
+
+impl Rollout {
+    /// Reads the words after `apply` in a plan.
+    pub(super) fn read(words: &[&str]) -> Option<Self> {
+        Some(match words {
+            ["jobs", count] => Self::Jobs(count.parse().ok()?),
+            ["zone"] => Self::Zone,
+            ["no-calendar"] => Self::NoCalendar,
+            ["limit", max] => Self::Limit(max.parse().ok()?),
+            ["random", count] => Self::Random(count.parse().ok()?),
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Rollout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Jobs(count) => write!(f, "jobs {count}"),
+            Self::Zone => f.write_str("zone"),
+            Self::NoCalendar => f.write_str("no-calendar"),
+            Self::Limit(max) => write!(f, "limit {max}"),
+            Self::Random(count) => write!(f, "random {count}"),
+        }
+    }
+}
+
 /// One step of a plan.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
@@ -129,6 +171,8 @@ pub enum Action {
     /// An administrator makes this many changes of tokens, roles and the notification rule, about
     /// two a second.
     Admin(u32),
+    /// Plans and saves a change of many jobs and settings.
+    Apply(Rollout),
     /// Asks the node to stop. It hands over leadership first.
     Stop(Target),
     /// Starts a node that is down.
@@ -206,8 +250,10 @@ impl Action {
             self,
             Self::Mark | Self::NoAmbush | Self::Image(_) | Self::Config(..) | Self::Expect(_)
         );
-        let is_load =
-            matches!(self, Self::Rest(_) | Self::Tick(_) | Self::Burst(..) | Self::Admin(_));
+        let is_load = matches!(
+            self,
+            Self::Rest(_) | Self::Tick(_) | Self::Burst(..) | Self::Admin(_) | Self::Apply(_)
+        );
         !is_ask && !is_load
     }
 
@@ -220,6 +266,7 @@ impl Action {
             | Self::Tick(_)
             | Self::Burst(..)
             | Self::Admin(_)
+            | Self::Apply(_)
             | Self::Restart(_)
             | Self::Config(..)
             | Self::Mend(..)

@@ -8,7 +8,7 @@ use cronclave::history::retention::Limits;
 use cronclave::state::level::Level;
 
 use super::{
-    Action, Clock, Disk, During, Expect, Keep, Options, Place, Plan, Range, Seconds, Step,
+    Action, Clock, Disk, During, Expect, Keep, Options, Place, Plan, Range, Rollout, Seconds, Step,
 };
 use super::{Setting, Target, Way};
 use crate::mutant::Mutant;
@@ -127,6 +127,7 @@ impl fmt::Display for Action {
             Self::Copy(from, to) => write!(f, "copy {from} {to}"),
             Self::Expel(target) => write!(f, "expel {target}"),
             Self::Admin(count) => write!(f, "admin {count}"),
+            Self::Apply(rollout) => write!(f, "apply {rollout}"),
             Self::Stop(target) => write!(f, "stop {target}"),
             Self::Restart(target) => write!(f, "restart {target}"),
             Self::Config(target, setting) => write!(f, "config {target} {setting}"),
@@ -288,6 +289,7 @@ impl FromStr for Action {
             ["copy", from, to] => Self::Copy(target(from)?, target(to)?),
             ["expel", host] => Self::Expel(target(host)?),
             ["admin", count] => Self::Admin(number(count)?),
+            ["apply", ref what @ ..] => Self::Apply(Rollout::read(what).ok_or("unknown change")?),
             ["stop", host] => Self::Stop(target(host)?),
             ["restart", host] => Self::Restart(target(host)?),
             ["config", host, what] => Self::Config(target(host)?, what.parse()?),
@@ -607,6 +609,7 @@ impl Action {
             | Self::Rest(_)
             | Self::Tick(_)
             | Self::Admin(_)
+            | Self::Apply(_)
             | Self::HealAll => Vec::new(),
             Self::Crash(target, _)
             | Self::Kill(target)

@@ -441,6 +441,11 @@ pub fn fits(of_job: &StringMap, of_node: &BTreeMap<String, String>) -> bool {
     })
 }
 
+/// Returns on how many nodes a job with these tags runs; `None` for all that match.
+pub(super) fn node_count(tags: &StringMap) -> Option<usize> {
+    matching(tags, &[]).1
+}
+
 /// Returns whether a node has a tag that a job requires. In Dkron every node has the role `dkron`.
 fn has(of_node: &BTreeMap<String, String>, key: &str, value: &str) -> bool {
     let is_any = key == "role" && ROLES_OF_ALL.contains(&value);

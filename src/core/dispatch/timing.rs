@@ -60,6 +60,14 @@ pub fn rests_at<'a>(state: &State, spec: &'a JobSpec, at: Wall) -> Option<&'a st
     spec.rules().calendars.iter().find(rests).map(String::as_str)
 }
 
+/// Returns the time zone in which the days of a job are counted.
+pub fn zone_of(state: &State, spec: &JobSpec) -> Tz {
+    match parse(spec, state.timezone()) {
+        Ok(schedule) => Rest::of(state, spec, &schedule).zone,
+        Err(_) => crate::schedule::parse_zone(state.timezone()).unwrap_or(Tz::UTC),
+    }
+}
+
 /// The holidays of a job.
 struct Rest<'a> {
     calendars: Vec<&'a Calendar>,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
+use crate::jobs::definitions::{Definition, Item};
 use crate::jobs::job::JobSpec;
 use crate::time::Wall;
 
@@ -38,9 +39,20 @@ pub struct Deed {
     pub note: String,
     /// The definition of the job before the change, if the change affects it. `None` for a new job.
     pub before: Option<Arc<JobSpec>>,
+    /// The setting before the change, if the change affects one. Entries before level 8 lack it.
+    #[serde(default, rename = "setting@2")]
+    pub setting: Option<Box<Item>>,
 }
 
 impl Deed {
+    /// Returns the job or setting as it was before the change, if the entry has it.
+    pub fn item_before(&self) -> Option<Item> {
+        match self.job.clone().filter(|_| self.is_version()) {
+            Some(job) => Some(Definition::Job(job, self.before.clone()).into()),
+            None => self.setting.as_deref().cloned(),
+        }
+    }
+
     /// Returns whether the definition of a job was changed.
     pub fn is_version(&self) -> bool {
         matches!(self.act, Act::Create | Act::Change | Act::Delete)

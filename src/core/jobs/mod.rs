@@ -8,6 +8,7 @@
 //! | [`late_times`], [`served_times`], [`execution_totals`] | what a job remembers of its runs |
 //! | [`calendars`], [`secrets`], [`notifications`] | settings of the cluster that jobs use |
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |
+//! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`], [`view`] | reads jobs from JSON, checks them, and writes them as JSON |
 //!
 //! Nothing here changes by itself: the replicated [state](crate::state) holds these values, and
@@ -16,6 +17,7 @@
 
 pub mod access;
 pub mod calendars;
+pub mod definitions;
 pub mod execution;
 pub mod execution_totals;
 pub mod exit_status;

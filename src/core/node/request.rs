@@ -16,6 +16,7 @@ use crate::history::audit_entry::Author;
 use crate::history::query::{Page, Select};
 use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
 use crate::jobs::access::AccessChange;
+use crate::jobs::definitions::Edit;
 use crate::jobs::job::JobSpec;
 use crate::state::State;
 use crate::state::command::{ClusterRule, Counts};
@@ -137,6 +138,8 @@ pub enum Write {
     },
     /// Change the access rules.
     Access(AccessChange),
+    /// Change many jobs and settings in this order, all of them or none.
+    Batch(Arc<Vec<Edit>>),
 }
 
 /// The effect of a [`Write`] on one job, on which the leader's rules depend.
@@ -146,7 +149,7 @@ enum Touch<'a> {
     Defines(&'a JobName),
     /// It runs this job now.
     Runs(&'a JobName),
-    /// Neither: it changes something else, or deletes.
+    /// Neither: it changes something else or many jobs, or deletes.
     Other,
 }
 
@@ -166,7 +169,8 @@ impl Write {
             | Self::Rule(_)
             | Self::ForgetRuns(_)
             | Self::Count(..)
-            | Self::Access(_) => Touch::Other,
+            | Self::Access(_)
+            | Self::Batch(_) => Touch::Other,
         }
     }
 
@@ -192,7 +196,7 @@ impl Write {
     pub fn depends_on_zone(&self) -> bool {
         match self.touch() {
             Touch::Defines(_) | Touch::Runs(_) => true,
-            Touch::Other => false,
+            Touch::Other => matches!(self, Self::Batch(_)),
         }
     }
 }

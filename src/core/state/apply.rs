@@ -83,7 +83,7 @@ impl State {
         applied
     }
 
-    fn carry_out(&mut self, turn: &mut Turn, command: &Command) -> Applied {
+    pub(super) fn carry_out(&mut self, turn: &mut Turn, command: &Command) -> Applied {
         let done = match command {
             Command::Found { cluster } => match *self.cluster.get_or_insert(*cluster) {
                 known if known == *cluster => Ok(Applied::Founded(known)),
@@ -129,7 +129,11 @@ impl State {
             Command::Count { name, counts } => self.count_more(name, *counts),
             Command::Access(change) => self.change_access(change),
             Command::Told { rule, upto, refusal } => self.told(turn.stamp, rule, *upto, refusal),
+            Command::Batch(edits) => self.batch(turn, edits),
         };
+        if let Some(setting) = command.changed_setting() {
+            self.forget_owner(&setting);
+        }
         done.unwrap_or_else(Applied::Rejected)
     }
 

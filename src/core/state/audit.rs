@@ -15,20 +15,22 @@ use super::turn::Turn;
 use crate::history::audit_entry::{Act, Author, Deed};
 use crate::history::change::Change;
 use crate::id::JobName;
+use crate::jobs::definitions::{Edit, Item};
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::JobSpec;
 use crate::state::State;
-use crate::state::command::Command;
+use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Fate, Rows};
+use crate::state::level::Level;
 
-/// The definitions of the jobs that a command affects, before it is applied.
-pub(super) struct Before(Vec<Arc<JobSpec>>);
+/// The jobs and the setting that a command affects, before it is applied.
+pub(super) struct Before(Vec<Arc<JobSpec>>, Option<Item>);
 
 impl State {
-    /// Returns the definitions of the jobs that `command` changes.
+    /// Returns the jobs and the setting that `command` changes.
     pub(super) fn before(&self, command: &Command) -> Before {
         let spec = |name: &JobName| self.jobs.get(name).map(|job| Arc::clone(&job.spec));
-        Before(match command.changed_jobs() {
+        let jobs = match command.changed_jobs() {
             None => Vec::new(),
             Some(ChangedJobs::Saved(name) | ChangedJobs::Deleted(name)) => {
                 spec(name).into_iter().collect()
@@ -43,7 +45,23 @@ impl State {
                 }
                 found
             }
-        })
+        };
+        let setting = command.changed_setting().filter(|_| self.level >= Level::BATCHES);
+        Before(jobs, setting.map(|setting| self.item(&setting)))
+    }
+
+    /// Adds the entries that the edits of a batch would have as single commands.
+    fn note_batch(&self, turn: &mut Turn, by: &Author, edits: &[(Edit, Timing)]) {
+        for (Edit { before, after }, timing) in edits {
+            let command = Command::defining(&after.definition, *timing);
+            let applied = match after.job().and_then(|spec| self.job(&spec.name)) {
+                Some(job) => Applied::Put { job: Arc::clone(job), created: before.job().is_none() },
+                None => Applied::SettingsChanged,
+            };
+            let setting = command.changed_setting().map(|_| before.clone());
+            let before = Before(before.job().cloned().into_iter().collect(), setting);
+            self.note_deeds(turn, by, &command, &applied, before);
+        }
     }
 
     /// Adds entries to the audit log for what `command` has changed on behalf of `by`.
@@ -53,12 +71,15 @@ impl State {
         by: &Author,
         command: &Command,
         applied: &Applied,
-        Before(before): Before,
+        Before(before, setting): Before,
     ) {
+        if let (Command::Batch(edits), Applied::Saved(_)) = (command, applied) {
+            return self.note_batch(turn, by, edits);
+        }
         let mut note = |act: Act, job: Option<&JobName>, note: String, before: Spec| {
             let (id, at, job) = (turn.draw_id(), turn.stamp, job.cloned());
-            let by = by.clone();
-            let deed = Deed { id, at, by, act, job, note, before };
+            let (by, setting) = (by.clone(), setting.clone().map(Box::new));
+            let deed = Deed { id, at, by, act, job, note, before, setting };
             turn.changes.push(Change::Did(Arc::new(deed)));
         };
         match (command.audited_as(), applied) {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::id::{ExecutionId, JobName};
+use crate::jobs::definitions::Definition;
 use crate::jobs::execution::Outcome;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Misfire;
@@ -121,6 +122,7 @@ impl State {
             }
         }
         let changed = change(&mut self.pauses);
+        self.forget_owner(&Definition::Pause(scope.clone(), None));
         for job in &jobs {
             if let Some(due) = self.listed_at(job) {
                 self.due.insert((due, job.spec.name.clone()));

@@ -27,10 +27,12 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, LogIndex, NodeId, NodeName};
 use crate::jobs::access::Access;
 use crate::jobs::calendars::Calendar;
+use crate::jobs::definitions::{Definition, Key};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Misfire;
+use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::Group;
 use crate::jobs::secrets::Secret;
 use crate::state::command::Role;
@@ -88,6 +90,8 @@ pub struct State {
     pub(super) secrets: OrdMap<String, Arc<Secret>>,
     pub(super) outlets: OrdMap<String, Arc<Outlet>>,
     pub(super) problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
+    /// The owners of the settings that have one.
+    pub(super) owners: OrdMap<Key, String>,
 }
 
 /// A node that the cluster has admitted.
@@ -141,6 +145,8 @@ struct Image {
     totals: Totals,
     #[serde(default, rename = "problems@2")]
     problems: Vec<(JobName, Arc<Vec<JobProblem>>)>,
+    #[serde(default, rename = "owners@2")]
+    owners: Vec<(Key, String)>,
 }
 
 impl State {
@@ -324,6 +330,7 @@ impl From<State> for Image {
             access: state.access,
             secrets: state.secrets.into_iter().collect(),
             outlets: state.outlets.into_iter().collect(),
+            owners: state.owners.into_iter().collect(),
         }
     }
 }
@@ -350,6 +357,7 @@ impl From<Image> for State {
             access: image.access,
             secrets: image.secrets.into_iter().collect(),
             outlets: image.outlets.into_iter().collect(),
+            owners: image.owners.into_iter().collect(),
             ..Self::default()
         };
         for job in image.jobs {
@@ -410,6 +418,7 @@ impl State {
         self.queues.set_rule(name, Rule::default);
         self.pauses.forget(name);
         self.problems.remove(name);
+        self.forget_owner(&Definition::Pause(Scope::Job(name.clone()), None));
         Some(job)
     }
 

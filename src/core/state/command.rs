@@ -19,6 +19,7 @@ use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, NodeId, NodeName, Revision};
 use crate::jobs::access::AccessChange;
 use crate::jobs::calendars::Calendar;
+use crate::jobs::definitions::{Definition, Edit, PauseOptions};
 use crate::jobs::execution::{Marks, RunResult, Target};
 use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
@@ -179,6 +180,35 @@ pub enum Command {
         /// Why the receiver did not accept the message; empty if it did.
         refusal: String,
     },
+    /// Changes many jobs and settings in this order, all of them or none. The [`Timing`] is used
+    /// only where a job is saved.
+    Batch(Vec<(Edit, Timing)>),
+}
+
+impl Command {
+    /// Returns the command that saves or deletes one job or setting.
+    pub fn defining(definition: &Definition, timing: Timing) -> Self {
+        match definition.clone() {
+            Definition::Timezone(timezone) => Self::Settings { timezone },
+            Definition::Misfire(misfire) => Self::Rule(ClusterRule::Misfire(misfire)),
+            Definition::Calendar(name, days) => Self::Rule(ClusterRule::Calendar { name, days }),
+            Definition::Limit(label, max) => Self::Rule(ClusterRule::Limit { label, max }),
+            Definition::Notification(name, rule) => Self::Rule(ClusterRule::Notify { name, rule }),
+            Definition::Role(name, Some(role)) => {
+                Self::Access(AccessChange::SetRole { name, role })
+            }
+            Definition::Role(name, None) => Self::Access(AccessChange::DropRole { name }),
+            Definition::Job(_, Some(spec)) => Self::PutJob { spec, timing },
+            Definition::Job(name, None) => Self::DeleteJob { name },
+            Definition::Pause(scope, None) => Self::Rule(ClusterRule::Resume { scope }),
+            Definition::Pause(scope, Some(PauseOptions { reason, allows_edits, until })) => {
+                Self::Rule(match until.map(PauseEnd::At) {
+                    Some(end) => ClusterRule::PauseUntil { scope, reason, allows_edits, end },
+                    None => ClusterRule::Pause { scope, reason, allows_edits },
+                })
+            }
+        }
+    }
 }
 
 /// Counters of the executions of a job.

@@ -11,6 +11,7 @@ use super::level::Level;
 use crate::history::audit_entry::Act;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::AccessChange;
+use crate::jobs::definitions::Definition;
 use crate::jobs::pause_scope::Scope;
 use crate::time::Wall;
 
@@ -78,7 +79,9 @@ impl Command {
             Self::PutJob { spec, .. } => Level::of_job(spec),
             Self::Rule(ClusterRule::Secret { .. } | ClusterRule::Notify { .. })
             | Self::Told { .. } => Level::EXECUTORS,
-            Self::Rule(ClusterRule::PauseUntil { .. } | ClusterRule::EndPauses { .. }) => Level::TIMED_PAUSES,
+            Self::Rule(ClusterRule::PauseUntil { .. } | ClusterRule::EndPauses { .. }) => {
+                Level::TIMED_PAUSES
+            }
             Self::Rule(_)
             | Self::DeleteTree { .. }
             | Self::Cancel { .. }
@@ -92,12 +95,37 @@ impl Command {
                 claims.iter().map(|claim| claim.plan.level()).max().unwrap_or(Level::FIRST)
             }
             Self::SetClock { .. } => Level::CLOCK,
+            Self::Batch(_) => Level::BATCHES,
         }
     }
 
     /// Returns the jobs whose definitions the command changes.
     pub(super) fn changed_jobs(&self) -> Option<ChangedJobs<'_>> {
         self.changes().jobs
+    }
+
+    /// Returns the kind and the name of the setting that the command changes. The value in the
+    /// result has no meaning.
+    pub(super) fn changed_setting(&self) -> Option<Definition> {
+        if let Self::Settings { .. } = self {
+            return Some(Definition::Timezone(String::new()));
+        }
+        if let Self::Access(AccessChange::SetRole { name, .. } | AccessChange::DropRole { name }) =
+            self
+        {
+            return Some(Definition::Role(name.clone(), None));
+        }
+        let Self::Rule(rule) = self else { return None };
+        Some(match rule {
+            ClusterRule::Limit { label, .. } => Definition::Limit(label.clone(), None),
+            ClusterRule::Pause { scope, .. }
+            | ClusterRule::PauseUntil { scope, .. }
+            | ClusterRule::Resume { scope } => Definition::Pause(scope.clone(), None),
+            ClusterRule::Calendar { name, .. } => Definition::Calendar(name.clone(), None),
+            ClusterRule::Misfire(misfire) => Definition::Misfire(*misfire),
+            ClusterRule::Notify { name, .. } => Definition::Notification(name.clone(), None),
+            ClusterRule::Secret { .. } | ClusterRule::EndPauses { .. } => return None,
+        })
     }
 
     /// Returns the scheduled times that the command changes.
@@ -144,6 +172,8 @@ impl Command {
                 Changes { times, audit: audited_rule(rule), ..none }
             }
             Self::Access(AccessChange::Used { .. }) => none,
+            // Each edit has the properties of its own command.
+            Self::Batch(_) => none,
             Self::Access(change) => entry(Act::Access, None, change.to_string()),
             Self::Found { .. }
             | Self::Admit { .. }
@@ -250,6 +280,7 @@ impl fmt::Display for Command {
             Self::Count { name, .. } => write!(f, "set the counters of job {name}"),
             Self::Mark(marked) => write!(f, "mark {} executions as late or overdue", marked.len()),
             Self::Access(change) => change.fmt(f),
+            Self::Batch(edits) => write!(f, "change {} jobs and settings", edits.len()),
             Self::Told { rule, upto, .. } => write!(f, "notifications of {rule} sent up to {upto}"),
         }
     }

@@ -57,6 +57,8 @@ pub enum Applied {
     Placed,
     /// These open executions got marks that they did not have.
     Marked(Vec<Arc<Execution>>),
+    /// The log entry with this index has saved a whole batch.
+    Saved(LogIndex),
 }
 
 impl Applied {
@@ -170,4 +172,7 @@ pub enum Reject {
     /// Tokens use the role.
     #[error("tokens use this role")]
     RoleInUse,
+    /// A job or setting of a batch is no longer as the client saw it.
+    #[error("a job or setting was changed in the meantime")]
+    Changed,
 }

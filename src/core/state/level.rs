@@ -9,7 +9,7 @@
 //! | 5 | `04bed19` | more executors, [secrets], [notifications] |
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
-//! | 8 | 0.4.0 | pauses with an end; `+mon`, `Local`, a `group` for each run, more counted errors |
+//! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -79,6 +79,10 @@ impl Level {
 
     /// The first level at which the [problems of jobs](super::run_problems) are recorded.
     pub const PROBLEMS: Self = Self(8);
+
+    /// The first level at which one log entry changes many jobs and settings, at which settings
+    /// have owners, and at which the audit log has their earlier values.
+    pub const BATCHES: Self = Self(8);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(8);

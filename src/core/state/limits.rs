@@ -79,6 +79,11 @@ impl Limits {
         })
     }
 
+    /// Returns the limit of a label.
+    pub fn max_of(&self, label: &str) -> Option<u32> {
+        self.max.get(label).copied()
+    }
+
     /// Returns the number of limited labels.
     pub fn len(&self) -> usize {
         self.max.len()

@@ -7,6 +7,7 @@
 //! | [`level`] | the format version that all servers of a cluster can read |
 //! | [`cluster_state`] | the state, its indexes and its queries |
 //! | `apply`, `turn` | the application of one log entry |
+//! | `batches` | many jobs and settings in one log entry; the owners of settings |
 //! | `new_runs`, `waiting_runs`, [`placement_order`] | how a run gets its nodes |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
 //! | `late_runs`, `schedule_lag`, `clock` | scheduled times that are late or change |
@@ -20,6 +21,7 @@
 mod access;
 mod apply;
 mod audit;
+mod batches;
 mod calendars;
 pub mod claim;
 mod clock;

@@ -76,6 +76,7 @@ impl Answer {
             Applied::Claimed(claims) => Some(Self::Claimed(claims.clone())),
             Applied::Founded(_)
             | Applied::Admitted
+            | Applied::Saved(_)
             | Applied::SettingsChanged
             | Applied::Started
             | Applied::Finished { .. }

@@ -184,6 +184,8 @@ fn concerned(
         ) => Ok((vec![name], None)),
         // The handler has already found the execution among those of a visible job.
         Write::Cancel { .. } => Ok((Vec::new(), None)),
+        // The handler has checked each edit, and the state rejects one whose job has changed.
+        Write::Batch(_) => Ok((Vec::new(), None)),
         Write::DeleteTree(_) | Write::SetTimezone(_) | Write::Rule(_) | Write::Access(_) => {
             others()
         }

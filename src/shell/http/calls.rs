@@ -13,11 +13,12 @@ use serde_json::Value;
 use super::openapi::{Call, Param, Shape};
 use super::{
     Api, Backend, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs,
-    openapi, output,
+    openapi, output, plan,
 };
 use super::{metrics, notifications, problems, restore, rules, runs, schedules, secrets, tokens};
 use crate::jobs::access::Rank;
 use crate::jobs::view::{ExecutionView, JobView, MisfireView};
+use crate::shell::cluster_file::ClusterFile;
 
 fn call<B, H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call<B>
 where
@@ -123,6 +124,7 @@ pub(super) fn all<B: Backend>() -> Vec<Call<B>> {
     let mut calls = of_cluster();
     calls.extend(of_everything());
     calls.extend(of_jobs());
+    calls.extend(of_plans());
     calls.extend(of_runs());
     calls.extend(of_rules());
     calls.extend(of_access());
@@ -301,6 +303,34 @@ fn of_jobs<B: Backend>() -> Vec<Call<B>> {
             STALE,
         ])
         .gives::<schedules::ScheduleView>(),
+    ]
+}
+
+fn of_plans<B: Backend>() -> Vec<Call<B>> {
+    const PLAN: &[Param] = &[
+        Param::number("days", "Number of days whose runs are compared. By default 30."),
+        Param::choice(
+            "as",
+            &["viewer", "operator", "editor", "admin"],
+            "Check the changes against this role instead of the caller's.",
+        ),
+    ];
+    vec![
+        post("/v1/plan", plan::plan::<B>, "Show what a change of jobs and settings would do")
+            .by(Rank::Viewer)
+            .asks(PLAN)
+            .takes::<plan::PlanBody>()
+            .gives::<plan::Report>(),
+        post("/v1/apply", plan::apply::<B>, "Save and delete jobs and settings, all or none")
+            .by(Rank::Operator)
+            .takes::<plan::PlanBody>()
+            .gives::<plan::Report>(),
+        get("/v1/export", plan::export::<B>, "Get all jobs and settings as a file")
+            .asks(&[Param::text("owner", "Only those of this owner.")])
+            .gives::<ClusterFile>(),
+        get("/v1/diff", plan::diff::<B>, "Compare jobs and settings with an earlier time")
+            .asks(&[Param::needed("at", "The earlier time, such as 2 days ago.")])
+            .gives::<plan::Diff>(),
     ]
 }
 

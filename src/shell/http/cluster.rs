@@ -245,6 +245,7 @@ pub(super) async fn set_timezone<B: Backend>(
         Applied::Rejected(Reject::Forgotten) => Err(RequestError::Unknown.into()),
         applied @ (Applied::Founded(_)
         | Applied::Admitted
+        | Applied::Saved(_)
         | Applied::Put { .. }
         | Applied::Deleted(_)
         | Applied::Toggled(_)

@@ -91,6 +91,9 @@ pub(super) enum ApiError {
     /// The job was saved, but the run that was requested with it may not have started.
     #[error("the job was saved, but its run on creation failed: {0}")]
     StoredNotRun(Box<Self>),
+    /// Some parts of a very large change were saved, and the next one failed.
+    #[error("{0} of {1} parts were saved, apply again for the rest: {2}")]
+    SavedInPart(usize, usize, Box<Self>),
     /// A bug: the node's reply does not match the request.
     #[error("the result of the node does not match the request; this is a bug")]
     Mismatch,
@@ -123,6 +126,7 @@ impl ApiError {
             Self::Node(error) => class_of_node(error),
             // Never 4xx, whatever the cause, because the job was saved.
             Self::StoredNotRun(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause.class().1),
+            Self::SavedInPart(..) => (StatusCode::SERVICE_UNAVAILABLE, "saved_in_part"),
             Self::Mismatch => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
         }
     }
@@ -164,6 +168,7 @@ pub(super) fn refused(name: &JobName, applied: &Applied) -> ApiError {
         Applied::Repeated => RequestError::Unknown.into(),
         Applied::Founded(_)
         | Applied::Admitted
+        | Applied::Saved(_)
         | Applied::SettingsChanged
         | Applied::ClockSet { .. }
         | Applied::Put { .. }
@@ -203,6 +208,7 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         | Reject::RuleNotFound
         | Reject::CalendarInUse
         | Reject::RoleInUse
+        | Reject::Changed
         | Reject::TooManyRules(_)
         | Reject::AlreadyApplied(_) => ApiError::Conflict(reject.to_string()),
     }

@@ -233,7 +233,7 @@ fn unrelated(state: &State, spec: &JobSpec, reject: Reject) -> ApiError {
 }
 
 /// Returns a warning if an enabled job has a schedule without a future time.
-fn never_due(job: &Job) -> Option<String> {
+pub(super) fn never_due(job: &Job) -> Option<String> {
     let schedule = job.spec.schedule.trim();
     let is_meant =
         !job.spec.disabled && !job.spec.is_child() && !matches!(schedule, "" | "@manually");

@@ -14,7 +14,7 @@
 //!
 //! **Invariants**
 //! - A call is answered within [`ANSWER_TIMEOUT`] after its body has arrived, with or without a
-//!   leader, unless it asks to wait or saves many jobs.
+//!   leader, unless it asks to wait, or plans or saves many jobs.
 //! - A call that is answered with 4xx has changed nothing, except that a skipped run is recorded.
 //! - No input from a client causes a 500.
 //!
@@ -49,6 +49,7 @@ mod open_calls;
 mod openapi;
 mod output;
 mod page;
+mod plan;
 mod problems;
 mod query;
 mod restore;

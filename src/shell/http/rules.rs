@@ -32,7 +32,7 @@ use crate::time::Wall;
 use crate::values;
 
 /// Maximum length of the reason for a pause, in bytes.
-const REASON_LEN_MAX: usize = 1_024;
+pub(super) const REASON_LEN_MAX: usize = 1_024;
 
 /// Maximum length of a pause with an end. A longer one is more likely a typing error.
 const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
@@ -62,7 +62,7 @@ fn scope(params: &Params) -> Result<Scope, ApiError> {
     }
 }
 
-fn label(text: &str) -> Result<String, ApiError> {
+pub(super) fn label(text: &str) -> Result<String, ApiError> {
     let text = text.trim();
     if text.is_empty() || text.len() > LABEL_LEN_MAX || text.starts_with('=') {
         return Err(ApiError::BadRequest(format!(
@@ -289,14 +289,7 @@ pub(super) async fn set_calendar<B: Backend>(
 ) -> Result<Response, ApiError> {
     let name = calendar_name(&segment(path)?)?;
     let body: CalendarBody = read(&asked.payload(body).await?)?;
-    let entries = body.days.iter().map(|text| text.trim()).filter(|text| !text.is_empty());
-    let entries: Result<Vec<Days>, _> = entries.map(str::parse).collect();
-    let entries = entries.map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    if entries.len() > DAYS_MAX {
-        let text = format!("a calendar can have at most {DAYS_MAX} entries, not {}", entries.len());
-        return Err(ApiError::BadRequest(text));
-    }
-    let calendar = Arc::new(Calendar { days: entries });
+    let calendar = calendar(&body.days)?;
     let rule = ClusterRule::Calendar { name: name.clone(), days: Some(Arc::clone(&calendar)) };
     set(&asked, rule).await?;
     Ok(asked.answer(StatusCode::OK, &CalendarSet { name, days: Some(days(&calendar)) }))
@@ -312,7 +305,19 @@ pub(super) async fn drop_calendar<B: Backend>(
     Ok(asked.answer(StatusCode::OK, &CalendarSet { name, days: None }))
 }
 
-fn calendar_name(text: &str) -> Result<String, ApiError> {
+/// Parses the entries of a calendar.
+pub(super) fn calendar(days: &[String]) -> Result<Arc<Calendar>, ApiError> {
+    let entries = days.iter().map(|text| text.trim()).filter(|text| !text.is_empty());
+    let entries: Result<Vec<Days>, _> = entries.map(str::parse).collect();
+    let entries = entries.map_err(|error| ApiError::BadRequest(error.to_string()))?;
+    if entries.len() > DAYS_MAX {
+        let text = format!("a calendar can have at most {DAYS_MAX} entries, not {}", entries.len());
+        return Err(ApiError::BadRequest(text));
+    }
+    Ok(Arc::new(Calendar { days: entries }))
+}
+
+pub(super) fn calendar_name(text: &str) -> Result<String, ApiError> {
     let text = text.trim();
     let is_name = !text.is_empty() && text.len() <= 128 && !text.chars().any(char::is_control);
     let error =

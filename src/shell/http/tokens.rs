@@ -264,22 +264,32 @@ pub(super) async fn set_role<B: Backend>(
     body: Body,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
-    let name = checked("name", &name)?;
+    let name = role_name(&name)?;
+    let RoleBody { rank, jobs, labels } = read(&asked, body).await?;
+    let role = role(&rank, jobs, labels)?;
+    change(&asked, AccessChange::SetRole { name: name.clone(), role: role.clone() }).await?;
+    let warning = warning(&asked).await;
+    Ok(asked.answer(StatusCode::OK, &RoleView { warning, ..RoleView::new(&name, role) }))
+}
+
+/// Checks the name of a role that is saved.
+pub(super) fn role_name(name: &str) -> Result<String, ApiError> {
+    let name = checked("name", name)?;
     if Rank::of(&name).is_some() {
         let text = format!("the role {name} is built in and cannot be changed");
         return Err(ApiError::Conflict(text));
     }
-    let RoleBody { rank, jobs, labels } = read(&asked, body).await?;
+    Ok(name)
+}
+
+/// Checks the permissions of a role.
+pub(super) fn role(rank: &str, jobs: Vec<String>, labels: Vec<String>) -> Result<Role, ApiError> {
     let rank = Rank::of(&rank.trim().to_ascii_lowercase()).ok_or_else(|| {
         ApiError::BadRequest(format!(
             "rank {rank:?} is not valid: expected viewer, operator, editor or admin"
         ))
     })?;
-    let role =
-        Role { rank, jobs: all_checked("jobs", jobs)?, labels: all_checked("labels", labels)? };
-    change(&asked, AccessChange::SetRole { name: name.clone(), role: role.clone() }).await?;
-    let warning = warning(&asked).await;
-    Ok(asked.answer(StatusCode::OK, &RoleView { warning, ..RoleView::new(&name, role) }))
+    Ok(Role { rank, jobs: all_checked("jobs", jobs)?, labels: all_checked("labels", labels)? })
 }
 
 /// `DELETE /v1/roles/:name`: deletes a role.

@@ -88,6 +88,7 @@ impl Durability {
             | Write::Rule(_)
             | Write::ForgetRuns(_)
             | Write::Count(..)
+            | Write::Batch(_)
             | Write::Access(_) => return,
         };
         let (job, known) = (job.clone(), Known::Unknown);
@@ -292,6 +293,7 @@ fn known_by(applied: &Applied) -> Known {
         | Applied::ClockSet { .. }
         | Applied::Founded(_)
         | Applied::Admitted
+        | Applied::Saved(_)
         | Applied::Started
         | Applied::Cancelled
         | Applied::Placed

@@ -251,6 +251,7 @@ fn position_of(applied: &Applied) -> Option<LogIndex> {
         Applied::Claimed(claims) => claims.iter().flatten().map(|rows| rows.first.claim).max(),
         Applied::Founded(_)
         | Applied::Admitted
+        | Applied::Saved(_)
         | Applied::SettingsChanged
         | Applied::ClockSet { .. }
         | Applied::Started

@@ -40,7 +40,7 @@ impl Model {
     }
 
     /// Returns whether the command was accepted.
-    fn carry_out(&mut self, context: &mut EntryContext<'_>, command: &Command) -> bool {
+    pub(super) fn carry_out(&mut self, context: &mut EntryContext<'_>, command: &Command) -> bool {
         match command {
             Command::PutJob { spec, timing } => self.put(context, spec, *timing),
             Command::DeleteJob { name } => self.delete(context, name),
@@ -78,6 +78,7 @@ impl Model {
             }
             Command::Found { .. } | Command::Refound { .. } | Command::Admit { .. } => true,
             Command::Rule(rule) => self.rule(context, rule),
+            Command::Batch(edits) => self.batch(context, edits),
             Command::DeleteTree { name } => self.delete_tree(context, name),
             Command::Cancel { execution, reason } => self.cancel(context, *execution, reason),
             Command::Place(placements) => {
@@ -256,6 +257,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::ForgetRuns { .. }
         | Command::Count { .. }
         | Command::Told { .. }
+        | Command::Batch(_)
         | Command::Access(_) => return None,
     };
     Some(Step::Write { kind, job, displayname, id: entry.id, fate })

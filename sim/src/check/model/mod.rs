@@ -11,6 +11,7 @@
 //! | `job`, `executions`, `cluster_rules`, `run_counts`, `write_dedup` | its parts |
 //! | `steps` | the effects of an entry |
 //! | `apply` | applies an entry |
+//! | `batches` | many edits in one entry, all or none |
 //! | `claims`, `run_lifecycle`, `dependencies` | starts and ends of runs, and workflows |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
 //! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
@@ -18,6 +19,7 @@
 
 pub(crate) mod access;
 mod apply;
+mod batches;
 mod claims;
 pub(crate) mod cluster_rules;
 mod dependencies;

@@ -7,6 +7,7 @@
 //! | `reasons` | why runs are late, missed or skipped |
 //! | `job_rules` | workflows, queues, limits, pauses, cancelled and lost runs |
 //! | `next_run_times` | the next scheduled time that a job shows |
+//! | `planned_runs` | batches, and the runs that their plans promise |
 //! | `started_commands` | the command and the secrets of a process |
 //! | `job_counters` | counters and status of a job |
 //! | `notifications` | notifications about runs |
@@ -22,6 +23,7 @@ pub(crate) mod ledger;
 pub(crate) mod ledger_end;
 pub(crate) mod next_run_times;
 pub(crate) mod notifications;
+pub(crate) mod planned_runs;
 pub(crate) mod reasons;
 pub(crate) mod retention;
 pub(crate) mod started_commands;

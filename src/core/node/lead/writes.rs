@@ -18,7 +18,8 @@ use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading};
 use crate::codec::encode;
 use crate::collections::string_map::StringMap;
-use crate::dispatch::leader::fits;
+use crate::dispatch::leader::{CLAIMS_MAX, fits};
+use crate::dispatch::plan::edits::with_timings;
 use crate::dispatch::timing;
 use crate::history::audit_entry::Author;
 use crate::id::{CommandId, JobName, NodeId, Revision};
@@ -46,15 +47,20 @@ const NODE_WAIT: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Retimed {
     zones: BTreeSet<CommandId>,
-    jobs: BTreeMap<CommandId, JobName>,
+    jobs: BTreeMap<CommandId, Vec<JobName>>,
     firsts: BTreeMap<(JobName, CommandId), Option<Wall>>,
 }
 
 impl Retimed {
     fn on_proposed(&mut self, id: CommandId, command: &Command) {
+        if let Command::Batch(edits) = command {
+            for (edit, timing) in edits {
+                self.on_proposed(id, &Command::defining(&edit.after.definition, *timing));
+            }
+        }
         match command.changed_times() {
             Some(ChangedTimes::OfJob { job, first }) => {
-                self.jobs.insert(id, job.clone());
+                self.jobs.entry(id).or_default().push(job.clone());
                 self.firsts.insert((job.clone(), id), first);
             }
             Some(ChangedTimes::OfCluster) => drop(self.zones.insert(id)),
@@ -65,7 +71,7 @@ impl Retimed {
     /// The change was applied, or the log did not accept it.
     pub(super) fn on_settled(&mut self, id: CommandId) {
         self.zones.remove(&id);
-        if let Some(name) = self.jobs.remove(&id) {
+        for name in self.jobs.remove(&id).unwrap_or_default() {
             self.firsts.remove(&(name, id));
         }
     }
@@ -138,7 +144,10 @@ impl Lead {
             return Err(RequestError::DiskFull(text).into());
         }
         let forbids_edits = state.pauses().of_cluster().is_some_and(|pause| !pause.allows_edits);
-        if forbids_edits && write.defines().is_some() {
+        // A batch that is sent again may have begun the pause itself.
+        let forbids_batch = matches!(write, Write::Batch(edits) if state.pause_forbids(edits))
+            && !state.has_carried_out(id);
+        if forbids_batch || (forbids_edits && write.defines().is_some()) {
             return Err(RequestError::Paused.into());
         }
         let no_leader = || RequestError::NoLeader("this node is no longer the leader".into());
@@ -184,7 +193,7 @@ impl Lead {
         state.cluster().is_none() || self.leading.as_ref().is_some_and(is_proposed)
     }
 
-    /// If `write` ends the scheduled times of a job, proposes claims for those that are due.
+    /// If `write` ends the scheduled times of jobs, proposes claims for those that are due.
     fn claim_overdue(
         &mut self,
         context: &Context<'_>,
@@ -193,9 +202,10 @@ impl Lead {
         write: &Write,
     ) -> Result<(), Refusal> {
         let state = context.state;
-        let Some(name) = write.defines().filter(|_| !state.has_carried_out(id)) else {
+        let changed = changed_jobs(write);
+        if changed.is_empty() || state.has_carried_out(id) {
             return Ok(());
-        };
+        }
         let at = Now { mono: context.now.mono, wall: stamp };
         let nodes = self.nodes.of(context.peers);
         let Some(Leading { stage: Fresh::Yes(leader), claims: may_claim, retimed, .. }) =
@@ -203,17 +213,21 @@ impl Lead {
         else {
             return Err(Refusal::NotLeader);
         };
-        if retimed.is_due(name, stamp) {
+        if changed.iter().any(|(name, _)| retimed.is_due(name, stamp)) {
             return Err(Refusal::NotYet);
         }
-        let Some(job) = state.job(name).filter(|job| ends_times(job, write)) else {
-            return Ok(());
-        };
         let may_claim = *may_claim;
-        match leader.claim_before_change(at, state, job, &nodes) {
+        let claims: Option<Vec<Vec<Claim>>> = changed
+            .into_iter()
+            .filter_map(|(name, spec)| state.job(name).filter(|job| ends_times(job, spec)))
+            .map(|job| leader.claim_before_change(at, state, job, &nodes))
+            .collect();
+        match claims.map(|claims| claims.concat()) {
             Some(claims) if claims.is_empty() => Ok(()),
             Some(claims) if may_claim => {
-                self.propose_own(stamp, Command::Claim(claims), Own::Overdue);
+                for claims in claims.chunks(CLAIMS_MAX) {
+                    self.propose_own(stamp, Command::Claim(claims.to_vec()), Own::Overdue);
+                }
                 Ok(())
             }
             Some(_) | None => {
@@ -260,6 +274,7 @@ impl Lead {
                 Ok(Command::ToggleJob { name: name.clone(), revision, next })
             }
             Write::Access(change) => Ok(Command::Access(change.clone())),
+            Write::Batch(edits) => with_timings(state, edits, stamp).map(Command::Batch),
             Write::RunJob(name) | Write::ForceJob(name) | Write::RunWith { name, .. } => {
                 Ok(Command::Claim(vec![self.claim_by_hand(context, stamp, name, write)?]))
             }
@@ -323,13 +338,22 @@ fn check_history(context: &Context<'_>) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// Returns whether `write`, which changes the definition of `job`, cancels the scheduled times that
-/// are not claimed by then.
-fn ends_times(job: &Job, write: &Write) -> bool {
+/// Returns the jobs that a write saves, with their new definitions, or the one that it toggles.
+fn changed_jobs(write: &Write) -> Vec<(&JobName, Option<&JobSpec>)> {
+    if let Write::Batch(edits) = write {
+        let saved = edits.iter().filter_map(|edit| edit.after.job());
+        return saved.map(|spec| (&spec.name, Some(&**spec))).collect();
+    }
+    let spec = if let Write::PutJob(spec) = write { Some(&**spec) } else { None };
+    write.defines().map(|name| (name, spec)).into_iter().collect()
+}
+
+/// Returns whether saving `job` as `spec`, or toggling it without one, cancels the scheduled times
+/// that are not claimed by then.
+fn ends_times(job: &Job, spec: Option<&JobSpec>) -> bool {
     let goes_on =
         |spec: &JobSpec| *job.spec == *spec || (job.spec.has_times_of(spec) && !spec.disabled);
-    let is_kept = matches!(write, Write::PutJob(spec) if goes_on(spec));
-    !job.spec.disabled && !is_kept
+    !job.spec.disabled && !spec.is_some_and(goes_on)
 }
 
 /// Returns the job with `settings` added to its executor settings or replacing them.

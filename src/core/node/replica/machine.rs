@@ -10,6 +10,7 @@ use crate::history::change::Change;
 use crate::id::{CommandId, ExecutionId, LogIndex, Revision, Term};
 use crate::jobs;
 use crate::jobs::execution::Execution;
+use crate::jobs::job::Job;
 use crate::node::io::Event;
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
@@ -30,6 +31,8 @@ pub(in crate::node) struct Outcome {
     pub(in crate::node) changes: Vec<Change>,
     /// The execution that has started, according to this entry.
     pub(in crate::node) started: Option<Arc<Execution>>,
+    /// The jobs that a batch has saved.
+    saved: Vec<Arc<Job>>,
 }
 
 impl Outcome {
@@ -37,6 +40,7 @@ impl Outcome {
     pub(in crate::node) fn events(&self, index: LogIndex) -> Vec<Event> {
         let mut events = Vec::new();
         events.extend(self.started.iter().map(|row| Event::RunStarted(Arc::clone(row))));
+        events.extend(self.saved.iter().cloned().map(Event::JobStored));
         let mut forgotten = Vec::new();
         for change in &self.changes {
             match change {
@@ -72,6 +76,14 @@ pub(in crate::node) struct Unread {
 }
 
 impl Replicated {
+    /// Returns the jobs that a command has saved, if it is a batch.
+    fn saved(&self, command: &Command, applied: &Applied) -> Vec<Arc<Job>> {
+        let (Command::Batch(edits), Applied::Saved(_)) = (command, applied) else {
+            return Vec::new();
+        };
+        edits.iter().filter_map(|(edit, _)| self.0.job(&edit.after.job()?.name)).cloned().collect()
+    }
+
     /// Returns the execution that a command marks as started, if it was not marked before.
     fn starts(&self, command: &Command) -> Option<ExecutionId> {
         let Command::Started { execution, .. } = command else { return None };
@@ -89,12 +101,13 @@ impl Machine for Replicated {
                 let starts = self.starts(&entry.command);
                 let (applied, changes) = self.0.apply(index, &entry);
                 let started = starts.and_then(|id| self.0.open_execution(id)).cloned();
-                Outcome { id: entry.id, applied: Ok(applied), changes, started }
+                let saved = self.saved(&entry.command, &applied);
+                Outcome { id: entry.id, applied: Ok(applied), changes, started, saved }
             }
             Err(error) => {
                 let is_newer = value::read::<Stamped>(payload).is_err_and(|why| why.is_newer());
                 let applied = Err(Unread { error, is_newer });
-                Outcome { id: None, applied, changes: Vec::new(), started: None }
+                Outcome { id: None, applied, changes: Vec::new(), started: None, saved: Vec::new() }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The test node's replies: it applies writes at once.
 
 use super::*;
+use crate::dispatch::plan::edits::with_timings;
 use crate::history::audit_entry::Author;
 
 impl FakeNode {
@@ -91,6 +92,9 @@ impl FakeNode {
             Write::ForgetRuns(name) => Command::ForgetRuns { name },
             Write::Count(name, counts) => Command::Count { name, counts },
             Write::Access(change) => Command::Access(change),
+            Write::Batch(edits) => {
+                Command::Batch(with_timings(&self.jobs, &edits, self.stamp()).unwrap())
+            }
             Write::RunWith { name: job, is_forced, settings } => {
                 let revision = self.jobs.job(&job).map(|job| job.revision).unwrap_or_default();
                 let targets = vec![Target { id: NodeId(1), name: node_name() }];

@@ -139,6 +139,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
             job: NAMES.get(name).map(|name| job(name)),
             note: "x".repeat(len),
             before: None,
+            setting: None,
         };
         Change::Did(Arc::new(deed))
     });

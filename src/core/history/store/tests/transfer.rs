@@ -17,7 +17,7 @@ fn worn(upto: u64) -> Store {
         let id = ExecutionId { slot, ..id(upto) };
         let (by, job) = (Author::default(), Some(job("gone")));
         let (at, act, note) = (Wall::from_secs(0), Act::Delete, "x".repeat(200));
-        Change::Did(Arc::new(Deed { id, at, by, act, job, note, before: None }))
+        Change::Did(Arc::new(Deed { id, at, by, act, job, note, before: None, setting: None }))
     };
     let last = [Change::Forget(job("gone")), deed(0), deed(1)].map(|it| (LogIndex(upto), it));
     store.apply(LogIndex(upto), &last).unwrap();
@@ -158,7 +158,16 @@ fn histories_that_differ_in_a_deed_have_different_digests() {
     let deed = |note: &str| {
         let (by, note, act) = (Author::default(), note.to_owned(), Act::Delete);
         let at = Wall::from_secs(0);
-        Change::Did(Arc::new(Deed { id: id(3), at, by, act, job: None, note, before: None }))
+        Change::Did(Arc::new(Deed {
+            id: id(3),
+            at,
+            by,
+            act,
+            job: None,
+            note,
+            before: None,
+            setting: None,
+        }))
     };
     let digests = ["a", "b"].map(|note| {
         let mut store = empty(WIDE);

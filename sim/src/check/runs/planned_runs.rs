@@ -1,0 +1,158 @@
+//! The checker `planned runs`: what the plan of a change promises is what then happens.
+//!
+//! Each batch is planned on the state before it. The runs that appear, vanish and move are applied
+//! to those that were promised before, and the result is compared with the scheduled times that
+//! leaders then decide. A promise ends with a change that was not planned.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cronclave::dispatch::plan::edits::Plan;
+use cronclave::dispatch::plan::runs::{Durations, JobRuns, compare};
+use cronclave::history::change::Change;
+use cronclave::id::JobName;
+use cronclave::jobs::access::{Rank, Role};
+use cronclave::jobs::definitions::{Edit, Item};
+use cronclave::jobs::execution::Outcome;
+use cronclave::jobs::late_times::Span;
+use cronclave::state::State;
+use cronclave::state::command::{Command, Stamped, Timing};
+use cronclave::time::Wall;
+
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::state::Model;
+use crate::check::model::steps::Step;
+use crate::check::violations::{Count, Judge, Verdict};
+
+/// How far plans look ahead. Simulations are short.
+const AHEAD: Duration = Duration::from_secs(300);
+
+/// The runs of one job after `from` and up to `until` that are not decided yet.
+#[derive(Debug)]
+struct Promise {
+    from: Wall,
+    until: Wall,
+    runs: BTreeSet<Wall>,
+}
+
+#[derive(Debug)]
+pub(crate) struct PlannedRuns {
+    count: Count,
+    promises: BTreeMap<JobName, Promise>,
+}
+
+impl PlannedRuns {
+    pub(crate) fn new() -> Self {
+        Self { count: Count::new("planned runs"), promises: BTreeMap::new() }
+    }
+
+    /// An entry was applied to the state `before`, and to the reference model.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        entry: &Stamped,
+        (model, steps): (&Model, &[Step]),
+    ) {
+        if let Command::Batch(edits) = &entry.command {
+            return self.on_batch(judge, (before, applied), edits, steps);
+        }
+        if matches!(entry.command, Command::Rule(_) | Command::SetClock { .. }) {
+            self.promises.clear();
+        }
+        for step in steps {
+            if let Step::Defined { job, .. } = step {
+                self.promises.remove(job);
+            } else if let Step::Instant { job, span, outcome, .. } = step {
+                self.on_decided(judge, job, *span, *outcome);
+            }
+        }
+        for (name, promise) in &mut self.promises {
+            let Some(job) = model.jobs.get(name).filter(|job| job.late.is_empty()) else {
+                continue;
+            };
+            if let Some(at) = promise.runs.first().copied().filter(|at| *at <= job.cursor) {
+                promise.runs.remove(&at);
+                self.count.check(judge, false, || format!("{name} lacks its planned run at {at}"));
+            }
+        }
+    }
+
+    fn on_decided(&mut self, judge: &mut Judge, job: &JobName, span: Span, outcome: Outcome) {
+        let Some(Promise { from, until, runs }) = self.promises.get_mut(job) else { return };
+        let planned = runs.extract_if(span.first..=span.last, |_| true).count() as u64;
+        // A single run is also skipped for an earlier one, or if a pause overtakes its claim.
+        let is_skipped = outcome == Outcome::Skipped;
+        if span.first <= *from || span.last > *until || (is_skipped && span.count == 1) {
+            return;
+        }
+        self.count.check(judge, planned == if is_skipped { 0 } else { span.count }, || {
+            format!("{planned} runs of {job} were planned for {span:?}, which is {outcome:?}")
+        });
+    }
+
+    fn on_batch(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        edits: &[(Edit, Timing)],
+        steps: &[Step],
+    ) {
+        let AppliedEntry { index, state, changes, .. } = *applied;
+        let items = |state: &State| -> Vec<Item> {
+            edits.iter().map(|(edit, _)| state.item(&edit.after.definition)).collect()
+        };
+        let (old, new, now) = (items(before), items(state), state.last_stamp());
+        let audited = changes.iter().filter_map(|change| {
+            let Change::Did(deed) = change else { return None };
+            deed.item_before()
+        });
+        let is_whole = match old == new {
+            true => changes.is_empty(),
+            false => edits.iter().map(|it| &it.0.after).eq(&new) && audited.eq(old.iter().cloned()),
+        };
+        self.count.check(judge, is_whole, || format!("entry {index} is saved or audited in part"));
+        if old == new {
+            return;
+        }
+        let plan = Plan::new(before, new, now, &Role::whole(Rank::Admin)).ok();
+        let is_same = plan.as_ref().is_some_and(|plan| plan.after.items().eq(state.items()));
+        self.count.check(judge, is_same, || format!("entry {index} does not do what was planned"));
+        for runs in plan.iter().flat_map(|plan| compare(plan, now + AHEAD, &Durations::new())) {
+            match state.job(&runs.job).filter(|it| !it.spec.is_child() && !it.spec.ephemeral) {
+                Some(_) => self.promise(now, runs),
+                None => drop(self.promises.remove(&runs.job)),
+            }
+        }
+        // A plan says nothing about the runs that were already due when their schedule changed.
+        for step in steps {
+            if let Step::Timed { spec, .. } | Step::Moved { spec, .. } = step {
+                self.forget_due(&spec.name, now);
+            } else if let Step::Stopped { job, .. } = step {
+                self.forget_due(job, now);
+            }
+        }
+    }
+
+    fn promise(&mut self, now: Wall, runs: JobRuns) {
+        let JobRuns { job, until, before, appear, vanish, moves, .. } = runs;
+        let known = self.promises.remove(&job).filter(|promise| promise.until >= now);
+        let mut promise = known.unwrap_or(Promise { from: now, until: now, runs: BTreeSet::new() });
+        promise.runs.extend(before.into_iter().filter(|at| *at > promise.until));
+        promise.runs.retain(|at| !vanish.contains(at) && !moves.iter().any(|(from, _)| from == at));
+        promise.runs.extend(appear.into_iter().chain(moves.into_iter().map(|(_, to)| to)));
+        self.promises.insert(job, Promise { until, ..promise });
+    }
+
+    fn forget_due(&mut self, job: &JobName, now: Wall) {
+        if let Some(promise) = self.promises.get_mut(job) {
+            promise.from = now;
+            promise.runs.retain(|at| *at > now);
+        }
+    }
+
+    /// Returns the result, if the run had a batch.
+    pub(crate) fn verdict(&self, judge: &Judge) -> Option<Verdict> {
+        Some(self.count.verdict(judge)).filter(|verdict| verdict.comparisons > 0)
+    }
+}

@@ -1,0 +1,18 @@
+//! Plans: what a change of jobs and settings will do, before it is saved.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`owners`] | which owner an item gets, and what is pruned |
+//! | [`edits`] | the edits in the order in which they can be saved, and the state after them |
+//! | `times` | the future runs of a job |
+//! | [`runs`] | the runs that appear, vanish or move |
+//! | [`collisions`] | overlaps, limits, peaks, clock changes and holidays |
+//!
+//! A plan applies its edits to a copy of the state with the code that applies log entries, and
+//! calculates scheduled times with the code of the leader.
+
+pub mod collisions;
+pub mod edits;
+pub mod owners;
+pub mod runs;
+mod times;

@@ -1,0 +1,237 @@
+//! The edits that give a cluster the wanted jobs and settings, and the state after them: [`Plan`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::codec::encode;
+use crate::dispatch::timing::first_after;
+use crate::id::JobName;
+use crate::jobs::access::Role;
+use crate::jobs::definitions::{Definition, Edit, Item, Key};
+use crate::jobs::job::JobSpec;
+use crate::jobs::pause_scope::Scope;
+use crate::schedule::parse_zone;
+use crate::state::State;
+use crate::state::command::{Command, Timing};
+use crate::state::command_result::Reject;
+use crate::state::level::Level;
+use crate::state::workflows::in_levels;
+use crate::time::Wall;
+
+/// Maximum number of edits in one log entry. A server does nothing else while it applies them.
+pub const BATCH_EDITS_MAX: usize = 10_000;
+
+/// Maximum size of the edits in one log entry, in bytes: half of what one frame holds.
+pub const BATCH_LEN_MAX: usize = 4 << 20;
+
+/// Number of jobs that are searched in about the time in which one is saved.
+const SEARCHED_PER_EDIT: usize = 200;
+
+/// Maximum number of jobs that the reason for a rejection names.
+const NAMES_MAX: usize = 5;
+
+/// A change of a cluster that is not saved yet.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The time at which the change is assumed to be saved.
+    pub now: Wall,
+    /// The state before the change.
+    pub before: State,
+    /// The state after all edits that are not rejected.
+    pub after: State,
+    /// The edits, each after those that it needs.
+    pub edits: Vec<Edit>,
+    /// The edits that the cluster would reject, with the reasons.
+    pub rejected: Vec<(Key, String)>,
+}
+
+impl Plan {
+    /// Plans to save the `wanted` items. Reasons list only jobs that `reader` may see.
+    ///
+    /// # Errors
+    /// If a schedule or a time zone is not valid.
+    pub fn new(state: &State, wanted: Vec<Item>, now: Wall, reader: &Role) -> Result<Self, String> {
+        let now = now.max(state.last_stamp());
+        let mut edits = differences(state, wanted);
+        let mut rejected = sort(state, &mut edits);
+        let timed = with_timings(state, &edits, now)?;
+        let (after, rejects) = state.try_batch(now, &timed);
+        for (at, reject) in rejects {
+            let item = &edits[at].after;
+            rejected.entry(item.key()).or_insert_with(|| explain(&after, item, reject, reader));
+        }
+        let is_paused = state.pause_forbids(&edits);
+        for (Edit { after, .. }, timing) in &timed {
+            if is_paused && after.job().is_some() {
+                let reason = "the cluster is paused, and the pause allows no changes of jobs";
+                rejected.insert(after.key(), reason.to_owned());
+            }
+            rejected.extend(lacks_level(state, after, *timing).map(|text| (after.key(), text)));
+        }
+        Ok(Self { now, before: state.clone(), after, edits, rejected: Vec::from_iter(rejected) })
+    }
+
+    /// Returns the edits in the parts that each go into one log entry.
+    pub fn batches(&self) -> Vec<&[Edit]> {
+        if self.before.level() < Level::BATCHES {
+            return self.edits.chunks(1).collect();
+        }
+        let (mut batches, mut first, mut work, mut len) = (Vec::new(), 0, 0, 0);
+        for (at, edit) in self.edits.iter().enumerate() {
+            let searched = if searches_jobs(&edit.after) { self.after.job_count() } else { 0 };
+            let own = (1 + searched / SEARCHED_PER_EDIT, encode(edit).len());
+            (work, len) = (work + own.0, len + own.1);
+            if at > first && (work > BATCH_EDITS_MAX || len > BATCH_LEN_MAX) {
+                batches.push(&self.edits[first..at]);
+                (first, (work, len)) = (at, own);
+            }
+        }
+        batches.extend(Some(&self.edits[first..]).filter(|rest| !rest.is_empty()));
+        batches
+    }
+}
+
+/// Returns whether a change of this item takes a search through all jobs.
+pub fn searches_jobs(item: &Item) -> bool {
+    matches!(
+        item.definition,
+        Definition::Timezone(_) | Definition::Calendar(..) | Definition::Pause(Scope::Label(_), _)
+    )
+}
+
+/// Returns each edit with the first scheduled time of its job, in the time zone and with the
+/// calendars that apply after all edits.
+///
+/// # Errors
+/// If a schedule or a time zone is not valid.
+pub fn with_timings(
+    state: &State,
+    edits: &[Edit],
+    stamp: Wall,
+) -> Result<Vec<(Edit, Timing)>, String> {
+    let calendars = state.calendars_after(edits);
+    let timed = edits.iter().map(|edit| {
+        let mut timing = Timing { anchor: stamp, next: None };
+        if let Some(spec) = edit.after.job() {
+            timing.anchor = state.anchor_for(spec, stamp);
+            timing.next = first_after(&calendars, spec, stamp, timing.anchor)
+                .map_err(|error| format!("can't parse the schedule of {}: {error}", spec.name))?;
+        } else if let Definition::Timezone(zone) = &edit.after.definition {
+            parse_zone(zone).map_err(|error| error.to_string())?;
+        }
+        Ok((edit.clone(), timing))
+    });
+    timed.collect()
+}
+
+/// Returns an edit for each wanted item that differs from the present one.
+fn differences(state: &State, wanted: Vec<Item>) -> Vec<Edit> {
+    let mut items = BTreeMap::new();
+    for item in wanted {
+        // A pause ends with its job. As an edit of its own it is shown, and can be undone.
+        if let Definition::Job(name, None) = &item.definition {
+            let pause = Item::from(Definition::Pause(Scope::Job(name.clone()), None));
+            items.entry(pause.key()).or_insert(pause);
+        }
+        items.insert(item.key(), item);
+    }
+    let edits =
+        items.into_values().map(|it| Edit { before: state.item(&it.definition), after: it });
+    edits.filter(|edit| edit.before != edit.after).collect()
+}
+
+/// Sorts edits so that each comes after those that it needs. Returns the jobs that cannot be saved
+/// because of a circular dependency.
+fn sort(state: &State, edits: &mut [Edit]) -> BTreeMap<Key, String> {
+    let saved = depths(state, edits.iter().filter_map(|edit| edit.after.job()));
+    let deleted = edits.iter().filter(|edit| !edit.after.definition.exists());
+    let deleted = depths(state, deleted.filter_map(|edit| edit.before.job())).unwrap_or_default();
+    let mut rejected = BTreeMap::new();
+    let saved = saved.unwrap_or_else(|circle| {
+        let reason = format!("circular dependency between the jobs {}", list(circle.iter()));
+        let is_in_circle = |spec: &Arc<JobSpec>| circle.binary_search(&spec.name).is_ok();
+        let (stuck, free): (Vec<&Edit>, Vec<&Edit>) =
+            edits.iter().partition(|edit| edit.after.job().is_some_and(is_in_circle));
+        rejected.extend(stuck.iter().map(|edit| (edit.after.key(), reason.clone())));
+        depths(state, free.iter().filter_map(|edit| edit.after.job())).unwrap_or_default()
+    });
+    edits.sort_by_cached_key(|edit| match &edit.after.definition {
+        Definition::Job(name, Some(_)) => (1, saved.get(name).copied().unwrap_or(usize::MAX)),
+        Definition::Job(name, None) => (2, usize::MAX - deleted.get(name).unwrap_or(&0)),
+        Definition::Pause(Scope::Cluster, Some(options)) if !options.allows_edits => (3, 0),
+        Definition::Calendar(_, None) | Definition::Pause(Scope::Job(_), Some(_)) => (3, 0),
+        Definition::Timezone(_)
+        | Definition::Misfire(_)
+        | Definition::Calendar(..)
+        | Definition::Limit(..)
+        | Definition::Notification(..)
+        | Definition::Role(..)
+        | Definition::Pause(..) => (0, 0),
+    });
+    rejected
+}
+
+/// Returns how many generations of parent jobs each of these jobs has, or the sorted names of the
+/// jobs in and after a circular dependency.
+fn depths<'a>(
+    state: &'a State,
+    specs: impl Iterator<Item = &'a Arc<JobSpec>>,
+) -> Result<BTreeMap<JobName, usize>, Vec<JobName>> {
+    let mut jobs: BTreeMap<JobName, &JobSpec> = specs.map(|it| (it.name.clone(), &**it)).collect();
+    let mut open: Vec<&JobName> = jobs.values().flat_map(|it| &it.rules().parents).collect();
+    while let Some(name) = open.pop() {
+        if let Some(parent) = state.job(name).filter(|_| !jobs.contains_key(name)) {
+            jobs.insert(name.clone(), &parent.spec);
+            open.extend(&parent.spec.rules().parents);
+        }
+    }
+    let levels = in_levels(jobs, |spec| spec)?.into_iter().enumerate();
+    Ok(levels
+        .flat_map(|(at, jobs)| jobs.into_iter().map(move |it| (it.name.clone(), at)))
+        .collect())
+}
+
+/// Returns the reason why an item is rejected, with the names that a [`Reject`] lacks.
+fn explain(state: &State, item: &Item, reject: Reject, reader: &Role) -> String {
+    let is_seen = |name: &&JobName| state.job(name).is_some_and(|job| reader.covers(&job.spec));
+    let jobs = match (&item.definition, reject) {
+        (Definition::Job(_, Some(spec)), _) => {
+            let mut calendars = spec.rules().calendars.iter();
+            let missing = calendars.find(|name| state.calendar(name).is_none());
+            return match (missing, state.check_parents(spec)) {
+                (Some(name), _) => format!("there is no calendar {name:?}"),
+                (None, Err(error)) => error.to_string(),
+                (None, Ok(())) => reject.to_string(),
+            };
+        }
+        (Definition::Job(name, None), Reject::HasChildren) => {
+            list(state.children_of(name).filter(is_seen))
+        }
+        (Definition::Calendar(name, None), Reject::CalendarInUse) => {
+            let users = state.jobs().filter(|job| job.spec.rules().calendars.contains(name));
+            list(users.map(|job| &job.spec.name).filter(is_seen))
+        }
+        (_, _) => return reject.to_string(),
+    };
+    format!("it cannot be deleted, because {reject}: {jobs}").trim_end_matches(": ").to_owned()
+}
+
+/// Returns the reason if the cluster's level is too low for an item.
+fn lacks_level(state: &State, item: &Item, timing: Timing) -> Option<String> {
+    let level = Some(state.level()).filter(|level| *level < Level::KNOWN)?;
+    let needed = match item.job().is_none() && !item.owner().is_empty() {
+        true => Level::BATCHES,
+        false => Command::defining(&item.definition, timing).level(),
+    };
+    (needed > level).then(|| {
+        format!("the cluster has level {level}, but this needs level {needed}: finish the upgrade")
+    })
+}
+
+fn list<'a>(mut names: impl Iterator<Item = &'a JobName>) -> String {
+    let first: Vec<&str> = names.by_ref().take(NAMES_MAX).map(JobName::as_str).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}

@@ -1,0 +1,208 @@
+//! Everything that users define in a cluster, in one type: [`Definition`]. Plans, batches and the
+//! audit log use it to treat jobs and settings alike.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::JobName;
+use crate::jobs::access::Role;
+use crate::jobs::calendars::Calendar;
+use crate::jobs::job::JobSpec;
+use crate::jobs::notifications::Notify;
+use crate::jobs::options::Misfire;
+use crate::jobs::pause_scope::Scope;
+use crate::time::Wall;
+
+/// A job or a setting, with its name. The value `None` means that it does not exist.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Definition {
+    /// The default time zone.
+    Timezone(String),
+    /// The default for late runs.
+    Misfire(Misfire),
+    /// A calendar.
+    Calendar(String, Option<Arc<Calendar>>),
+    /// The limit of a label.
+    Limit(String, Option<u32>),
+    /// A notification rule.
+    Notification(String, Option<Arc<Notify>>),
+    /// A role.
+    Role(String, Option<Role>),
+    /// A job.
+    Job(JobName, Option<Arc<JobSpec>>),
+    /// A pause.
+    Pause(Scope, Option<PauseOptions>),
+}
+
+/// The parts of a pause that a client chooses.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseOptions {
+    /// The reason; may be empty.
+    pub reason: String,
+    /// Whether jobs can be changed while the whole cluster is paused.
+    pub allows_edits: bool,
+    /// The planned end.
+    pub until: Option<Wall>,
+}
+
+/// The variants of [`Definition`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the variants are explained in Definition")]
+pub enum Kind {
+    Timezone,
+    Misfire,
+    Calendar,
+    Limit,
+    Notification,
+    Role,
+    Job,
+    Pause,
+}
+
+impl Kind {
+    /// The kinds of which a cluster has any number, each with a name and an owner.
+    pub const LISTED: [Self; 6] =
+        [Self::Calendar, Self::Limit, Self::Notification, Self::Role, Self::Job, Self::Pause];
+
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        self.section().trim_end_matches('s')
+    }
+
+    /// Returns the key under which files have the definitions of this kind.
+    pub fn section(self) -> &'static str {
+        match self {
+            Self::Timezone => "timezone",
+            Self::Misfire => "misfire",
+            Self::Calendar => "calendars",
+            Self::Limit => "limits",
+            Self::Notification => "notifications",
+            Self::Role => "roles",
+            Self::Job => "jobs",
+            Self::Pause => "pauses",
+        }
+    }
+}
+
+/// Identifies a job or a setting within a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Key {
+    /// The kind.
+    pub kind: Kind,
+    /// The name; empty for a setting that exists once. A pause is named `cluster`, `job NAME` or
+    /// `label LABEL`.
+    pub name: String,
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("{} {}", self.kind.as_str(), self.name).trim_end())
+    }
+}
+
+impl Definition {
+    /// Returns the kind and the name.
+    pub fn key(&self) -> Key {
+        let (kind, name) = match self {
+            Self::Timezone(_) => (Kind::Timezone, String::new()),
+            Self::Misfire(_) => (Kind::Misfire, String::new()),
+            Self::Calendar(name, _) => (Kind::Calendar, name.clone()),
+            Self::Limit(label, _) => (Kind::Limit, label.clone()),
+            Self::Notification(name, _) => (Kind::Notification, name.clone()),
+            Self::Role(name, _) => (Kind::Role, name.clone()),
+            Self::Job(name, _) => (Kind::Job, name.to_string()),
+            Self::Pause(Scope::Cluster, _) => (Kind::Pause, "cluster".to_owned()),
+            Self::Pause(Scope::Job(name), _) => (Kind::Pause, format!("job {name}")),
+            Self::Pause(Scope::Label(label), _) => (Kind::Pause, format!("label {label}")),
+        };
+        Key { kind, name }
+    }
+
+    /// Returns whether the job or setting exists. The two defaults always do.
+    pub fn exists(&self) -> bool {
+        match self {
+            Self::Timezone(_) | Self::Misfire(_) => true,
+            Self::Calendar(_, days) => days.is_some(),
+            Self::Limit(_, max) => max.is_some(),
+            Self::Notification(_, rule) => rule.is_some(),
+            Self::Role(_, role) => role.is_some(),
+            Self::Job(_, spec) => spec.is_some(),
+            Self::Pause(_, options) => options.is_some(),
+        }
+    }
+
+    /// Returns the definition that deletes this one.
+    #[must_use]
+    pub fn deleted(self) -> Self {
+        match self {
+            Self::Timezone(_) => Self::Timezone(String::new()),
+            Self::Misfire(_) => Self::Misfire(Misfire::default()),
+            Self::Calendar(name, _) => Self::Calendar(name, None),
+            Self::Limit(label, _) => Self::Limit(label, None),
+            Self::Notification(name, _) => Self::Notification(name, None),
+            Self::Role(name, _) => Self::Role(name, None),
+            Self::Job(name, _) => Self::Job(name, None),
+            Self::Pause(scope, _) => Self::Pause(scope, None),
+        }
+    }
+}
+
+/// A definition with its owner, such as a repository.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Item {
+    /// The job or setting.
+    pub definition: Definition,
+    /// The owner of a setting. A job has its owner in its options.
+    owner: String,
+}
+
+impl From<Definition> for Item {
+    fn from(definition: Definition) -> Self {
+        Self { definition, owner: String::new() }
+    }
+}
+
+impl Item {
+    /// Returns the kind and the name.
+    pub fn key(&self) -> Key {
+        self.definition.key()
+    }
+
+    /// Returns the job, if this is one that exists.
+    pub fn job(&self) -> Option<&Arc<JobSpec>> {
+        let Definition::Job(_, spec) = &self.definition else { return None };
+        spec.as_ref()
+    }
+
+    /// Returns the owner (`managed_by`); empty if there is none.
+    pub fn owner(&self) -> &str {
+        self.job().map_or(&self.owner, |spec| &spec.rules().managed_by)
+    }
+
+    /// Returns the item with another owner. The two defaults and deleted items never have one.
+    #[must_use]
+    pub fn owned_by(mut self, owner: &str) -> Self {
+        if self.owner() == owner {
+            return self;
+        }
+        if let Definition::Job(_, Some(spec)) = &mut self.definition {
+            let mut rules = spec.rules().clone();
+            owner.clone_into(&mut rules.managed_by);
+            Arc::make_mut(spec).set_rules(rules);
+        } else if self.definition.exists() && Kind::LISTED.contains(&self.key().kind) {
+            owner.clone_into(&mut self.owner);
+        }
+        self
+    }
+}
+
+/// The change of one job or setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edit {
+    /// The item as the client saw it. The change is rejected if the cluster has another one.
+    pub before: Item,
+    /// The item after the change.
+    pub after: Item,
+}

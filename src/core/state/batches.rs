@@ -1,0 +1,153 @@
+//! Batches: many jobs and settings that one log entry changes, all of them or none.
+
+use std::sync::Arc;
+
+use super::command::{Command, Timing};
+use super::command_result::{Applied, Reject};
+use super::turn::Turn;
+use crate::id::LogIndex;
+use crate::jobs::definitions::{Definition, Edit, Item, PauseOptions};
+use crate::jobs::job::JobSpec;
+use crate::jobs::pause_scope::Scope;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::time::Wall;
+
+impl State {
+    /// Returns the present job or setting that has the kind and the name of `like`.
+    pub fn item(&self, like: &Definition) -> Item {
+        let definition = match like.clone() {
+            Definition::Timezone(_) => Definition::Timezone(self.timezone.clone()),
+            Definition::Misfire(_) => Definition::Misfire(self.misfire),
+            Definition::Calendar(name, _) => {
+                let days = self.calendar(&name).cloned();
+                Definition::Calendar(name, days)
+            }
+            Definition::Limit(label, _) => {
+                let max = self.limits.max_of(&label);
+                Definition::Limit(label, max)
+            }
+            Definition::Notification(name, _) => {
+                let rule = self.outlet(&name).map(|outlet| Arc::clone(&outlet.rule));
+                Definition::Notification(name, rule)
+            }
+            Definition::Role(name, _) => {
+                let role = self.access.roles.get(&name).cloned();
+                Definition::Role(name, role)
+            }
+            Definition::Job(name, _) => {
+                let spec = self.job(&name).map(|job| Arc::clone(&job.spec));
+                return Definition::Job(name, spec).into();
+            }
+            Definition::Pause(scope, _) => {
+                let options = self.pauses.get(&scope).map(|pause| PauseOptions {
+                    reason: pause.reason.clone(),
+                    allows_edits: pause.allows_edits,
+                    until: pause.until,
+                });
+                Definition::Pause(scope, options)
+            }
+        };
+        let owner = self.owners.get(&definition.key()).map_or("", String::as_str);
+        Item::from(definition).owned_by(owner)
+    }
+
+    /// Returns all settings and jobs, those of each kind sorted by name.
+    pub fn items(&self) -> impl Iterator<Item = Item> {
+        let job = |spec: &Arc<JobSpec>| {
+            Item::from(Definition::Job(spec.name.clone(), Some(Arc::clone(spec))))
+        };
+        [Definition::Timezone(String::new()), Definition::Misfire(self.misfire)]
+            .into_iter()
+            .chain(self.calendars.keys().map(|name| Definition::Calendar(name.clone(), None)))
+            .chain(self.limits.iter().map(|(label, ..)| Definition::Limit(label.to_owned(), None)))
+            .chain(self.outlets.keys().map(|name| Definition::Notification(name.clone(), None)))
+            .chain(self.access.roles.keys().map(|name| Definition::Role(name.clone(), None)))
+            .chain(self.pauses.open().map(|pause| Definition::Pause(pause.scope.clone(), None)))
+            .map(|like| self.item(&like))
+            .chain(self.jobs().map(move |it| job(&it.spec)))
+    }
+
+    /// Returns whether a pause of the cluster forbids these edits: they save a job, and leave the
+    /// pause as strict as it is.
+    pub fn pause_forbids(&self, edits: &[Edit]) -> bool {
+        let lifts = |edit: &Edit| {
+            matches!(&edit.after.definition, Definition::Pause(Scope::Cluster, options)
+                if options.as_ref().is_none_or(|options| options.allows_edits))
+        };
+        self.pauses.of_cluster().is_some_and(|pause| !pause.allows_edits)
+            && edits.iter().any(|edit| edit.after.job().is_some())
+            && !edits.iter().any(lifts)
+    }
+
+    /// Returns a state that has only the time zone and the calendars that apply after `edits`.
+    pub(crate) fn calendars_after(&self, edits: &[Edit]) -> Self {
+        let (mut timezone, mut calendars) = (self.timezone.clone(), self.calendars.clone());
+        for edit in edits {
+            if let Definition::Timezone(zone) = &edit.after.definition {
+                timezone.clone_from(zone);
+            } else if let Definition::Calendar(name, Some(days)) = &edit.after.definition {
+                calendars.insert(name.clone(), Arc::clone(days));
+            }
+        }
+        Self { timezone, calendars, ..Self::default() }
+    }
+
+    /// Returns the state after a batch at `stamp`, and the positions of the edits that would be
+    /// rejected. All others are carried out, so that a plan can name every error at once.
+    pub(crate) fn try_batch(
+        &self,
+        stamp: Wall,
+        edits: &[(Edit, Timing)],
+    ) -> (Self, Vec<(usize, Reject)>) {
+        let index = LogIndex(self.applied.map_or(0, |index| index.0).saturating_add(1));
+        let (mut state, mut turn) = (self.clone(), Turn::new(index, stamp, self.level));
+        let results = edits.iter().map(|(edit, timing)| state.edit(&mut turn, edit, *timing));
+        let rejected = results.enumerate().filter_map(|(at, result)| Some((at, result.err()?)));
+        let rejected = rejected.collect();
+        (state, rejected)
+    }
+
+    pub(super) fn batch(
+        &mut self,
+        turn: &mut Turn,
+        edits: &[(Edit, Timing)],
+    ) -> Result<Applied, Reject> {
+        if edits.iter().any(|(edit, _)| self.item(&edit.after.definition) != edit.before) {
+            return Err(Reject::Changed);
+        }
+        let before = self.clone();
+        let result = edits.iter().try_for_each(|(edit, timing)| self.edit(turn, edit, *timing));
+        if result.is_err() && !is_planted(Fault::BatchSavedInPart) {
+            *self = before;
+            turn.changes.clear();
+        }
+        result.map(|()| Applied::Saved(turn.index))
+    }
+
+    fn edit(&mut self, turn: &mut Turn, edit: &Edit, timing: Timing) -> Result<(), Reject> {
+        let Edit { before, after } = edit;
+        if before.definition != after.definition {
+            let command = Command::defining(&after.definition, timing);
+            if let Applied::Rejected(reject) = self.carry_out(turn, &command) {
+                return Err(reject);
+            }
+        }
+        if after.job().is_none() {
+            match after.owner() {
+                "" => self.owners.remove(&after.key()),
+                owner => self.owners.insert(after.key(), owner.to_owned()),
+            };
+            self.forget_owner(&after.definition);
+        }
+        Ok(())
+    }
+
+    /// Removes the owner of a setting that does not exist any more, so that a later one of the same
+    /// name does not inherit it.
+    pub(super) fn forget_owner(&mut self, setting: &Definition) {
+        if !self.owners.is_empty() && !self.item(setting).definition.exists() {
+            self.owners.remove(&setting.key());
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! A cluster that is kept in files: `apply`, `export`, `diff` and `undo` against real servers.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, wait};
+
+/// A working directory, and a shell in it that knows a cluster.
+struct Repository(Cluster);
+
+impl Repository {
+    fn new() -> Self {
+        let cluster = Cluster::start(1, 0);
+        cluster.put_job(
+            0,
+            &json!({ "name": "by-hand", "schedule": "@manually", "executor": "shell",
+            "executor_config": { "command": "sleep 1.1" } }),
+        );
+        Self(cluster)
+    }
+
+    /// Runs a line of shell, which has to end with `code` and to print all of `parts`.
+    #[track_caller]
+    fn run(&self, line: &str, code: i32, parts: &[&str]) -> String {
+        let bin = Path::new(env!("CARGO_BIN_EXE_cronclave")).with_file_name("");
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &format!("exec 2>&1; {line}")]).current_dir(self.0.path(""));
+        command.env_clear().env("CRONCLAVE_ADDR", self.0.url(0, ""));
+        let output = command.env("PATH", format!("{}:/usr/bin:/bin", bin.display())).output();
+        let output = output.expect("the shell starts");
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+        parts.iter().for_each(|part| assert!(text.contains(part), "{line}: no {part} in {text}"));
+        text
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        let path = self.0.path(name);
+        fs::create_dir_all(path.with_file_name("")).expect("the directory is ours");
+        fs::write(path, text).expect("the directory is ours");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path(name)).expect("it is there")
+    }
+
+    fn post(&self, path: &str, body: &Value) -> Value {
+        self.0.post(0, path, &body.to_string()).expect("the server answers").json()
+    }
+
+    /// Creates a token for each role, in a file with its name. The first role is `admin`.
+    fn tokens(&self, roles: &[&str]) {
+        for role in roles {
+            let create = format!("cronclave token create {role} --role {role} 2>/dev/null >{role}");
+            self.run(&format!("touch admin; CRONCLAVE_TOKEN=$(cat admin) {create}"), 0, &[]);
+        }
+    }
+}
+
+fn job(name: &str, more: &str) -> String {
+    format!(
+        "name: {name}\nschedule: 0 3 * * *\nexecutor: shell\n\
+         executor_config: {{command: ls}}\n{more}"
+    )
+}
+
+const SETTINGS: &str = "\
+# Ask the operations team first.
+timezone: Europe/Vienna # head office
+misfire: {misfire: latest, misfire_grace: 600s}
+calendars:
+  - name: holidays
+    days:
+      # Winter
+      - 2020-12-25 # Christmas
+      - 2020-12-26
+limits:
+- max: 2   # licences
+  label: db
+pauses:
+  - {label: old, reason: retired}
+notifications:
+  - {name: chat, channel: slack, to: 'https://chat.invalid/T0KEN', on: failure, jobs: [none]}
+roles:
+  - {name: web, rank: editor, jobs: [web-*]}
+";
+
+#[test]
+fn a_whole_cluster_is_planned_applied_exported_and_undone() {
+    let it = Repository::new();
+    it.write("c/settings.yaml", SETTINGS);
+    it.write("c/a.yaml", &job("a", "calendar: holidays\nretry_lost: no\ntags: {region: NO}\n"));
+    let parts =
+        ["c/a.yaml:1: job a: no live node has", "Plan: 6 to create, 2 to change, 0 to delete"];
+    assert!(!it.run("cronclave apply c --dry-run", 2, &parts).contains("T0KEN"));
+    it.run("cronclave apply c --no-such-flag", 1, &[]);
+    it.run("cronclave job apply c", 1, &["use cronclave apply"]);
+    it.run("cronclave apply -f c", 0, &["8 entries saved"]);
+    it.run("cronclave apply c --dry-run", 0, &["8 entries are up to date"]);
+    it.run("cronclave export new && ! grep -r T0KEN new", 0, &["9 entries exported, 3 files"]);
+    it.run("cronclave export new && cronclave apply new --prune --dry-run", 0, &[" 0 files"]);
+    it.run("cronclave export - | cronclave apply -f - --dry-run", 0, &["9 entries are up to date"]);
+
+    it.write("moved.yaml", &it.read("c/a.yaml").replace("0 3", "0 4"));
+    it.run(
+        "cronclave job apply moved.yaml --dry-run",
+        0,
+        &["runs move, the first from", "04:00 CE"],
+    );
+    it.run("cronclave job apply moved.yaml --dry-run --detailed-exitcode --json", 2, &["\"move\""]);
+
+    let time = it.run("date -u +%FT%T.%6NZ", 0, &[]);
+    let zone = it.post("/v1/apply", &json!({ "timezone": "Asia/Tokyo" }));
+    it.run("cronclave timezone UTC && cronclave job delete a", 0, &[]);
+    let parts = ["- Europe/Vienna", "+ UTC", "- a was deleted", "2 jobs and settings differ"];
+    it.run(&format!("cronclave diff --at {time}"), 0, &parts);
+    it.run(&format!("cronclave undo {}", zone["change"]), 1, &["changed again by change"]);
+    it.run("cronclave undo", 0, &["+ a is new", "1 entries saved"]);
+    it.run(&format!("cronclave undo --at {time}cronclave apply c --dry-run"), 0, &[]);
+    it.run("cronclave undo --at '2 days ago' --yes", 0, &["2 entries saved, 7 deleted"]);
+    it.run("cronclave undo && cronclave apply new --dry-run", 0, &["9 entries are up to date"]);
+}
+
+#[test]
+fn an_export_changes_only_the_lines_that_differ() {
+    let it = Repository::new();
+    let script =
+        "executor_config:\n  command: |\n    # no comment\n    ls\n\n  shell: yes # pipes\n";
+    let jobs =
+        format!("{}---\n# Second\nname: b\nparents: [a]\nexecutor: shell\n{script}", job("a", ""));
+    it.write("c/settings.yaml", SETTINGS);
+    it.write("c/jobs.yml", &jobs.replace('\n', "\r\n"));
+    it.write("c/gone.yaml", &job("gone", ""));
+    it.run("cronclave apply c --owner git", 0, &[]);
+    let changed = SETTINGS
+        .replace("Europe/Vienna", "Asia/Tokyo")
+        .replace("      - 2020-12-26\n", "      - SUN\n")
+        .replace(
+            "max: 2   # licences\n  label: db\n",
+            "max: 3 # licences\n  label: db\n- label: x\n  max: 1\n",
+        );
+    let jobs = jobs.replace("    ls\n", "    pwd\n") + "retries: 2\n";
+    it.write("other.yaml", &format!("{changed}---\n{jobs}"));
+    it.run("cronclave apply other.yaml --owner git --prune --yes", 0, &["1 deleted"]);
+    it.run("cronclave export c --owner git", 0, &["c/gone.yaml:1: gone: not in the cluster"]);
+    assert_eq!(it.read("c/settings.yaml"), changed);
+    assert_eq!(it.read("c/jobs.yml"), jobs.replace('\n', "\r\n"));
+    assert!(
+        it.run("cronclave export c --owner git --prune; ls c", 0, &[])
+            .ends_with("d\njobs.yml\nsettings.yaml\n")
+    );
+}
+
+#[test]
+fn a_refused_entry_saves_nothing_and_is_named_with_file_and_line() {
+    let it = Repository::new();
+    it.write("c/a.yaml", &format!("{}---\n{}", job("good", ""), job("b", "calendar: ferien\n")));
+    it.write(
+        "c/b.json",
+        "{\"limits\": [\n{\"label\": \"a\", \"max\": 1},\n{\"label\": \"b\", \"max\": -1}]}",
+    );
+    it.write("c/c.toml", "[[secrets]]\nname = 'db'\n\n[[pauses]]\nlable = 'x'\n");
+    it.run(
+        "cronclave apply c --yes",
+        1,
+        &[
+            "c/a.yaml:6: job b: there is no calendar \"ferien\"",
+            "c/b.json:3: limit b: invalid max",
+            "c/c.toml:1: secret db: it does not exist",
+            "c/c.toml:4: pause cluster: unknown field `lable`",
+        ],
+    );
+    it.run("cronclave job show good", 1, &[]);
+    it.run(
+        "cp c/a.yaml d.yml; cronclave apply c d.yml",
+        1,
+        &["c/a.yaml:1 and d.yml:1 both define"],
+    );
+    it.run("mkdir e; ln -s /nowhere e/team; cronclave apply e", 1, &["cannot read e/team"]);
+
+    let mut body = json!({ "delete": { "jobs": ["by-hand"] } });
+    let plan = it.post("/v1/plan", &body);
+    it.run("cronclave job toggle by-hand", 0, &[]);
+    body["expect"] = plan["digest"].clone();
+    assert_eq!(it.post("/v1/apply", &body)["code"], "changed");
+    (body["expect"], body["revisions"]) =
+        (Value::Null, json!({ "by-hand": plan["changes"][0]["revision"] }));
+    assert_eq!(it.post("/v1/apply", &body)["code"], "changed");
+    assert_eq!(it.post("/v1/apply", &json!({ "job": [] }))["code"], "invalid_payload");
+    assert_eq!(it.post("/v1/apply", &json!({ "prune": ["jobs"] }))["code"], "invalid_request");
+
+    it.write("a.yaml", &job("a", ""));
+    it.run(
+        "cronclave pause; cronclave apply a.yaml",
+        1,
+        &["a.yaml:1: job a: the cluster is paused"],
+    );
+    it.run("cronclave job show by-hand", 0, &[]);
+}
+
+#[test]
+fn a_plan_knows_the_usual_duration_from_the_history() {
+    let it = Repository::new();
+    wait("a run", || {
+        let text = it.run("cronclave job run by-hand --wait 30s; true", 0, &[]);
+        text.contains("succeeded").then_some(())
+    });
+    it.write("a.yaml", &job("by-hand", "").replace("0 3", "0,1 0 3"));
+    it.run("cronclave apply a.yaml --dry-run", 2, &["by-hand usually takes", "would overlap"]);
+}
+
+#[test]
+fn owners_and_roles_change_only_what_is_theirs() {
+    let it = Repository::new();
+    it.write("one/settings.yaml", SETTINGS);
+    it.write("one/a.yaml", &job("a", ""));
+    it.write("two/a.yaml", &job("web-a", "parents: [a]\n"));
+    it.write("two/limit.yaml", "limits: [{label: web, max: 1}]");
+    it.run("cronclave apply one --owner one && cronclave apply two --owner two --prune", 0, &[]);
+    it.run("cronclave apply two --owner one", 1, &["limit web: it has another owner", "job web-a"]);
+    it.run(
+        "cronclave apply two --owner one --take-over && cronclave undo",
+        0,
+        &["managed_by: one"],
+    );
+    it.run("cronclave apply two --dry-run", 0, &[]);
+    it.run("cronclave apply one/settings.yaml --owner one --prune -y", 1, &["this one: web-a"]);
+    it.run("cronclave job apply two/a.yaml --owner two --prune", 0, &["up to date"]);
+    it.run(
+        "cronclave apply two/a.yaml --owner two --prune",
+        1,
+        &["- limit web", "1 entries would"],
+    );
+    // A pause that was made by hand does not inherit the owner of an earlier one.
+    it.run("cronclave resume --label old; cronclave pause --label old", 0, &[]);
+    it.run(
+        "cronclave apply one/a.yaml --owner one --prune --dry-run",
+        2,
+        &["1 pauses are in none"],
+    );
+
+    it.tokens(&["admin", "editor", "operator", "web"]);
+    let by = |role: &str, line: &str, code, parts: &[&str]| {
+        it.run(&format!("export CRONCLAVE_TOKEN=$(cat {role}); cronclave {line}"), code, parts)
+    };
+    it.write("two/b.yaml", &job("web-b", ""));
+    by("operator", "apply two", 1, &["two/b.yaml:1: job web-b: this change needs the role editor"]);
+    by("web", "apply two --prune", 0, &["1 entries saved, 0 deleted"]);
+    it.write("two/b.yaml", &job("web-b", "disabled: true\n"));
+    by("operator", "apply two", 0, &["1 entries saved"]);
+    by("web", "apply one/a.yaml --dry-run --as admin", 1, &["does not cover it"]);
+    it.write("two/limit.yaml", "limits: [{label: web, max: 2}]");
+    by("editor", "apply two", 1, &["limit web: this change needs the role admin"]);
+    for line in ["export -", "diff --at '1h ago'"] {
+        let text = by("web", line, 0, &["web-a"]);
+        assert!(!text.contains("by-hand") && !text.contains("slack"), "{text}");
+    }
+}
+
+#[test]
+fn the_examples_for_pipelines_plan_with_a_viewer_and_apply_with_an_admin() {
+    let it = Repository::new();
+    it.tokens(&["admin", "viewer"]);
+    it.write("ci/cronclave.sh", include_str!("../../contrib/ci/cronclave.sh"));
+    it.write("cluster/settings.yaml", SETTINGS);
+    let github = include_str!("../../contrib/ci/github.yml");
+    for (name, file) in [("a", github), ("b", include_str!("../../contrib/ci/gitlab.yml"))] {
+        let steps: Vec<&str> =
+            file.lines().filter_map(|it| Some(&it[it.find("sh ci/")?..])).collect();
+        let step = |number: usize, role: &str| {
+            let variables = "GITHUB_REPOSITORY=a/b CI_PROJECT_PATH=a/b GITHUB_STEP_SUMMARY=summary";
+            format!("export {variables} CRONCLAVE_TOKEN=$(cat {role}); {}", steps[number])
+        };
+        it.write("cluster/job.yaml", &job(name, "calendar: none\n"));
+        it.run(&step(0, "viewer"), 1, &["cluster/job.yaml:1"]);
+        it.write("cluster/job.yaml", &job(name, ""));
+        it.run(&step(0, "viewer"), 0, &["runs appear"]);
+        assert!(it.read("summary").contains(&format!("    + {name} is new")));
+        it.run(&step(1, "viewer"), 1, &["needs the role"]);
+        it.run(&step(1, "admin"), 0, &["entries saved"]);
+        it.run(&step(0, "viewer"), 0, &["up to date"]);
+    }
+}
