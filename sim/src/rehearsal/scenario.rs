@@ -178,7 +178,7 @@ impl Scenario {
         let list = |word: &str| word.split(',').map(numbered).collect::<Vec<_>>().join(",");
         let action: Action =
             format!("{verb} {}", words.map(list).collect::<Vec<_>>().join(" ")).parse()?;
-        if matches!(verb, "expect" | "rest" | "tick" | "burst" | "admin") {
+        if matches!(verb, "expect" | "rest" | "tick" | "burst" | "admin" | "apply") {
             return Ok(false);
         }
         if matches!(action, Action::Copy(..) | Action::Expel(_)) {
