@@ -1,17 +1,23 @@
 //! `cronclave token`, `role`, `audit` and `expel`: access to the cluster, and the log of changes.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
+use std::thread::sleep;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
+use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, rows, table, text};
 use crate::cli::complain;
 use crate::shell::exit::ExitError;
 
 /// Longest answer that is read from the terminal, in bytes.
 const ANSWER_LEN_MAX: u64 = 100;
+
+/// Number of checks whether an expelled agent is disconnected, and the time between them.
+const EXPEL_CHECKS: usize = 30;
+const EXPEL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The subcommands of `cronclave token`.
 #[derive(Clone, Debug, Subcommand)]
@@ -165,14 +171,31 @@ pub(crate) fn audit(args: &AuditArgs, asking: &Asking) -> Result<(), ExitError> 
 /// Revokes the certificate of an agent.
 pub(crate) fn expel(agent: &str, asking: &Asking) -> Result<(), ExitError> {
     let path = ["v1", "members", agent, "expel"];
-    let answer = asking.call(&Method::POST, &path, &[], None, ANSWER_TIMEOUT)?;
-    asking.show(&answer.good()?.body, || {
+    let answer = asking.change(&Method::POST, &path, None)?;
+    if stays_connected(agent, asking)? {
+        return Err(ExitError::Environment(format!(
+            "{agent} is still connected. Only an agent with a certificate of its own can be \
+             expelled, from a join token or with tls-names: set a new encrypt on all other nodes"
+        )));
+    }
+    asking.show(&answer, || {
         format!(
             "the certificate of {agent} is revoked. To let this node join again, delete trust in \
              its data directory and start it with a new join token\n"
         )
     });
     Ok(())
+}
+
+fn stays_connected(agent: &str, asking: &Asking) -> Result<bool, ExitError> {
+    for _ in 0..EXPEL_CHECKS {
+        let members = rows(&asking.get(&["v1", "members"], &[])?, &["Name", "statusText"]);
+        if !members.iter().any(|member| *member == [agent, "alive"]) {
+            return Ok(false);
+        }
+        sleep(EXPEL_INTERVAL);
+    }
+    Ok(true)
 }
 
 fn create(
@@ -234,11 +257,6 @@ fn create_admin(asking: &Asking, other: &str) -> Result<String, ExitError> {
         "Token {name} with the role admin, for the web UI and CRONCLAVE_TOKEN: {token}\n"
     ));
     Ok(token)
-}
-
-fn rows(list: &Value, fields: &[&str]) -> Vec<Vec<String>> {
-    let items = list.as_array().into_iter().flatten();
-    items.map(|item| fields.iter().map(|field| text(item, field)).collect()).collect()
 }
 
 fn remove(asking: &Asking, path: [&str; 3], said: &str) -> Result<(), ExitError> {

@@ -11,7 +11,6 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_pars
 use crate::cli::addr;
 use crate::cli::agent_config::{self, Place, Surroundings};
 use crate::cli::config_file;
-use crate::cli::local_token;
 use crate::cli::logging::{self, LogHandle};
 use crate::cli::machine_timezone;
 use crate::cli::print_config;
@@ -196,12 +195,11 @@ fn environment() -> BTreeMap<String, String> {
     all.filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect()
 }
 
-/// Returns the secret of the server on this machine. It is looked for in the data directory that an
-/// agent started here would use, and `None` if it cannot be read there.
-pub(super) fn local_token() -> Option<String> {
+/// Returns the data directory that an agent started here without flags would use.
+pub(super) fn data_dir() -> Option<PathBuf> {
     let settings = sources(AgentArgs::default(), environment()).gather().ok()?;
     let Raw::Text(data_dir) = &settings.values.get("data-dir")?.value else { return None };
-    local_token::read(Path::new(data_dir))
+    Some(PathBuf::from(data_dir.trim()))
 }
 
 /// Returns data directory and addresses of an agent that is started here with these flags.

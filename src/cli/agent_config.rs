@@ -35,7 +35,7 @@ use crate::shell::config::{
 use crate::shell::discovery;
 use crate::shell::exec::{Allowed, KeepLimits, PluginDirs};
 use crate::shell::exit::ExitError;
-use crate::shell::trust::ServerAddrs;
+use crate::shell::trust::{SecondKey, ServerAddrs};
 use crate::values::{self, ValueError};
 
 /// Maximum number of servers that can found a cluster together. More than 7 only slow down writes.
@@ -96,7 +96,7 @@ pub(crate) fn build(
     let bootstrap_expect = bootstrap_expect(&of, server, &mut warnings)?;
     let trust = trust::read(&of)?;
     let joins = Joins::read(&of, around, &mut warnings)?;
-    let Joins { join, retry_join, finders } = joins.or_by(trust.join_token.as_ref());
+    let Joins { join, retry_join, finders } = joins.or_by(trust.join_token.as_ref(), &of, server);
     check_role(&of, mode, server, bootstrap_expect, &join, &retry_join)?;
     let targets = if retry_join.is_empty() { &join } else { &retry_join };
     let around = &networks::choose(&of, around, targets, &mut warnings);
@@ -198,7 +198,7 @@ fn services(
     Ok(Services { provider, mail, notify: notify::rules(of, warnings), telemetry })
 }
 
-/// Reads the settings for links, scopes and stores of secrets.
+/// Reads the settings for links, scopes, stores of secrets and a second key.
 fn integrations(of: &Of<'_>) -> Result<Integrations, ExitError> {
     let page = |name| of.url(name, provider::PAGE_EXAMPLE);
     let page_url = of.optional("page-url").map(|_| page("page-url")).transpose()?;
@@ -206,6 +206,7 @@ fn integrations(of: &Of<'_>) -> Result<Integrations, ExitError> {
         page_url: page_url.or_else(|| page("oidc-page").ok()),
         oidc_scopes: of.list("oidc-scopes").to_vec(),
         secret_stores: Arc::new(secret_stores::read(of)?),
+        second_key: trust::key(of, "encrypt-also")?.map(SecondKey),
     })
 }
 
@@ -716,6 +717,8 @@ pub(super) struct Place {
     pub(super) data_dir: PathBuf,
     /// The addresses for new nodes.
     pub(super) addrs: ServerAddrs,
+    /// The setting `encrypt`.
+    pub(super) key: Option<Vec<u8>>,
 }
 
 /// Returns data directory and addresses of a server, which are known without a cluster.
@@ -730,6 +733,7 @@ pub(crate) fn place(settings: &Settings, around: &Surroundings) -> Result<Place,
         _ => of.port("advertise-rpc-port")?,
     };
     Ok(Place {
+        key: trust::key(&of, "encrypt")?,
         data_dir: data_dir::choose(&of, around, &mut Vec::new()),
         addrs: ServerAddrs {
             peers: SocketAddr::new(advertise.ip(), port).to_string(),

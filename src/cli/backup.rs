@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -15,7 +17,9 @@ use serde_json::Value;
 
 use crate::cli::cluster_client::{Asking, plain, table, text};
 use crate::cli::job_definitions::warn;
+use crate::cli::terminal::{Goal, Progress};
 use crate::shell::exit::ExitError;
+use crate::shell::wording::counted;
 
 /// Time limit for the restore of a whole file.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -64,7 +68,7 @@ pub(crate) fn backup(args: &BackupArgs, asking: &Asking) -> Result<(), ExitError
             tail.take(chunk);
             io::stdout().write_all(chunk)
         });
-        let missing = tail.check(received.map(drop))?;
+        let missing = tail.check(received)?;
         if !missing.is_empty() {
             crate::cli::complain(&lacks(&missing));
         }
@@ -74,13 +78,15 @@ pub(crate) fn backup(args: &BackupArgs, asking: &Asking) -> Result<(), ExitError
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot write {shown}: {cause}"));
     let dir = args.file.parent().filter(|dir| !dir.as_os_str().is_empty());
     let mut file = tempfile::NamedTempFile::new_in(dir.unwrap_or(Path::new("."))).map_err(fail)?;
-    let mut len = 0;
+    let progress = Progress::start("receiving", Goal::Unknown);
     let received = asking.receive(&path, &query, &mut |chunk| {
         tail.take(chunk);
-        len += chunk.len();
+        progress.bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         file.write_all(chunk)
     });
-    let missing = tail.check(received.map(drop))?;
+    let len = progress.bytes.load(Ordering::Relaxed);
+    drop(progress);
+    let missing = tail.check(received)?;
     file.as_file().sync_all().map_err(fail)?;
     file.persist(&args.file).map_err(|error| fail(error.error))?;
     crate::cli::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
@@ -136,7 +142,10 @@ impl Tail {
 }
 
 /// A file as the body of a request. It is read in pieces, so its length does not matter.
-struct FileBody(Box<dyn Read + Send + Sync>);
+struct FileBody {
+    file: Box<dyn Read + Send + Sync>,
+    sent: Arc<AtomicU64>,
+}
 
 impl Body for FileBody {
     type Data = Bytes;
@@ -149,7 +158,7 @@ impl Body for FileBody {
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let mut piece = vec![0; PIECE_LEN];
         let read = loop {
-            match self.0.read(&mut piece) {
+            match self.file.read(&mut piece) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 read => break read,
             }
@@ -157,6 +166,7 @@ impl Body for FileBody {
         Poll::Ready(match read {
             Ok(0) => None,
             Ok(len) => {
+                self.sent.fetch_add(len as u64, Ordering::Relaxed);
                 piece.truncate(len);
                 Some(Ok(Frame::data(Bytes::from(piece))))
             }
@@ -177,18 +187,24 @@ fn open_file(path: &Path) -> io::Result<File> {
 pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitError> {
     let shown = args.file.display();
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
+    // Finds a server that accepts the caller first, because a pipe can be read only once.
+    asking.get(&["v1", "whoami"], &[])?;
+    let size = args.file.metadata().ok().filter(|file| file.is_file());
+    let goal = size.map_or(Goal::Unknown, |file| Goal::Bytes(file.len()));
+    let progress = Progress::start("restoring", goal);
     let mut open = || {
         let file: Box<dyn Read + Send + Sync> = match args.file == Path::new("-") {
             true => Box::new(io::stdin()),
             false => Box::new(open_file(&args.file).map_err(fail)?),
         };
-        Ok(Some(reqwest::Body::wrap(FileBody(file))))
+        Ok(Some(reqwest::Body::wrap(FileBody { file, sent: Arc::clone(&progress.bytes) })))
     };
     let flag = |is_set: bool| if is_set { "true" } else { "false" };
     let query =
         [("report", "true"), ("dry_run", flag(args.dry_run)), ("catch_up", flag(args.catch_up))];
     let path = ["v1", "restore"];
     let answer = asking.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;
+    drop(progress);
     let report = answer.good()?.body;
     let jobs = report["jobs"].as_array().cloned().unwrap_or_default();
     warn(&jobs);
@@ -205,13 +221,19 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
         let told =
             if rows.is_empty() { String::new() } else { table(&["JOB", "RESULT", "NOTE"], rows) };
         let how = if args.dry_run { "can be restored" } else { "restored" };
-        let settings = text(&report, "settings");
+        let settings = counted(text(&report, "settings"), "setting", "settings");
         let rest = left_out(&report);
-        format!("{told}{} jobs and {settings} settings {how}\n{rest}", jobs.len() - failed)
+        format!(
+            "{told}{} and {settings} {how}\n{rest}",
+            counted(jobs.len() - failed, "job", "jobs")
+        )
     });
     match failed {
         0 => Ok(()),
-        _ => Err(ExitError::Environment(format!("{failed} jobs were not restored"))),
+        _ => Err(ExitError::Environment(format!(
+            "{} not restored",
+            counted(failed, "job was", "jobs were")
+        ))),
     }
 }
 
@@ -226,11 +248,12 @@ fn left_out(report: &Value) -> String {
         let what = plain(what.as_str().unwrap_or_default());
         said.push_str(&format!("not in the backup: {what}\n"));
     }
-    for (field, what) in
-        [("executions_left_out", "executions"), ("changes_left_out", "audit log entries")]
-    {
+    for (field, one, many) in [
+        ("executions_left_out", "execution", "executions"),
+        ("changes_left_out", "audit log entry", "audit log entries"),
+    ] {
         if let Some(count @ 1..) = report[field].as_u64() {
-            said.push_str(&format!("not restored: {count} {what}\n"));
+            said.push_str(&format!("not restored: {}\n", counted(count, one, many)));
         }
     }
     said

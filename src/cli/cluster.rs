@@ -7,8 +7,11 @@ use serde_json::{Value, json};
 
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
 use crate::cli::job_problems::{JobProblems, in_seconds};
+use crate::cli::terminal::{Tone, paint};
+use crate::node::problems::runbook;
 use crate::quorum;
 use crate::shell::exit::ExitError;
+use crate::shell::wording::{counted, servers_answer};
 
 /// Lists all members.
 pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {
@@ -33,15 +36,14 @@ pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {
 /// Shows the leader, missing servers, how many more servers can be lost, and all problems. With
 /// `is_check` it fails if the cluster has a problem; a job that fails is none.
 pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
-    let node = asking.get(&["v1"], &[])?;
-    let health = asking.get(&["health"], &[("verbose", "true")])?;
+    let (node, health) = state_and_health(asking)?;
     let raft = &node["raft"];
     let list = |field: &str| {
         let names = raft[field].as_str().unwrap_or_default().split(',');
         names.filter(|name| !name.is_empty()).map(str::to_owned).collect::<Vec<_>>()
     };
     let (voters, leader) = (list("voters"), text(raft, "leader"));
-    let is_older = raft["missing"].is_null();
+    let is_older = raft["missing"].is_null() && !voters.is_empty();
     let missing = if is_older { gone(asking, &voters)? } else { list("missing") };
     let voters = voters.len();
     let alive = voters.saturating_sub(missing.len());
@@ -71,11 +73,13 @@ pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
         };
         let spare = match spare {
             Some(count) => format!("can lose {count} more"),
-            None => format!("{} are needed, so no job runs", quorum::size(voters)),
+            None => {
+                format!("{} needed, so no job runs", counted(quorum::size(voters), "is", "are"))
+            }
         };
         let servers = match voters {
             0 => "this server does not know the voters yet".to_owned(),
-            _ => format!("{alive} of {voters} servers answer{missing}; {spare}"),
+            _ => format!("{}{missing}; {spare}", servers_answer(alive, voters)),
         };
         format!("{leads}; {servers}\n{}{of_jobs}", problems.iter().map(shown).collect::<String>())
     });
@@ -90,6 +94,18 @@ pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
     }
 }
 
+/// Returns the answers of a server to `GET /v1` and `GET /health?verbose`.
+fn state_and_health(asking: &Asking) -> Result<(Value, Value), ExitError> {
+    let health = |asking: &Asking| asking.get(&["health"], &[("verbose", "true")]);
+    let node = asking.call(&Method::GET, &["v1"], &[], None, ANSWER_TIMEOUT)?;
+    if node.body["code"] != "starting" {
+        return Ok((node.good()?.body, health(asking)?));
+    }
+    // A server that has not joined knows no tokens. Without one it names its problems, and
+    // describes them to callers on its own machine.
+    Ok((Value::Null, health(&asking.with_token(""))?))
+}
+
 /// Returns the voters that do not answer, from the list of members. For servers of older versions,
 /// which do not report them.
 fn gone(asking: &Asking, voters: &[String]) -> Result<Vec<String>, ExitError> {
@@ -100,14 +116,15 @@ fn gone(asking: &Asking, voters: &[String]) -> Result<Vec<String>, ExitError> {
     Ok(gone.filter(|name| voters.contains(name)).collect())
 }
 
-/// Formats a problem and its remedy.
+/// Formats a problem with its remedy and the link to its runbook.
 fn shown(problem: &Value) -> String {
     let [severity, what, remedy] =
         ["severity", "text", "remedy"].map(|field| plain(&text(problem, field)));
     // Callers without the permission to read the details get only the name of the problem.
     let what = if what.is_empty() { text(problem, "name") } else { what };
     let remedy = if remedy.is_empty() { remedy } else { format!("  -> {remedy}\n") };
-    format!("\n{}: {what}\n{remedy}", severity.to_uppercase())
+    let severity = paint(Tone::of(&severity).unwrap_or(Tone::Strong), &severity.to_uppercase());
+    format!("\n{severity}: {what}\n{remedy}     {}\n", runbook(&plain(&text(problem, "name"))))
 }
 
 /// The flags that select what is paused or resumed.

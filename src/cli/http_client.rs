@@ -1,6 +1,9 @@
 //! The HTTP client of all commands that send requests to a server.
 
+use std::error::Error;
+use std::fs;
 use std::future::Future;
+use std::io;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -11,6 +14,7 @@ use crate::cli::addr::is_loopback_host;
 use crate::cli::{agent, local_token};
 use crate::shell::config::HTTP_PORT;
 use crate::shell::exit::ExitError;
+use crate::shell::http_auth::URL_FILE;
 use crate::shell::tls;
 
 /// Time limit for a connection.
@@ -37,20 +41,74 @@ pub(super) async fn send(
     if let Some(token) = given.filter(|token| !token.trim().is_empty()) {
         return request.bearer_auth(token.trim()).send().await;
     }
-    let again = request.try_clone();
-    let asked = again.as_ref().and_then(|it| Some(it.try_clone()?.build().ok()?.url().clone()));
-    let response = request.send().await?;
+    let (client, request) = request.build_split();
+    let request = request?;
+    let Some(first) = request.try_clone().filter(|_| request.url().path() != "/health") else {
+        // A streamed body can be sent only once, and `/health` leaves out its details instead of
+        // asking for a token. So another request finds out whether one is needed.
+        let mut url = request.url().clone();
+        url.set_path("/v1/whoami");
+        url.set_query(None);
+        let response = client.get(url.clone()).timeout(CONNECT_TIMEOUT).send().await?;
+        let request = RequestBuilder::from_parts(client, request);
+        return match local_secret(&url, &response) {
+            Some(token) => request.bearer_auth(token).send().await,
+            None => request.send().await,
+        };
+    };
+    let response = client.execute(first).await?;
+    match local_secret(request.url(), &response) {
+        Some(token) => RequestBuilder::from_parts(client, request).bearer_auth(token).send().await,
+        None => Ok(response),
+    }
+}
+
+/// Returns the secret of the server on this machine, if `response` comes from it and asks for a
+/// token.
+fn local_secret(asked: &Url, response: &Response) -> Option<String> {
     // The secret is not sent if the request was redirected to another server.
-    if response.status() != StatusCode::UNAUTHORIZED || asked.as_ref() != Some(response.url()) {
-        return Ok(response);
+    if response.status() != StatusCode::UNAUTHORIZED || asked != response.url() {
+        return None;
     }
-    let is_local = response.url().host_str().is_some_and(is_loopback_host);
-    let configured = || is_local.then(agent::local_token).flatten();
-    let token = response.remote_addr().and_then(local_token::of_server).or_else(configured);
-    match (again, token) {
-        (Some(again), Some(token)) => again.bearer_auth(token).send().await,
-        _ => Ok(response),
+    let is_local = asked.host_str().is_some_and(is_loopback_host);
+    let configured = || local_token::read(&is_local.then(agent::data_dir)??);
+    response.remote_addr().and_then(local_token::of_server).or_else(configured)
+}
+
+/// Describes why a request to `addr` got no answer.
+pub(super) fn failure(addr: &str, error: &reqwest::Error) -> String {
+    let cause = innermost(error);
+    if let Some(tls) = find::<rustls::Error>(error) {
+        if let rustls::Error::InvalidCertificate(why) = tls {
+            return match *why == rustls::CertificateError::UnknownIssuer {
+                true => format!(
+                    "the certificate of {addr} is not trusted: set {CA_VARIABLE} to the PEM file \
+                     of the authority that has issued it"
+                ),
+                false => format!("the certificate of {addr} is not accepted: {why}"),
+            };
+        }
+        if matches!(tls, rustls::Error::InvalidMessage(_)) {
+            return format!("{addr} does not use HTTPS: begin the address with http://");
+        }
+        return format!("no TLS with {addr}: {tls}");
     }
+    // The port for peers sends its greeting unasked. hyper has no method to recognize that error.
+    let is_unasked = cause.contains("unexpected message");
+    if is_unasked || find::<hyper::Error>(error).is_some_and(hyper::Error::is_parse) {
+        return format!(
+            "{addr} does not answer in HTTP: it needs https://, or this is not the port of \
+             http-addr"
+        );
+    }
+    format!("no answer from {addr}: {cause}")
+}
+
+/// Returns the first cause of an error that has the type `T`.
+fn find<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a T> {
+    // The source of an I/O error skips the error that it wraps.
+    let wrapped = || find(error.downcast_ref::<io::Error>()?.get_ref()?);
+    error.downcast_ref().or_else(wrapped).or_else(|| find(error.source()?))
 }
 
 /// Returns the HTTP client for all requests of a command, which reads the root certificates of this
@@ -84,7 +142,29 @@ pub(super) fn wait_for<T>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime
         .map_err(|cause| ExitError::Environment(format!("cannot start the runtime: {cause}")))?;
-    runtime.block_on(answer)
+    let answer = runtime.block_on(answer);
+    // A name lookup that hangs must not hold up the command.
+    runtime.shutdown_background();
+    answer
+}
+
+/// Returns the URL of the server with this data directory. Without one, that is the directory which
+/// an agent started here would use, and the default address if no server has used it.
+///
+/// # Errors
+/// If `data_dir` has no URL.
+pub(super) fn local_url(data_dir: Option<&Path>) -> Result<String, ExitError> {
+    let read = |dir: &Path| fs::read_to_string(dir.join(URL_FILE)).map(|url| url.trim().to_owned());
+    let Some(dir) = data_dir else {
+        let stored = agent::data_dir().and_then(|dir| read(&dir).ok());
+        return Ok(stored.unwrap_or_else(|| format!("http://127.0.0.1:{HTTP_PORT}")));
+    };
+    read(dir).map_err(|cause| {
+        ExitError::Environment(format!(
+            "cannot read {}: {cause}. Only a server writes this file, at its start: use --addr",
+            dir.join(URL_FILE).display()
+        ))
+    })
 }
 
 /// A client for one server.
@@ -131,15 +211,13 @@ impl Client {
         &self,
         method: &Method,
         path: &[&str],
+        token: Option<&str>,
         within: Duration,
     ) -> Result<String, ExitError> {
         let asked = self.url(path, &[]).to_string();
-        let fail = |cause: reqwest::Error| {
-            let innermost = innermost(&cause);
-            ExitError::Environment(format!("no answer from {asked}: {innermost}"))
-        };
+        let fail = |cause: reqwest::Error| ExitError::Environment(failure(&asked, &cause));
         let request = self.request(method, path, &[]).timeout(within);
-        let response = send(request, None).await.map_err(fail)?;
+        let response = send(request, token).await.map_err(fail)?;
         let status = response.status();
         let text = response.text().await.map_err(fail)?;
         if status.is_success() {
@@ -151,7 +229,7 @@ impl Client {
 }
 
 /// Returns the innermost cause of an error, which is the part that an operator can act on.
-fn innermost(error: &dyn std::error::Error) -> String {
+fn innermost(error: &dyn Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;
@@ -164,7 +242,7 @@ fn base(addr: &str) -> Result<Url, ExitError> {
     let text = if bare.contains("://") { bare.to_owned() } else { format!("http://{bare}") };
     let wrong = || {
         let right = "http://host:port, such as http://127.0.0.1:8080";
-        ExitError::Usage(format!("http-addr: \"{addr}\" is not valid: expected {right}"))
+        ExitError::Usage(format!("the address \"{addr}\" is not valid: expected {right}"))
     };
     let text = text.replacen("://:", "://127.0.0.1:", 1);
     let mut url = Url::parse(&text).map_err(|_| wrong())?;

@@ -23,6 +23,7 @@ use crate::executors::plugins::Plugins;
 use crate::executors::redact::without_password;
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
+use crate::shell::wording::counted;
 
 mod crontab;
 mod decode;
@@ -304,12 +305,11 @@ fn take(
     let (left_out, jobs) = (plan.left_out(), plan.jobs().cloned().collect::<Vec<_>>());
     let taken = plan.entries.len() - left_out;
     if !how.apply {
-        sum_up(&format!(
-            "\n{taken} jobs can be imported, {left_out} cannot; to import them, add --apply\n"
-        ));
+        let taken = counted(taken, "job", "jobs");
+        sum_up(&format!("\n{taken} can be imported, {left_out} cannot; to import, add --apply\n"));
         return Ok(());
     }
-    let (new, same) = (jobs.len(), taken - jobs.len());
+    let (new, same) = (counted(jobs.len(), "job", "jobs"), taken - jobs.len());
     if !jobs.is_empty() {
         if let Some(label) = &label {
             let label = format!("{LABEL}={label}");
@@ -318,9 +318,10 @@ fn take(
         }
         store(asking, jobs)?;
     }
-    sum_up(&format!("\n{new} jobs imported, {same} unchanged, {left_out} left out\n"));
+    sum_up(&format!("\n{new} imported, {same} unchanged, {left_out} left out\n"));
     match left_out {
         0 => Ok(()),
+        1 => Err(ExitError::Environment("1 job was left out: see its note".to_owned())),
         _ => Err(ExitError::Environment(format!("{left_out} jobs were left out: see their notes"))),
     }
 }

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 use crate::cli::agent::{self, AgentArgs};
 use crate::cli::{complain, say};
 use crate::shell::exit::ExitError;
-use crate::shell::trust::{self, JoinToken, Role};
+use crate::shell::trust::{self, Authority, JoinToken, Role};
 use crate::values;
 
 /// Longest time for which a join token can be valid.
@@ -47,8 +47,12 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
         ))
     })?;
     let place = agent::place(args.settings)?;
-    let authority =
-        trust::init(&place.data_dir).map_err(|error| ExitError::Environment(error.to_string()))?;
+    // A server with `encrypt` uses that key, whatever its data directory holds.
+    let authority = match &place.key {
+        Some(key) => Authority::of_key(key),
+        None => trust::init(&place.data_dir),
+    };
+    let authority = authority.map_err(|error| ExitError::Environment(error.to_string()))?;
     let role = match args.kind {
         Kind::Server => Role::Server,
         Kind::Agent => Role::Agent,
@@ -57,7 +61,7 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
     say(&format!("{token}\n"));
     let flags = if role == Role::Server { " --server" } else { "" };
     complain(&format!(
-        "Start this server with the data directory {}. Then run on each new machine:\n  \
+        "While this server runs with the data directory {}, run on each new machine:\n  \
          cronclave agent{flags} --join-token TOKEN\n",
         place.data_dir.display()
     ));

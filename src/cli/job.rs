@@ -1,20 +1,23 @@
 //! `cronclave job`: shows, changes and runs jobs.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use crate::cli::apply;
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
-use crate::cli::say;
-use crate::jobs::exit_status;
+use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, rows, table, text};
+use crate::cli::terminal::{Goal, Progress, Tone, paint};
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition;
 use crate::values;
 
 mod edit;
+mod executions;
+mod logs;
+mod versions;
 
 /// The subcommands of `cronclave job`.
 #[derive(Clone, Debug, Subcommand)]
@@ -76,34 +79,53 @@ pub(crate) enum JobCommand {
     History {
         /// The name of the job
         job: String,
+        /// Only the execution or the run with this id
+        execution: Option<String>,
         /// Maximum number of executions
         #[arg(long, short = 'n', default_value_t = 20)]
         count: u32,
     },
-    /// Print the output of a job: of its newest execution, or of the given one
-    Logs {
+    /// Delete the execution history of a job, and reset its counters
+    ClearHistory {
         /// The name of the job
         job: String,
-        /// The id of an execution
-        execution: Option<String>,
-        /// Keep printing until the execution has ended
-        #[arg(long, short)]
-        follow: bool,
     },
-    /// Cancel an execution: stop it if it runs, or keep it from starting
+    /// Print the output of a job, also while it runs
+    Logs(logs::LogsArgs),
+    /// List the versions of a job, or print one in a form that `apply` accepts
+    Versions {
+        /// The name of the job
+        job: String,
+        /// The version to print
+        #[arg(value_name = "VERSION")]
+        id: Option<String>,
+    },
+    /// Show the differences between two versions of a job
+    Diff {
+        /// The name of the job
+        job: String,
+        /// The old version (default: the one before the last change)
+        from: Option<String>,
+        /// The new version (default: the current one)
+        to: Option<String>,
+    },
+    /// Cancel an execution or a run: stop it if it runs, or keep it from starting
     Cancel {
         /// The name of the job
         job: String,
-        /// The id of the execution
+        /// The id of the execution or of the run
         execution: String,
         /// Reason, saved with the execution
         #[arg(long)]
         reason: Option<String>,
     },
-    /// Explain why a job ran or did not run
+    /// Explain why a job ran or did not run, and what it does now
     Explain {
         /// The name of the job
         job: String,
+        /// The id of an execution or of a run to explain
+        #[arg(conflicts_with = "at")]
+        execution: Option<String>,
         /// The time to explain, such as 2026-12-18T02:00:00Z (default: the next scheduled time)
         #[arg(long, value_name = "TIME")]
         at: Option<String>,
@@ -140,23 +162,26 @@ pub(crate) fn run(command: &JobCommand, asking: &Asking, code: &mut u8) -> Resul
             asking.show(&answer.body, || format!("{job} is deleted\n"));
             Ok(())
         }
-        JobCommand::History { job, count } => history(asking, job, *count),
-        JobCommand::Logs { job, execution, follow } => {
-            logs(asking, job, execution.as_deref(), *follow)
+        JobCommand::History { job, execution, count } => {
+            history(asking, job, execution.as_deref(), *count)
+        }
+        JobCommand::ClearHistory { job } => {
+            let answer =
+                asking.change(&Method::DELETE, &["v1", "jobs", job, "executions"], None)?;
+            asking.show(&answer, || format!("the execution history of {job} is deleted\n"));
+            Ok(())
+        }
+        JobCommand::Logs(args) => logs::run(asking, args),
+        JobCommand::Versions { job, id } => versions::show(asking, job, id.as_deref()),
+        JobCommand::Diff { job, from, to } => {
+            versions::diff(asking, job, from.as_deref(), to.as_deref())
         }
         JobCommand::Cancel { job, execution, reason } => {
-            let path = ["v1", "jobs", job, "executions", execution, "cancel"];
-            let reason = reason.as_deref().map(|reason| ("reason", reason));
-            let query: Vec<_> = reason.into_iter().collect();
-            let answer = asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?.good()?;
-            asking.show(&answer.body, || format!("cancelling {execution}\n"));
-            Ok(())
+            cancel(asking, job, execution, reason.as_deref())
         }
-        JobCommand::Explain { job, at } => {
-            let query: Vec<_> = at.as_deref().map(|at| ("at", at)).into_iter().collect();
-            let said = asking.get(&["v1", "jobs", job, "explain"], &query)?;
-            asking.show(&said, || format!("{}: {}\n", text(&said, "at"), text(&said, "answer")));
-            Ok(())
+        JobCommand::Explain { job, execution, at } => {
+            let row = execution.as_ref().map(|id| executions::one(asking, job, id)).transpose()?;
+            explain(asking, job, row.as_ref().and_then(|row| row["due"].as_str()).or(at.as_deref()))
         }
     }
 }
@@ -222,17 +247,25 @@ fn start(
     if force {
         query.push(("force", "true"));
     }
+    let progress = wait.map(|_| Progress::start("waiting", Goal::Time(within - ANSWER_TIMEOUT)));
     let answer =
         asking.call(&Method::POST, &["v1", "jobs", job, "run"], &query, body.as_ref(), within)?;
-    let answer = answer.good()?;
+    drop(progress);
+    let mut answer = answer.good()?;
+    let single = answer.location.as_deref().and_then(|place| place.rsplit('/').next());
+    let single = single.filter(|last| *last != "executions").map(str::to_owned);
+    let id = single.or_else(|| Some(format!("{}{}", executions::RUN, answer.run.as_ref()?)));
+    if let Value::Object(fields) = &mut answer.body {
+        fields.insert("run".to_owned(), id.clone().into());
+    }
     let ended = answer.body["success"].as_bool();
     asking.show(&answer.body, || {
-        let place = answer.location.as_deref().and_then(|place| place.rsplit_once('/'));
-        let id = place.map_or("", |(_, id)| id);
+        let id = id.map(|id| format!(" ({id})")).unwrap_or_default();
         match ended {
-            Some(true) => format!("{job} has succeeded ({id})\n"),
-            Some(false) => format!("{job} has failed ({id})\n"),
-            None => format!("{job} has started ({id})\n"),
+            Some(true) => format!("{job} has {}{id}\n", paint(Tone::Good, "succeeded")),
+            Some(false) => format!("{job} has {}{id}\n", paint(Tone::Bad, "failed")),
+            None if wait.is_some() => format!("{job} has not ended yet{id}\n"),
+            None => format!("{job} has started{id}\n"),
         }
     });
     match ended {
@@ -241,48 +274,56 @@ fn start(
     }
 }
 
-fn history(asking: &Asking, job: &str, count: u32) -> Result<(), ExitError> {
-    let count = count.to_string();
-    let query = [("_end", count.as_str()), ("output_size_limit", "0")];
-    let rows = asking.get(&["v1", "jobs", job, "executions"], &query)?;
-    asking.show(&rows, || {
-        let rows = rows.as_array().into_iter().flatten().map(|row| {
-            ["id", "due", "node_name", "outcome", "exit_code", "reason"]
-                .map(|field| text(row, field))
-                .to_vec()
-        });
-        table(&["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"], rows)
+fn history(asking: &Asking, job: &str, id: Option<&str>, count: u32) -> Result<(), ExitError> {
+    let list = Value::Array(match id {
+        Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
+        None => executions::page(asking, job, 0, count as usize)?,
     });
+    let rows = rows(&list, &["id", "due", "node_name", "outcome", "exit_code", "reason"]);
+    asking.show(&list, || table(&["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"], rows));
     Ok(())
 }
 
-fn logs(
-    asking: &Asking,
-    job: &str,
-    execution: Option<&str>,
-    follow: bool,
-) -> Result<(), ExitError> {
-    let row = match execution {
-        Some(id) => asking.get(&["v1", "jobs", job, "executions", id], &[])?,
-        None => {
-            let rows = asking.get(&["v1", "jobs", job, "executions"], &[("_end", "1")])?;
-            let newest = rows.get(0).cloned();
-            newest.ok_or_else(|| ExitError::Environment(format!("{job} has never run")))?
-        }
+fn cancel(asking: &Asking, job: &str, id: &str, reason: Option<&str>) -> Result<(), ExitError> {
+    let query = Vec::from_iter(reason.map(|reason| ("reason", reason)));
+    let cancel = |id: &str| {
+        let path = ["v1", "jobs", job, "executions", id, "cancel"];
+        asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)
     };
-    if follow {
-        let id = text(&row, "id");
-        let path = ["v1", "jobs", job, "executions", &id, "output"];
-        return asking.follow(&path, &[("follow", "true")]);
+    if !id.starts_with(executions::RUN) {
+        asking.show(&cancel(id)?.good()?.body, || format!("cancelling {id}\n"));
+        return Ok(());
     }
-    let code = row["exit_code"].as_i64().and_then(|code| i32::try_from(code).ok());
-    asking.show(&row, || match exit_status::strip(&text(&row, "output"), code) {
-        "" => text(&row, "reason"),
-        output => output.to_owned(),
+    let (mut tried, mut cancelled) = (BTreeSet::new(), Vec::new());
+    // An execution that has just ended may have left a retry, so the run is listed again.
+    let mut has_changed = true;
+    while std::mem::take(&mut has_changed) {
+        let active = executions::named(asking, job, id)?.into_iter().filter(executions::is_active);
+        for id in active.map(|row| text(&row, "id")).filter(|id| tried.insert(id.clone())) {
+            match cancel(&id)? {
+                answer if answer.status == StatusCode::CONFLICT => has_changed = true,
+                answer => cancelled.push(answer.good()?.body),
+            }
+        }
+    }
+    if cancelled.is_empty() {
+        return Err(ExitError::Environment(format!("{id} has already ended")));
+    }
+    let list = Value::Array(cancelled);
+    asking.show(&list, || format!("cancelling {}\n", rows(&list, &["id"]).concat().join(", ")));
+    Ok(())
+}
+
+fn explain(asking: &Asking, job: &str, at: Option<&str>) -> Result<(), ExitError> {
+    let query = Vec::from_iter(at.map(|at| ("at", at)));
+    let said = asking.get(&["v1", "jobs", job, "explain"], &query)?;
+    asking.show(&said, || {
+        let answer = format!("{}: {}", text(&said, "at"), text(&said, "answer"));
+        let is_active =
+            said["executions"].as_array().into_iter().flatten().any(executions::is_active);
+        let activity = said["activity"].as_array().filter(|_| at.is_none() || is_active);
+        let activity = activity.into_iter().flatten().filter_map(Value::as_str);
+        std::iter::once(answer.as_str()).chain(activity).map(|line| plain(line) + "\n").collect()
     });
-    if row["output_truncated"] == true {
-        say("\n");
-        crate::cli::complain("cronclave: only the end of the output is stored\n");
-    }
     Ok(())
 }

@@ -7,11 +7,13 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::cli::cluster_client::{Asking, plain, text};
+use crate::cli::terminal::{Goal, Progress};
 use crate::executors::plugins::{Plugins, TAG};
 use crate::jobs::json::{normalize, parse_job_with_plugins};
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition::bare;
+use crate::shell::wording::counted;
 
 /// Time limit for saving many jobs.
 const STORE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -70,7 +72,9 @@ pub(super) fn store(asking: &Asking, mut jobs: Vec<Value>) -> Result<(), ExitErr
     jobs.iter_mut().for_each(normalize);
     let (query, body) = ([("report", "true"), ("strict", "true")], Value::Array(jobs));
     let path = ["v1", "restore"];
+    let progress = Progress::start("saving", Goal::Unknown);
     let answer = asking.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?;
+    drop(progress);
     let fates = answer.body["jobs"].as_array().cloned().unwrap_or_default();
     warn(&fates);
     let failed: Vec<&Value> = fates.iter().filter(|fate| fate["result"] == "failed").collect();
@@ -79,8 +83,8 @@ pub(super) fn store(asking: &Asking, mut jobs: Vec<Value>) -> Result<(), ExitErr
     }
     let tell = |fate: &&Value| plain(&format!("{}: {}", text(fate, "job"), text(fate, "error")));
     let told: Vec<String> = failed.iter().take(NAMED_MAX).map(tell).collect();
-    let (count, told) = (failed.len(), told.join("; "));
-    Err(ExitError::Environment(format!("{count} jobs were not saved: {told}")))
+    let (count, told) = (counted(failed.len(), "job was", "jobs were"), told.join("; "));
+    Err(ExitError::Environment(format!("{count} not saved: {told}")))
 }
 
 /// Prints the warnings that the answer to a restore has for its jobs.

@@ -6,6 +6,8 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, text};
+use crate::cli::terminal::{Tone, paint};
+use crate::node::problems::runbook;
 use crate::shell::exit::ExitError;
 
 /// Maximum number of problems in the text for people.
@@ -21,10 +23,10 @@ pub(super) struct JobProblems {
 }
 
 impl JobProblems {
-    /// Asks a server. One of an older version lists none.
+    /// Asks a server. One of an older version, or one that has not joined yet, lists none.
     pub(super) fn fetch(asking: &Asking) -> Result<Self, ExitError> {
         let answer = asking.call(&Method::GET, &["v1", "problems"], &[], None, ANSWER_TIMEOUT)?;
-        if answer.status.as_u16() == 404 {
+        if answer.status.as_u16() == 404 || answer.body["code"] == "starting" {
             return Ok(Self::default());
         }
         let body = answer.good()?.body;
@@ -38,7 +40,11 @@ impl fmt::Display for JobProblems {
         for problem in self.listed.iter().take(SHOWN_MAX) {
             let field = |name: &str| plain(problem[name].as_str().unwrap_or_default());
             let is_recovered = problem["recovered_at"].is_string();
-            let label = if is_recovered { "RECOVERED" } else { "JOB" };
+            let label = if is_recovered {
+                paint(Tone::Good, "RECOVERED")
+            } else {
+                paint(Tone::Warning, "JOB")
+            };
             let since = in_seconds(&text(problem, "since"));
             writeln!(f, "\n{label}: {} (since {since})", field("text"))?;
             for (label, name) in [("reason", "reason"), ("output", "last_line")] {
@@ -49,6 +55,9 @@ impl fmt::Display for JobProblems {
             if !is_recovered {
                 writeln!(f, "  -> {}", field("remedy"))?;
             }
+        }
+        if self.listed.iter().any(|problem| !problem["recovered_at"].is_string()) {
+            writeln!(f, "\nrunbook for jobs: {}", runbook("job-problems"))?;
         }
         match self.total.saturating_sub(SHOWN_MAX as u64) {
             0 => Ok(()),

@@ -19,6 +19,8 @@
 //! | [`logging`] | writes log lines to stderr or to systemd's journal |
 //! | **requests to a cluster** | |
 //! | `cluster_client` | flags for servers, token and output format; asks the servers in turn |
+//! | `server_choice` | finds the server that is ready among several |
+//! | `terminal` | colours and progress bars |
 //! | `http_client` | sends requests to one server |
 //! | `local_token` | finds the secret of a server that runs on this machine |
 //! | `job_definitions` | compares and saves jobs, from files or from another system |
@@ -26,6 +28,7 @@
 //! | **commands** | |
 //! | `access` | `token`, `role`, `audit`, `expel` |
 //! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
+//! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
 //! | `backup` | `backup`, `restore` |
 //! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
@@ -39,6 +42,7 @@
 //! | `notify` | `notify`: notification rules |
 //! | `raft` | `raft`: voters, leader, recovery without a quorum |
 //! | `schema` | `schema`: JSON Schemas of job files and of settings |
+//! | `rules` | `calendar`, `limit`, `misfire`, `pauses` |
 //! | `secret` | `secret`: secrets that jobs use |
 //! | `timezone` | `timezone`: the default time zone of the cluster |
 //! | `version` | `version` |
@@ -63,6 +67,7 @@ use crate::shell::exit::ExitError;
 use crate::shell::stderr::{self, Stderr};
 
 mod access;
+mod activity;
 pub mod addr;
 mod agent;
 mod agent_config;
@@ -89,10 +94,13 @@ mod manual;
 mod notify;
 mod print_config;
 mod raft;
+mod rules;
 mod schema;
 mod secret;
+mod server_choice;
 mod setting_keys;
 mod setting_sources;
+mod terminal;
 mod timezone;
 mod version;
 
@@ -236,6 +244,10 @@ enum Command {
     },
     /// Print the JSON Schema of job files or of the configuration file, for editors
     Schema(schema::SchemaArgs),
+    #[command(flatten)]
+    Activity(activity::ActivityCommand),
+    #[command(flatten)]
+    Rules(rules::RulesCommand),
     /// Print the completion script for a shell
     Completions(manual::CompletionsArgs),
     /// Write the manual pages to a directory
@@ -309,6 +321,8 @@ fn carry_out(
         Command::Secret { command, asking } => secret::run(&command, &asking),
         Command::Notify { command, asking } => notify::run(&command, &asking),
         Command::Audit { args, asking } => access::audit(&args, &asking),
+        Command::Activity(command) => activity::run(&command),
+        Command::Rules(command) => rules::run(&command),
         Command::Completions(args) => {
             manual::completions(&args);
             Ok(())

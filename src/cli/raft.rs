@@ -274,7 +274,7 @@ fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
          2. On every other remaining server, and on every agent, run\n\
          \x20     cronclave log repair DIR --cluster {cluster}\n\
          \x20  and start it. Servers fetch all data from this one, and vote again.\n\
-         3. New servers only need retry-join with the address of this one.\n",
+         3. New servers join this one: by retry-join and the same encrypt, or by a join token.\n",
         aside.display()
     ));
     Ok(())

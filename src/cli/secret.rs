@@ -1,6 +1,7 @@
 //! `cronclave secret`: secrets that jobs use.
 
 use std::io::{IsTerminal, Read, stdin};
+use std::time::Duration;
 
 use clap::Subcommand;
 use reqwest::Method;
@@ -9,8 +10,13 @@ use serde_json::json;
 
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
 use crate::cli::complain;
+use crate::cli::terminal::{Goal, Progress};
 use crate::shell::exit::ExitError;
 use crate::shell::text_encoding;
+use crate::shell::wording::counted;
+
+/// Time limit for encrypting all secrets again, each with a write of its own.
+const REKEY_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The subcommands of `cronclave secret`.
 #[derive(Clone, Debug, Subcommand)]
@@ -29,6 +35,8 @@ pub(crate) enum SecretCommand {
     },
     /// List the names of the secrets
     List,
+    /// Encrypt all secrets with the current key, before encrypt-also is removed
+    Rekey,
     /// Delete a secret: runs of jobs that use it fail from then on
     Delete {
         /// The name of the secret
@@ -62,6 +70,7 @@ pub(crate) fn run(command: &SecretCommand, asking: &Asking) -> Result<(), ExitEr
                 table(&["NAME", "JOBS", "SET"], rows)
             });
         }
+        SecretCommand::Rekey => rekey(asking)?,
         SecretCommand::Delete { name } => {
             let path = ["v1", "secrets", name];
             let answer = asking.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
@@ -69,6 +78,27 @@ pub(crate) fn run(command: &SecretCommand, asking: &Asking) -> Result<(), ExitEr
         }
     }
     Ok(())
+}
+
+fn rekey(asking: &Asking) -> Result<(), ExitError> {
+    let progress = Progress::start("encrypting", Goal::Unknown);
+    let result =
+        asking.call(&Method::POST, &["v1", "rekey"], &[], None, REKEY_TIMEOUT)?.good()?.body;
+    drop(progress);
+    asking.show(&result, || {
+        let changed = counted(&result["changed"], "secret", "secrets");
+        format!("{changed} encrypted again, {} already had the current key\n", result["unchanged"])
+    });
+    let unreadable = result["unreadable"].as_array().into_iter().flatten();
+    let unreadable: Vec<&str> = unreadable.filter_map(|name| name.as_str()).collect();
+    if unreadable.is_empty() {
+        return Ok(());
+    }
+    Err(ExitError::Environment(format!(
+        "no key of the server decrypts {}: set encrypt-also to the old key, or use cronclave \
+         secret set",
+        unreadable.join(", ")
+    )))
 }
 
 /// Reads standard input without its last line end. On a terminal the input is not shown.

@@ -2,8 +2,6 @@
 //! and `--print-config` are based on it.
 
 mod descriptions;
-#[cfg(test)]
-mod fixed_limits;
 
 /// One setting.
 #[derive(Clone, Copy, Debug)]
@@ -328,6 +326,15 @@ pub(crate) const KEYS: &[Key] = &[
             "Encryption key for the traffic between nodes, the same on all nodes",
         )
     },
+    Key {
+        shown: Shown::Masked,
+        ..built(
+            "encrypt-also",
+            Kind::Text,
+            "",
+            "Second key that this node accepts while the cluster changes its key",
+        )
+    },
     built(
         "encrypt-mode",
         Kind::Text,
@@ -509,10 +516,6 @@ mod tests {
             };
             let text = format!("{}. {}", key.help, key.more()).replace('|', "\\|");
             writeln!(table, "| `{}` | {default} | {text} |", key.name).unwrap();
-        }
-        table.push_str(fixed_limits::HEAD);
-        for (what, most, beyond) in fixed_limits::LIMITS {
-            writeln!(table, "| {what} | {} | {beyond} |", fixed_limits::grouped(*most)).unwrap();
         }
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/settings.md");
         let manual = std::fs::read_to_string(path).unwrap();

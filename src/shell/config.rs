@@ -33,7 +33,7 @@ use crate::shell::notify::MailConfig;
 use crate::shell::oidc::ProviderConfig;
 use crate::shell::setting_values::UnknownValue;
 use crate::shell::telemetry::TelemetryConfig;
-use crate::shell::trust::TrustConfig;
+use crate::shell::trust::{SecondKey, TrustConfig};
 
 /// Default port of gossip.
 pub const GOSSIP_PORT: u16 = 8946;
@@ -155,8 +155,8 @@ pub struct Services {
     pub telemetry: TelemetryConfig,
 }
 
-/// Further settings for services outside of the cluster. [`Reload`] carries them, because a new
-/// field in [`Services`] would break programs that build that struct.
+/// Further settings. [`Reload`] carries them, because a new field in [`Services`] or
+/// [`TrustConfig`] would break programs that build these structs.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Integrations {
     /// URL of the web UI for links in notifications, ending in `/`.
@@ -165,6 +165,8 @@ pub(crate) struct Integrations {
     pub(crate) oidc_scopes: Vec<String>,
     /// Stores for secrets that neither the node nor the cluster has.
     pub(crate) secret_stores: Arc<SecretStores>,
+    /// The key that is accepted beside `encrypt`.
+    pub(crate) second_key: Option<SecondKey>,
 }
 
 impl fmt::Debug for Services {

@@ -35,6 +35,9 @@ use crate::time::Wall;
 /// File in the data directory with the local token of this server.
 pub const LOCAL_FILE: &str = "local-token";
 
+/// File in the data directory with the URL of this server, for commands on the same machine.
+pub const URL_FILE: &str = "local-url";
+
 /// File in the data directory with the last known tokens and roles.
 const KNOWN_FILE: &str = "access.json";
 
@@ -124,7 +127,10 @@ pub enum AuthError {
     )]
     NoTokensYet,
     /// This server has just started, and does not know the tokens yet.
-    #[error("this server has just started, and does not know the tokens yet: try again")]
+    #[error(
+        "this server has not joined its cluster, and does not know the tokens yet: try again, or \
+         ask another server"
+    )]
     NotYet,
     /// The role of the caller no longer allows all that it allowed when the call began.
     #[error("the role of the caller has changed during this call: call again")]
@@ -335,7 +341,8 @@ impl HttpAuth {
                 }
                 Ok(nameless(Rank::Admin))
             }
-            _ if token.is_some() => Err(AuthError::BadToken),
+            Some(_) if token.is_some() => Err(AuthError::BadToken),
+            None if token.is_some() => Err(AuthError::NotYet),
             None if origin.is_here && needs == Rank::Viewer => Ok(nameless(Rank::Viewer)),
             None => Err(AuthError::NotYet),
             Some(known) if !known.holders.is_empty() => Err(AuthError::NoToken),
@@ -418,6 +425,7 @@ mod tests {
         let auth = HttpAuth::guarded(dir.path()).unwrap();
         assert_eq!(rank(&auth, None, HERE), Ok(Rank::Viewer), "nothing is known yet");
         assert_eq!(rank(&auth, None, ELSEWHERE), Err(AuthError::NotYet));
+        assert_eq!(rank(&auth, Some("secret"), HERE), Err(AuthError::NotYet));
         let mut access = Access { is_closed: true, ..Access::default() };
         auth.learn(&access);
         assert_eq!(rank(&auth, None, HERE), Ok(Rank::Admin));

@@ -33,6 +33,7 @@ impl LimitedResources {
         let https = self.https.as_ref().and_then(|cert| cert.end());
         let certificates = self.peers.end().into_iter().chain(https).collect();
         let history = self.history.as_ref().map(|size| (size.bytes.value(), size.bytes_max));
-        Upkeep { certificates, history }
+        let (encryption_step, key_mismatch) = (self.peers.unfinished_step(), self.peers.mismatch());
+        Upkeep { certificates, history, encryption_step, key_mismatch }
     }
 }

@@ -41,6 +41,7 @@
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
 //! | [`text_encoding`] | converts text files to UTF-8 |
 //! | [`yaml`] | reads YAML, and keeps values as they are written |
+//! | `wording` | singular and plural in messages |
 //! | [`process_limits`] | resource limits and thread priority of this process |
 //! | [`stderr`] | writes log lines without waiting for their reader |
 //! | [`exit`] | errors that end the process, with their exit codes |
@@ -78,6 +79,7 @@ pub mod text_encoding;
 pub mod tls;
 pub mod trust;
 mod url;
+pub(crate) mod wording;
 pub mod yaml;
 
 pub(crate) use outbound::USER_AGENT;

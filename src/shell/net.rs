@@ -403,6 +403,16 @@ impl Shared {
         }
     }
 
+    /// Counts a datagram that cannot be decrypted, and returns the answer for its sender.
+    fn reject_datagram(&self, from: SocketAddr, bytes: &[u8]) -> Option<&'static [u8]> {
+        let reason = match self.trust.seals() {
+            true => "a gossip packet that is not encrypted with the key of this cluster",
+            false => "an encrypted gossip packet, but this node has no key",
+        };
+        self.refuse(from, reason);
+        self.trust.explain_drop(from, bytes)
+    }
+
     fn refuse(&self, remote: SocketAddr, reason: &str) {
         let count = 1 + self.refused.fetch_add(1, Ordering::Relaxed);
         REFUSALS.peers.add(1);
@@ -525,12 +535,12 @@ async fn receive(shared: Arc<Shared>, gossip: Arc<UdpSocket>) {
         match gossip.recv_from(&mut buffer).await {
             Ok((len, from)) => {
                 let bytes = Bytes::copy_from_slice(&buffer[..len]);
-                match shared.trust.open_seal(bytes) {
-                    Some(bytes) => shared.report(NetEvent::Datagram { from, bytes }).await,
-                    None => shared.refuse(
-                        from,
-                        "a gossip packet that is not encrypted with the key of this cluster",
-                    ),
+                if let Some(bytes) = shared.trust.open_seal(bytes) {
+                    shared.trust.understood(from);
+                    shared.report(NetEvent::Datagram { from, bytes }).await;
+                } else if let Some(notice) = shared.reject_datagram(from, &buffer[..len]) {
+                    // A lost notice is sent again for the next datagram.
+                    let _ = gossip.try_send_to(notice, from);
                 }
             }
             Err(error) => {

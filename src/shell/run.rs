@@ -166,6 +166,7 @@ async fn live(
     let mut machine = boot(node_config, &recovered, history, policy(config), now)?;
     drop(recovered);
     let tls = resources.https.clone().map(tls::acceptor);
+    sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, node, http, workers);
     // Dropping this set aborts all its tasks.
     let mut reports = report_to_others(config, observed, workers);
@@ -310,7 +311,9 @@ fn notifier(
 /// Opens the keys and certificates with which this node proves its identity to its peers.
 async fn trust(config: &AgentConfig, data: &DataDir) -> Result<Trust, ExitError> {
     let role = if config.server { Role::Server } else { Role::Agent };
-    let opened = Trust::open(&config.trust, data.path(), &config.node_name, role).await;
+    let second = config.integrations().second_key.as_ref();
+    let opened =
+        Trust::open_with(&config.trust, second, data.path(), &config.node_name, role).await;
     let trust = opened.map_err(|error| ExitError::Environment(error.to_string()))?;
     if !(config.bind.ip().is_loopback() || trust.is_there() && trust.seals()) {
         let what =
@@ -319,6 +322,9 @@ async fn trust(config: &AgentConfig, data: &DataDir) -> Result<Trust, ExitError>
             "{what} not encrypted, and everybody who can reach their ports can join the cluster: \
              set encrypt to the output of cronclave keygen, on all nodes"
         );
+    }
+    if let Some((effect, next)) = trust.unfinished_step() {
+        tracing::warn!("this node {effect}: {next}");
     }
     Ok(trust)
 }

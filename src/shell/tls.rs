@@ -20,6 +20,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub(super) use self::server_verifier::server_verifier;
+use crate::shell::text_encoding::plain;
 use crate::time::Wall;
 
 /// Length of the longest `-----END ...-----` line in a PEM file that names a kind of content.
@@ -47,7 +48,7 @@ pub fn install() {
 /// If the file cannot be read, or has none. The text names the file.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let fail = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let pem = fs::read(path).map_err(|error| fail(&error))?;
+    let pem = read_pem(path).map_err(|error| fail(&error))?;
     let certs = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
     let certs = certs.map_err(|error| fail(&pem_fault(&error)))?;
     if certs.is_empty() { Err(fail(&"the file contains no certificate")) } else { Ok(certs) }
@@ -68,8 +69,31 @@ pub fn first_end(certs: &[CertificateDer<'_>]) -> Option<Wall> {
 /// If the file cannot be read, or has none. The text names the file.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     let fail = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let pem = fs::read(path).map_err(|error| fail(&error))?;
-    PrivateKeyDer::from_pem_slice(&pem).map_err(|error| fail(&pem_fault(&error)))
+    let pem = read_pem(path).map_err(|error| fail(&error))?;
+    PrivateKeyDer::from_pem_slice(&pem).map_err(|error| {
+        let text = String::from_utf8_lossy(&pem);
+        // The label of PKCS #8, and the header of OpenSSL's older format.
+        match text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
+            true => fail(
+                &"the key is encrypted with a passphrase: write a copy without one with openssl \
+                  pkey -in FILE -out COPY",
+            ),
+            false => fail(&pem_fault(&error)),
+        }
+    })
+}
+
+/// Reads a PEM file, however an editor has saved it. Files that were joined can have a byte-order
+/// mark in the middle, and text from a YAML file is indented.
+fn read_pem(path: &Path) -> Result<Vec<u8>, String> {
+    let bytes = fs::read(path).map_err(|error| error.to_string())?;
+    let bytes = plain(&bytes);
+    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+    // DER begins with the tag of a sequence.
+    if bytes.first() == Some(&0x30) && !text.contains("-----BEGIN") {
+        return Err("the file is DER or PKCS #12, not PEM: convert it with openssl".to_owned());
+    }
+    Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes())
 }
 
 /// Describes why a PEM text cannot be used. The library's own texts and its `Debug` quote lines of
@@ -219,7 +243,10 @@ impl HttpCert {
 
 fn read(cert: &Path, key: &Path) -> Result<Arc<CertifiedKey>, String> {
     let pair = CertifiedKey::from_der(certificates(cert)?, private_key(key)?, &provider());
-    pair.map(Arc::new).map_err(|error| format!("{}: {error}", cert.display()))
+    pair.map(Arc::new).map_err(|error| match matches!(error, rustls::Error::InconsistentKeys(_)) {
+        true => format!("{} is not the key of {}", key.display(), cert.display()),
+        false => format!("{}: {error}", cert.display()),
+    })
 }
 
 impl ResolvesServerCert for HttpCert {

@@ -11,12 +11,14 @@
 //! | a certificate from a server (an agent that was admitted) | act as the agent that it names |
 //! | your certificate (`tls-cert-file`) | act as any node; with `tls-names` only as the named one |
 //!
-//! A cluster without encryption can switch to it without downtime: see [`Stance`].
+//! A cluster without encryption can switch to it without downtime: see [`Stance`]. While it
+//! changes its key, the nodes accept a second one.
 
 mod authority;
 mod fuzzing;
 mod gossip_encryption;
 mod join;
+mod key_mismatch;
 mod peer_stream;
 mod peer_tls;
 mod secret_encryption;
@@ -24,6 +26,7 @@ mod secret_encryption;
 use std::fmt;
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -38,7 +41,9 @@ pub use self::authority::{Authority, Role};
 pub use self::fuzzing::fuzz_stranger;
 pub use self::gossip_encryption::{SEAL_LEN, Seal};
 pub use self::join::fuzzing::fuzz_join;
+pub(crate) use self::join::joined_at;
 pub use self::join::{JoinToken, ServerAddrs, TokenError};
+use self::key_mismatch::Mismatches;
 pub(super) use self::peer_stream::Wire;
 use self::peer_tls::Tls;
 pub use self::secret_encryption::Vault;
@@ -103,6 +108,25 @@ impl fmt::Debug for TrustConfig {
         let mut shown = f.debug_struct("TrustConfig");
         shown.field("key", &self.key.as_ref().map(|_| Redacted)).field("files", &self.files);
         shown.field("join_token", &self.join_token).field("stance", &self.stance).finish()
+    }
+}
+
+/// A key that a node accepts but does not use itself (`encrypt-also`).
+#[derive(Clone)]
+pub(crate) struct SecondKey(pub(crate) Vec<u8>);
+
+impl SecondKey {
+    /// Returns the CAs that the key can stand for: it is a value of `encrypt`, or the secret that
+    /// `cronclave init` has stored.
+    fn authorities(&self) -> Result<Vec<Authority>, TrustError> {
+        let stored = <[u8; 32]>::try_from(self.0.as_slice()).ok().map(Authority::of_secret);
+        std::iter::once(Authority::of_key(&self.0)).chain(stored).collect()
+    }
+}
+
+impl fmt::Debug for SecondKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SecondKey").field(&Redacted).finish()
     }
 }
 
@@ -173,6 +197,9 @@ pub struct Trust {
     /// Can be read again when the operator asks for it.
     tls: RwLock<Option<Arc<Tls>>>,
     seal: Option<Seal>,
+    /// Keys that only decrypt gossip, while the cluster changes its key.
+    other_seals: Vec<Seal>,
+    mismatches: Mismatches,
     vault: Option<Vault>,
     authority: Option<Arc<Authority>>,
     files: Option<TrustFiles>,
@@ -188,6 +215,37 @@ impl Trust {
     /// If a file or a key cannot be used, or no server admits the node.
     pub async fn open(
         config: &TrustConfig,
+        data_dir: &Path,
+        name: &NodeName,
+        role: Role,
+    ) -> Result<Self, TrustError> {
+        Self::open_with(config, None, data_dir, name, role).await
+    }
+
+    /// Like [`Trust::open`], for a node that also accepts a `second` key.
+    pub(crate) async fn open_with(
+        config: &TrustConfig,
+        second: Option<&SecondKey>,
+        data_dir: &Path,
+        name: &NodeName,
+        role: Role,
+    ) -> Result<Self, TrustError> {
+        let others = second.map(SecondKey::authorities).transpose()?.unwrap_or_default();
+        let mut trust = Self::load(config, &others, data_dir, name, role).await?;
+        if second.is_some() && config.key.is_none() && trust.authority.is_none() {
+            let text = "encrypt-also is set, but encrypt is not: set it to the key in use";
+            return Err(TrustError::Unusable(text.to_owned()));
+        }
+        trust.other_seals = others.iter().map(Authority::seal).collect();
+        if let Some(vault) = &mut trust.vault {
+            others.iter().for_each(|other| vault.accept(&other.gossip_key()));
+        }
+        Ok(trust)
+    }
+
+    async fn load(
+        config: &TrustConfig,
+        others: &[Authority],
         data_dir: &Path,
         name: &NodeName,
         role: Role,
@@ -214,13 +272,13 @@ impl Trust {
             None => read_optional(&dir.join(SECRET_FILE))?.map(Authority::of_text).transpose()?,
         };
         if let Some(authority) = stored {
-            return Self::of_authority(authority, stance, name, role);
+            return Self::of_authority(authority, others, stance, name, role);
         }
         if !dir.join(CERT_FILE).exists() {
             let Some(token) = &config.join_token else { return Ok(Self::default()) };
             join::let_in(token, &dir, name, role).await?;
             if let Some(secret) = read_optional(&dir.join(SECRET_FILE))? {
-                return Self::of_authority(Authority::of_text(secret)?, stance, name, role);
+                return Self::of_authority(Authority::of_text(secret)?, others, stance, name, role);
             }
         }
         let files = TrustFiles::given(&dir);
@@ -234,6 +292,7 @@ impl Trust {
 
     fn of_authority(
         authority: Authority,
+        others: &[Authority],
         stance: Stance,
         name: &NodeName,
         role: Role,
@@ -242,7 +301,8 @@ impl Trust {
         // The CA certificate is sent as well: a node that is being admitted knows only its
         // fingerprint.
         let certs = vec![cert, authority.certificate().clone()];
-        let tls = Tls::new(certs, key, vec![authority.certificate().clone()], Names::Given)?;
+        let trusted = std::iter::once(&authority).chain(others).map(|it| it.certificate().clone());
+        let tls = Tls::new(certs, key, trusted.collect(), Names::Given)?;
         Ok(Self {
             stance,
             tls: RwLock::new(Some(Arc::new(tls))),
@@ -277,6 +337,43 @@ impl Trust {
     /// Whether gossip is encrypted.
     pub fn seals(&self) -> bool {
         self.seal.is_some()
+    }
+
+    /// Returns the effect of a setting that is meant only for a change of the encryption, and the
+    /// next step of that change.
+    pub(super) fn unfinished_step(&self) -> Option<(&'static str, &'static str)> {
+        match self.stance {
+            _ if !self.is_there() => None,
+            Stance::Accept => Some((
+                "sends and accepts plain traffic, because encrypt-mode is accept",
+                "when all nodes have the key, restart each with encrypt-mode send, then require",
+            )),
+            Stance::Send => Some((
+                "accepts plain traffic from anybody, because encrypt-mode is send",
+                "when no node has accept any more, restart each with encrypt-mode require",
+            )),
+            Stance::Require if self.other_seals.is_empty() => None,
+            Stance::Require => Some((
+                "accepts a second key, because encrypt-also is set",
+                "when encrypt is the new key on all nodes, run cronclave secret rekey, and restart \
+                 each without encrypt-also",
+            )),
+        }
+    }
+
+    /// Describes a node that recently could not talk to this one because of their keys.
+    pub(super) fn mismatch(&self) -> Option<String> {
+        self.mismatches.latest()
+    }
+
+    /// Records that a datagram was accepted, which ends a mismatch with its sender.
+    pub(super) fn understood(&self, from: SocketAddr) {
+        self.mismatches.resolve(from);
+    }
+
+    /// Records a datagram that was dropped, and returns the answer that tells its sender why.
+    pub(super) fn explain_drop(&self, from: SocketAddr, bytes: &[u8]) -> Option<&'static [u8]> {
+        self.mismatches.record(from, bytes, self.seals(), self.stance != Stance::Accept)
     }
 
     /// Reads certificate files again. Open sessions keep the old certificates.
@@ -330,11 +427,10 @@ impl Trust {
 
     /// Decrypts a received datagram; `None` if it has to be dropped.
     pub(super) fn open_seal(&self, bytes: bytes::Bytes) -> Option<bytes::Bytes> {
-        let Some(seal) = &self.seal else { return Some(bytes) };
-        match seal.open(&bytes) {
-            Some(opened) => Some(opened),
-            None => (self.stance != Stance::Require && !Seal::is_closed(&bytes)).then_some(bytes),
+        if Seal::is_closed(&bytes) {
+            return self.seal.iter().chain(&self.other_seals).find_map(|seal| seal.open(&bytes));
         }
+        (self.seal.is_none() || self.stance != Stance::Require).then_some(bytes)
     }
 }
 

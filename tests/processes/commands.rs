@@ -152,7 +152,7 @@ fn the_cluster_is_looked_at_paused_and_left_for_another() {
     let there = Shell::of(&other);
     let from = cluster.url(1, "");
     let looked = there.say(&["import", "dkron", &from]);
-    assert!(looked.contains("1 jobs can be imported, 0 cannot"), "{looked}");
+    assert!(looked.contains("1 job can be imported, 0 cannot"), "{looked}");
     assert!(!there.say(&["job", "list"]).contains("hello"));
     there.say(&["import", "dkron", &from, "--apply", "--paused"]);
     assert!(there.say(&["job", "list"]).contains("paused"));
@@ -192,7 +192,7 @@ fn an_import_keeps_the_status_and_fails_if_it_leaves_out_a_job() {
     let file = cluster.path("old/jobs.json").display().to_string();
     for (flag, output) in [("--json", "a\n"), ("--shell", "b\n")] {
         let said = shell.fail(&["import", "dkron", &file, "--apply", flag], 1);
-        assert!(said.contains("1 jobs were left out"), "{said}");
+        assert!(said.contains("1 job was left out"), "{said}");
         let failed = cluster.get(0, "/v1/jobs?status=failed").unwrap().json();
         let names: Vec<&Value> = failed.as_array().unwrap().iter().map(|it| &it["name"]).collect();
         assert_eq!(names, ["a", "b"]);
@@ -236,7 +236,7 @@ fn a_cluster_is_backed_up_edited_and_handed_over() {
     assert_eq!(String::from_utf8_lossy(&edited.stdout), "hello is saved\n", "{edited:?}");
     assert!(shell.say(&["job", "show", "hello"]).contains("command: echo hi"));
     let dry = shell.say(&["restore", &backup, "--dry-run"]);
-    assert!(dry.contains("hello  changed") && dry.contains("1 jobs and"), "{dry}");
+    assert!(dry.contains("hello  changed") && dry.contains("1 job and"), "{dry}");
     shell.say(&["restore", &backup]);
     assert!(shell.say(&["job", "show", "hello"]).contains("command: echo hello"));
     fs::write(&backup, "{\"cronclave_backup\":1}\n").expect("it is ours");
@@ -266,7 +266,7 @@ fn shells_and_man_are_served() {
     let none = Shell { addr: format!("http://{}:8080", cluster.addr_of(0)) };
     let text = none.fail(&["status"], 1);
     assert!(
-        text.contains("does not answer; set the address of a server with --addr or CRONCLAVE_ADDR"),
+        text.contains("Connection refused") && text.contains("--addr or CRONCLAVE_ADDR"),
         "{text}"
     );
 }

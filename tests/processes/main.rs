@@ -18,6 +18,7 @@ mod lives;
 mod load;
 mod nodes;
 mod notify;
+mod on_call;
 mod outputs;
 mod pauses;
 mod quorum;

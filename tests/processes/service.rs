@@ -37,7 +37,7 @@ fn systemd_hears_that_the_node_is_there_that_it_lives_and_that_it_stops() {
     let first = heard();
     assert!(first.contains("READY=1") && first.contains("WATCHDOG=1"), "{first}");
     wait("it to lead", || {
-        heard().contains("STATUS=leader; 1 of 1 servers answer; 0 active runs").then_some(())
+        heard().contains("STATUS=leader; 1 of 1 server answers; 0 active runs").then_some(())
     });
     kill(Pid::from_raw(node.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
     assert!(node.wait().unwrap().success());

@@ -63,7 +63,7 @@ fn servers_with_empty_disks_are_no_quorum_and_say_so() {
         let (_, said) = check(&cluster, 1);
         said.contains("s0, s2 are back with an empty disk").then_some(said)
     });
-    assert!(said.contains("1 of 3 servers answer, s0, s2 are missing; 2 are needed"), "{said}");
+    assert!(said.contains("1 of 3 servers answers, s0, s2 are missing; 2 are needed"), "{said}");
     assert_eq!(problems(&cluster, 1), ["quorum_lost"]);
     let (code, said) = check(&cluster, 0);
     assert!(code == Some(1) && said.contains("never with an empty one"), "{said}");

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::iter;
 use std::net::IpAddr;
+use std::path::Path;
 
 use crate::cli::addr;
 use crate::cli::agent_config::{Of, Surroundings, expand};
@@ -10,7 +11,7 @@ use crate::cli::setting_sources::without_secrets;
 use crate::shell::config::{GOSSIP_PORT, HTTP_PORT, PEER_PORT};
 use crate::shell::discovery::{self, Finder};
 use crate::shell::exit::ExitError;
-use crate::shell::trust::JoinToken;
+use crate::shell::trust::{JoinToken, Role, joined_at};
 
 /// Maximum number of addresses to join.
 pub const JOIN_COUNT_MAX: usize = 256;
@@ -64,10 +65,13 @@ impl Joins {
         Ok(Self { join: Vec::new(), retry_join, finders })
     }
 
-    /// Returns these, or if there are none the server in the join token.
-    pub(super) fn or_by(mut self, token: Option<&JoinToken>) -> Self {
+    /// Returns these, or if there are none the server in the join token. Later starts find that
+    /// server in the data directory.
+    pub(super) fn or_by(mut self, token: Option<&JoinToken>, of: &Of<'_>, server: bool) -> Self {
         if self.join.is_empty() && self.retry_join.is_empty() {
-            self.retry_join.extend(token.map(|token| token.gossip.clone()));
+            let role = if server { Role::Server } else { Role::Agent };
+            let stored = || joined_at(Path::new(of.text("data-dir")), role);
+            self.retry_join.extend(token.map(|token| token.gossip.clone()).or_else(stored));
         }
         self
     }

@@ -8,8 +8,7 @@ use crate::shell::trust::{Names, TrustConfig, TrustFiles, parse_key};
 
 /// Reads `encrypt`, `encrypt-mode`, `tls-*` and `join-token`.
 pub(super) fn read(of: &Of<'_>) -> Result<TrustConfig, ExitError> {
-    let key = Some(of.text("encrypt")).filter(|text| !text.is_empty());
-    let key = key.map(|text| parse_key(text).map_err(|right| of.wrong_text("encrypt", right)));
+    let key = key(of, "encrypt")?;
     let join_token = Some(of.text("join-token")).filter(|text| !text.is_empty());
     let join_token = join_token
         .map(|text| text.parse().map_err(|right| of.wrong_text("join-token", right)))
@@ -29,5 +28,10 @@ pub(super) fn read(of: &Of<'_>) -> Result<TrustConfig, ExitError> {
             ));
         }
     };
-    Ok(TrustConfig { key: key.transpose()?, files, join_token, stance: of.parsed("encrypt-mode")? })
+    Ok(TrustConfig { key, files, join_token, stance: of.parsed("encrypt-mode")? })
+}
+
+/// Reads an encryption key, if the setting has one.
+pub(super) fn key(of: &Of<'_>, name: &str) -> Result<Option<Vec<u8>>, ExitError> {
+    of.optional(name).map(parse_key).transpose().map_err(|right| of.wrong_text(name, right))
 }

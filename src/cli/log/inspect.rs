@@ -13,6 +13,7 @@ use crate::node::rescue::describe;
 use crate::shell::disk::history::Depth;
 use crate::shell::disk::{Inspection, Listed, Place, ToolError};
 use crate::shell::exit::ExitError;
+use crate::shell::wording::counted;
 
 /// The arguments of `cronclave log inspect`.
 #[derive(Clone, Debug, Args)]
@@ -264,10 +265,10 @@ fn tables(inspection: &Inspection) -> String {
     }
     if let Some(history) = &inspection.history {
         let rows = history.rows.map_or_else(|| "unread".to_owned(), |rows| rows.to_string());
-        let upto = number(history.upto);
+        let (rows, upto) = (counted(rows, "record", "records"), number(history.upto));
         let _ = writeln!(
             text,
-            "\nhistory       {rows} records up to entry {upto}, {} bytes in {}",
+            "\nhistory       {rows} up to entry {upto}, {} bytes in {}",
             history.len, history.file
         );
     }
@@ -327,7 +328,10 @@ fn lines_of(inspection: &Inspection) -> String {
         line(&format!("{}/node.json", inspection.path), format!("node {}", node.name));
     }
     for segment in &inspection.segments {
-        line(&segment.file, format!("{} entries, {} bytes", segment.entries, segment.used));
+        line(
+            &segment.file,
+            format!("{}, {} bytes", counted(segment.entries, "entry", "entries"), segment.used),
+        );
     }
     for snapshot in &inspection.snapshots {
         let index = snapshot.index.unwrap_or(0);
@@ -335,7 +339,10 @@ fn lines_of(inspection: &Inspection) -> String {
     }
     if let Some(history) = &inspection.history {
         let rows = history.rows.map_or_else(|| "unread".to_owned(), |rows| rows.to_string());
-        line(&history.file, format!("{rows} records, {} bytes", history.len));
+        line(
+            &history.file,
+            format!("{}, {} bytes", counted(rows, "record", "records"), history.len),
+        );
     }
     let shown = |file: &String| {
         inspection.segments.iter().any(|segment| segment.file == *file)

@@ -14,8 +14,9 @@ pub(super) const MORE: &[(&str, &str)] = &[
     ),
     (
         "bootstrap-expect",
-        "0 to 31. Set the same number on all servers of a new cluster. It has no effect once the \
-         cluster exists. With 0, a server only joins.",
+        "0 to 31. Set the same number on all servers of a new cluster. It does not limit the \
+         number of servers later. Servers with empty disks that reach no cluster found a new \
+         one, so use 0 on added servers: they only join.",
     ),
     (
         "retry-join",
@@ -149,12 +150,17 @@ pub(super) const MORE: &[(&str, &str)] = &[
         "With journald, each value is a field of its own, which `journalctl -o verbose` shows.",
     ),
     ("encrypt", "16, 24 or 32 bytes in base64, as in Dkron. `cronclave keygen` prints one."),
+    ("encrypt-also", "The node decrypts with it, and never encrypts with it. See security.md."),
     (
         "encrypt-mode",
         "accept: accepts plain and encrypted traffic, and sends plain. send: accepts both, and \
          sends encrypted. require: accepts and sends only encrypted traffic. See security.md.",
     ),
-    ("join-token", "Needed only for the first start."),
+    (
+        "join-token",
+        "Needed only for the first start: the node stores its keys and the address of the \
+         server. A token for a server needs server as well.",
+    ),
     ("oidc-issuer", "Needs the other settings that begin with `oidc-`."),
     ("oidc-client-id", "Required with oidc-issuer."),
     ("oidc-client-secret", "Belongs to oidc-client-id."),

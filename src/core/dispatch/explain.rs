@@ -7,13 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::timing::{self, Schedules};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
+use crate::id::NodeName;
+use crate::jobs::execution::{Execution, Outcome, Trigger};
+use crate::jobs::job::{Concurrency, Job};
+use crate::schedule::format_go_duration;
 use crate::state::State;
 use crate::time::{TICK, Wall};
 
 /// Delays up to this length are not mentioned.
 const LATENESS_SHOWN: Duration = Duration::from_secs(1);
+
+/// Maximum number of active executions that are described one by one.
+const ACTIVE_MAX: usize = 5;
+
+/// Number of the latest successful executions from which the usual duration is taken.
+const USUAL_COUNT: usize = 20;
 
 /// The explanation for one job and one time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,13 +47,95 @@ pub fn explain(
         Some(span) => (span.first..=span.last).contains(&at),
         None => row.due == at,
     };
-    let rows: Vec<Arc<Execution>> = rows.iter().filter(is_of).cloned().collect();
-    if !rows.is_empty() {
+    let of_rows = |is_due, rows: Vec<Arc<Execution>>| {
         let texts: Vec<String> = rows.iter().map(|row| row_text(state, job, row)).collect();
-        return Explanation { is_due: true, answer: texts.join("; "), rows };
+        Explanation { is_due, answer: texts.join("; "), rows }
+    };
+    let exact: Vec<_> = rows.iter().filter(is_of).cloned().collect();
+    if !exact.is_empty() {
+        return of_rows(true, exact);
     }
     let (is_due, answer) = without_rows(state, job, at, now);
-    Explanation { is_due, answer, rows }
+    // Runs without a schedule have times with microseconds. Users name the second or the minute.
+    let end = at + Duration::from_secs(if at.as_secs() % 60 == 0 { 60 } else { 1 });
+    let is_near = |row: &&Arc<Execution>| {
+        matches!(row.trigger, Trigger::Manual | Trigger::Parent) && (at..end).contains(&row.due)
+    };
+    match rows.iter().find(is_near).filter(|_| !is_due) {
+        Some(near) => {
+            of_rows(false, rows.iter().filter(|row| row.group == near.group).cloned().collect())
+        }
+        None => Explanation { is_due, answer, rows: Vec::new() },
+    }
+}
+
+/// Describes the active executions of a job, and the last one that has ended. `rows` are its
+/// executions, newest first, and `silent` are the nodes that do not answer.
+pub fn activity(
+    state: &State,
+    job: &Job,
+    rows: &[Arc<Execution>],
+    silent: &[NodeName],
+    now: Wall,
+) -> Vec<String> {
+    let usual = usual_duration(rows);
+    let mut active = state.open_of(job);
+    let mut lines = Vec::new();
+    for row in active.by_ref().take(ACTIVE_MAX) {
+        let mut parts = vec![row_text(state, job, row)];
+        if row.node.as_ref().is_some_and(|node| silent.contains(&node.name)) {
+            parts.push("its node does not answer".to_owned());
+        }
+        if let Some(started) = row.started_at {
+            parts.extend(running_for(job, row, now.saturating_since(started), usual));
+        }
+        lines.push(format!("now: {}", parts.join("; ")));
+    }
+    if let more @ 1.. = active.count() {
+        lines.push(format!("further active executions: {more}"));
+    }
+    let last = rows.iter().find(|row| !row.outcome.is_open());
+    lines.extend(last.map(|row| format!("last, {}: {}", row.due, row_text(state, job, row))));
+    lines
+}
+
+/// Returns the median duration of the latest successful executions.
+fn usual_duration(rows: &[Arc<Execution>]) -> Option<Duration> {
+    let good = rows.iter().filter(|row| row.outcome == Outcome::Succeeded).take(USUAL_COUNT);
+    let mut durations: Vec<Duration> =
+        good.filter_map(|row| Some(row.finished_at?.saturating_since(row.started_at?))).collect();
+    durations.sort_unstable();
+    durations.get(durations.len() / 2).copied()
+}
+
+/// Describes an execution that has run for `elapsed`: what ends it, and what it holds up.
+fn running_for(
+    job: &Job,
+    row: &Execution,
+    elapsed: Duration,
+    usual: Option<Duration>,
+) -> Vec<String> {
+    let shown = |duration: Duration| match duration.as_secs() {
+        0 => "less than 1s".to_owned(),
+        secs => format_go_duration(Duration::from_secs(secs)),
+    };
+    let mut parts = vec![format!("running for {}", shown(elapsed))];
+    parts.extend(usual.map(|usual| format!("usual duration {}", shown(usual))));
+    if row.course.marks.is_overdue {
+        parts.push("it is overdue".to_owned());
+    }
+    let own = row.course.with.as_ref().and_then(|settings| settings.get("timeout"));
+    parts.push(match own.or_else(|| job.spec.executor_config.get("timeout")) {
+        _ if row.course.cancelled.is_some() => "it is being cancelled".to_owned(),
+        Some(timeout) => format!("timeout {timeout}"),
+        None => "the job sets no timeout".to_owned(),
+    });
+    match job.spec.concurrency {
+        Concurrency::Forbid => parts.push("new runs are skipped until it ends".to_owned()),
+        Concurrency::Queue => parts.push("new runs wait until it ends".to_owned()),
+        Concurrency::Allow | Concurrency::Replace => {}
+    }
+    parts
 }
 
 fn row_text(state: &State, job: &Job, row: &Execution) -> String {
@@ -53,6 +143,7 @@ fn row_text(state: &State, job: &Job, row: &Execution) -> String {
     let node = row.node.as_ref().map_or("no node", |node| node.name.as_str());
     let late = row.lateness().filter(|late| *late > LATENESS_SHOWN);
     let late = late.map_or_else(String::new, |late| format!(", {} s late", late.as_secs()));
+    let late = if row.trigger == Trigger::Manual { format!(" by hand{late}") } else { late };
     match row.outcome {
         Outcome::Succeeded => format!("it ran on {node}{late}, and succeeded (execution {id})"),
         Outcome::Running => format!("it runs on {node}{late} (execution {id})"),
@@ -83,6 +174,9 @@ fn without_rows(state: &State, job: &Job, at: Wall, now: Wall) -> (bool, String)
     let Ok(schedule) = timing::parse(spec, state.timezone()) else {
         return (false, "its schedule is not valid".to_owned());
     };
+    if schedule.to_string() == "@manually" {
+        return (false, "it has no schedule: it runs only by hand".to_owned());
+    }
     let named = schedule.next_after(at - TICK, job.anchor);
     if named != Some(at) {
         let next = named
@@ -105,12 +199,15 @@ fn without_rows(state: &State, job: &Job, at: Wall, now: Wall) -> (bool, String)
         return (true, format!("it does not run: {}", pause.explain()));
     }
     if let Some(span) = job.late.spans.iter().find(|span| (span.first..=span.last).contains(&at)) {
-        let count = span.count;
+        let late = match span.count {
+            1 => "it is late, and waits".to_owned(),
+            count => format!("it is one of {count} late runs that wait"),
+        };
         let why = match job.late.reason.as_str() {
             "" => "earlier runs come first".to_owned(),
             reason => reason.to_owned(),
         };
-        return (true, format!("it is one of {count} late runs that wait: {why}"));
+        return (true, format!("{late}: {why}"));
     }
     if at > now {
         return (true, "it will be due at that time".to_owned());

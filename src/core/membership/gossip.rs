@@ -25,8 +25,8 @@ const PREFIX_LEN: usize = 9;
 
 /// First byte of a datagram in which a node reports its data to a node of another cluster. After it
 /// come the sender's cluster id (8 bytes) and [`Holdings`] as a value of the codec, which may get
-/// more fields.
-const HOLDINGS: u8 = 0xc2;
+/// more fields. Encrypted datagrams begin with 0xc2.
+const HOLDINGS: u8 = 0xc3;
 
 /// Amount of data on a node's disk. It serves to compare clusters that were meant to be one: an
 /// operator who gives up one of them has to know what is lost with it.

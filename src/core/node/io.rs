@@ -505,7 +505,7 @@ impl fmt::Display for Event {
             Self::JobStored(job) => write!(f, "job {} was saved", job.spec.name),
             Self::JobDeleted(name) => write!(f, "job {name} was deleted"),
             Self::AccessKnown(access) => {
-                write!(f, "the cluster has {} tokens", access.tokens.len())
+                write!(f, "tokens of the cluster: {}", access.tokens.len())
             }
             Self::TimeoutsChanged { multiplier, round_trip } => write!(
                 f,

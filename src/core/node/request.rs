@@ -457,6 +457,22 @@ pub struct Observed {
     pub history_behind: bool,
     /// The separate clusters that were meant to be one, if there are several.
     pub division: Option<Division>,
+    /// Agents whose certificates are revoked.
+    pub expelled: Vec<NodeId>,
+}
+
+impl Observed {
+    /// Returns the status of a member for users: `alive`, `left`, `failed` or `expelled`.
+    pub fn status_of(&self, member: &Member) -> &'static str {
+        match member.status {
+            MemberStatus::Alive => "alive",
+            MemberStatus::Left | MemberStatus::Failed if self.expelled.contains(&member.id) => {
+                "expelled"
+            }
+            MemberStatus::Left => "left",
+            MemberStatus::Failed => "failed",
+        }
+    }
 }
 
 /// A server because of which the cluster stays at a lower level than others support.

@@ -274,11 +274,11 @@ impl fmt::Display for Command {
             }
             Self::Cancel { execution, .. } => write!(f, "cancel execution {execution}"),
             Self::Place(placements) => {
-                write!(f, "select nodes for {} executions", placements.len())
+                write!(f, "select nodes for executions: {}", placements.len())
             }
             Self::ForgetRuns { name } => write!(f, "delete the executions of job {name}"),
             Self::Count { name, .. } => write!(f, "set the counters of job {name}"),
-            Self::Mark(marked) => write!(f, "mark {} executions as late or overdue", marked.len()),
+            Self::Mark(marked) => write!(f, "mark executions as late or overdue: {}", marked.len()),
             Self::Access(change) => change.fmt(f),
             Self::Batch(edits) => write!(f, "change {} jobs and settings", edits.len()),
             Self::Told { rule, upto, .. } => write!(f, "notifications of {rule} sent up to {upto}"),

@@ -21,6 +21,11 @@ impl State {
         self.secrets.iter()
     }
 
+    /// Returns the secret with this name.
+    pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
+        self.secrets.get(name)
+    }
+
     /// Returns the secrets that `texts` refer to and that `job` may use, encrypted, by name.
     pub fn secrets_for<'a>(
         &self,

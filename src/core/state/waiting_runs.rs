@@ -133,7 +133,8 @@ impl State {
         }
         let reached = self.limits.reached(&job.spec, row.group)?;
         let (label, max) = (reached.label, reached.max);
-        Some(format!("the limit of {max} runs with the label {label} is reached"))
+        let runs = if max == 1 { "run" } else { "runs" };
+        Some(format!("the limit of {max} {runs} with the label {label} is reached"))
     }
 
     /// Assigns the nodes that the leader has found to waiting executions.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
+use std::io;
 use std::path::PathBuf;
 
 use super::mask::Mask;
@@ -72,13 +73,18 @@ impl Secrets {
         spec: &LaunchSpec,
         stores: &SecretStores,
     ) -> Result<String, String> {
-        if let Some(bytes) = self.dir.as_ref().and_then(|dir| fs::read(dir.join(name)).ok()) {
-            return without_line_end(&bytes)
+        let file = self.dir.as_ref().map(|dir| fs::read(dir.join(name)));
+        let is_absent = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
+        if let Some(read) = file.filter(|read| !read.as_ref().is_err_and(is_absent)) {
+            let bytes = read.map_err(|error| error.to_string());
+            return bytes
+                .and_then(|bytes| without_line_end(&bytes))
                 .map_err(|why| format!("cannot read the secret {name} from secrets-dir: {why}"));
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric();
         let upper = name.to_ascii_uppercase().replace(|c| !is_plain(c), "_");
-        if let Ok(text) = std::env::var(format!("{VARIABLE}{upper}")) {
+        if let Some(text) = std::env::var_os(format!("{VARIABLE}{upper}")) {
+            let text = text.into_string().map_err(|_| format!("{VARIABLE}{upper} is not UTF-8"))?;
             return Ok(text.trim_start_matches('\u{feff}').to_owned());
         }
         let Some(sealed) = spec.secrets.get(name) else {
@@ -94,7 +100,7 @@ impl Secrets {
         vault.open(name, sealed).ok_or_else(|| {
             format!(
                 "cannot decrypt the secret {name}: it was set with another encryption key; set it \
-                 again"
+                 again, or add that key as encrypt-also"
             )
         })
     }

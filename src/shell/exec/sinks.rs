@@ -31,6 +31,7 @@ use crate::id::ExecutionId;
 use crate::shell::counters::RUNS;
 use crate::shell::outbound::Clients;
 use crate::shell::tls::ClientFiles;
+use crate::shell::wording::counted;
 
 mod elasticsearch;
 mod fluent;
@@ -243,7 +244,10 @@ fn syslog(path: &Path, spec: &LaunchSpec, pieces: mpsc::Receiver<Bytes>) {
         }
     });
     if let Some(reason) = reason {
-        fail(spec, &format!("{}: {reason}, {lost} lines dropped", path.display()));
+        fail(
+            spec,
+            &format!("{}: {reason}, {} dropped", path.display(), counted(lost, "line", "lines")),
+        );
     }
 }
 

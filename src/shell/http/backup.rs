@@ -39,6 +39,7 @@ use crate::jobs::notifications::Notify;
 use crate::jobs::view::{ExecutionView, JobView, MisfireView};
 use crate::node::request::{Consistency, Reply, Request, View};
 use crate::schedule::format_go_duration;
+use crate::shell::wording::counted;
 
 /// The version of the format. A greater one is rejected when a backup is restored.
 pub(super) const FORMAT: u32 = 1;
@@ -349,7 +350,8 @@ async fn write_executions<B: Backend>(
     let is_there =
         |name: &JobName, created| now.state.job(name).is_some_and(|job| job.created == created);
     let gone = view.state.jobs().filter(|job| !is_there(&job.spec.name, job.created)).count();
-    Ok((gone > 0).then(|| format!("executions of {gone} jobs that were deleted during the backup")))
+    let jobs = counted(gone, "job that was", "jobs that were");
+    Ok((gone > 0).then(|| format!("executions of {jobs} deleted during the backup")))
 }
 
 /// Writes the audit log, newest entry first.

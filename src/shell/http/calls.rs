@@ -479,6 +479,8 @@ fn of_secrets_and_notifications<B: Backend>() -> Vec<Call<B>> {
             .gives::<secrets::SecretView<'static>>(),
         delete("/v1/secrets/{name}", secrets::delete::<B>, "Delete a secret")
             .gives::<tokens::Gone>(),
+        post("/v1/rekey", secrets::rekey::<B>, "Encrypt all secrets with the current key")
+            .gives::<secrets::Rekeyed>(),
         get(
             "/v1/notifications",
             notifications::list::<B>,

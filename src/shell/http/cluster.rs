@@ -35,7 +35,8 @@ pub(super) async fn root<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
     let until = Asked::<B>::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
-    let count = |wanted: MemberStatus| members.iter().filter(|m| m.status == wanted).count();
+    let count =
+        |wanted: &str| members.iter().filter(|it| status.observed.status_of(it) == wanted).count();
     let optional = |value: Option<String>| value.unwrap_or_default();
     let text = |value: &str| value.to_owned();
     let agent = [
@@ -46,8 +47,8 @@ pub(super) async fn root<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
     ];
     let serf = [
         ("members", members.len().to_string()),
-        ("failed", count(MemberStatus::Failed).to_string()),
-        ("left", count(MemberStatus::Left).to_string()),
+        ("failed", count("failed").to_string()),
+        ("left", count("left").to_string()),
     ];
     let list =
         |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(",");
@@ -83,7 +84,7 @@ pub(super) async fn members<B: Backend>(asked: Asked<B>) -> Result<Response, Api
     let until = Asked::<B>::deadline();
     let members = fetch_members(&asked, until).await?;
     let status = status(&asked, until).await?;
-    let mut views: Vec<_> = members.iter().map(MemberView::full).collect();
+    let mut views: Vec<_> = members.iter().map(|it| MemberView::full(it, &status)).collect();
     if let Some(own) = views.iter_mut().find(|view| view.name == status.name.as_str()) {
         own.warning = status.divided.as_deref();
     }
@@ -303,7 +304,7 @@ pub(super) struct MemberView<'a> {
     /// Tags of the node.
     #[serde(rename = "Tags")]
     tags: &'a BTreeMap<String, String>,
-    /// State as a number: 1 for alive, 3 for left, 4 for failed.
+    /// State as a number: 1 for alive, 3 for left, 4 for failed or expelled.
     #[serde(rename = "Status")]
     status: u8,
     /// Always 1. Clients of Dkron expect this field.
@@ -327,7 +328,7 @@ pub(super) struct MemberView<'a> {
     /// Id of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
-    /// State as text: `alive`, `left` or `failed`.
+    /// State as text: `alive`, `left`, `failed` or `expelled`.
     #[serde(rename = "statusText", skip_serializing_if = "Option::is_none")]
     status_text: Option<&'static str>,
     /// `full` if the disk of the node is full, else `ok`.
@@ -344,12 +345,8 @@ pub(super) struct MemberView<'a> {
 }
 
 impl<'a> MemberView<'a> {
-    fn full(member: &'a Member) -> Self {
-        let text = match member.status {
-            MemberStatus::Alive => "alive",
-            MemberStatus::Left => "left",
-            MemberStatus::Failed => "failed",
-        };
+    fn full(member: &'a Member, status: &NodeStatus) -> Self {
+        let text = status.observed.status_of(member);
         let id = Some(member.id.to_string());
         let disk = Some(if member.disk_full { "full" } else { "ok" });
         Self { id, status_text: Some(text), disk, ..Self::bare(member) }

@@ -100,6 +100,14 @@ pub(super) enum ApiError {
 }
 
 impl ApiError {
+    /// Names the missing object in a [`ApiError::NotFound`]. Other errors stay as they are.
+    pub(super) fn about(self, kind: &str, name: &str) -> Self {
+        match matches!(self, Self::NotFound(_)) {
+            true => Self::NotFound(format!("{kind} {name:?} not found")),
+            false => self,
+        }
+    }
+
     /// Returns the HTTP status and the code of the error.
     pub(super) fn class(&self) -> (StatusCode, &'static str) {
         match self {

@@ -16,6 +16,7 @@ use super::{Asked, Backend};
 use crate::id::NodeName;
 use crate::node::problems::{Known, Problem, Severity, Voters, find};
 use crate::node::request::{Member, NodeStatus, RequestError};
+use crate::shell::wording::counted;
 
 /// How long a check of liveness waits for the state of the node. Probes usually allow a second.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -53,12 +54,15 @@ pub(super) struct ProblemView {
     /// What to do about the problem, for the same callers.
     #[serde(skip_serializing_if = "String::is_empty")]
     remedy: String,
+    /// URL of the runbook for the problem.
+    runbook: String,
 }
 
 impl From<Problem> for ProblemView {
     fn from(problem: Problem) -> Self {
+        let runbook = problem.runbook();
         let Problem { name, severity, text, remedy } = problem;
-        Self { name, severity: severity.as_str(), text, remedy }
+        Self { name, severity: severity.as_str(), text, remedy, runbook }
     }
 }
 
@@ -158,14 +162,15 @@ fn parts(status: &NodeStatus) -> BTreeMap<&'static str, Part> {
         let Voters { all, alive, quorum, .. } = voters;
         let more = match voters.spare() {
             Some(spare) => format!("can lose {spare} more"),
-            None => format!("{quorum} are needed"),
+            None => format!("{} needed", counted(quorum, "is", "are")),
         };
         let missing: Vec<&str> = status.observed.silent.iter().map(NodeName::as_str).collect();
         let who = match missing.is_empty() {
             true => String::new(),
             false => format!(", missing: {}", missing.join(", ")),
         };
-        let about = format!("{alive} of {all} answer{who}; {more}");
+        let verb = if alive == 1 { "answers" } else { "answer" };
+        let about = format!("{alive} of {all} {verb}{who}; {more}");
         parts.insert("servers", Part { ok: missing.is_empty(), about });
     }
     parts

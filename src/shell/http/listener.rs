@@ -20,7 +20,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, Sleep, sleep, timeout};
@@ -131,6 +131,14 @@ async fn attend(
         let served = http1.serve_connection(TokioIo::new(connection), service);
         return finish(served, |served| served.graceful_shutdown(), stopping).await;
     };
+    let mut first = [0];
+    if timeout(HEADER_TIMEOUT, connection.stream.peek(&mut first)).await.is_err() {
+        return tracing::debug!("a client sent nothing");
+    }
+    // A request begins with its method, and TLS with a control character.
+    if first[0].is_ascii_uppercase() {
+        return drop(timeout(SHUTDOWN_TIMEOUT, reject_plain(connection)).await);
+    }
     let stream = match timeout(HEADER_TIMEOUT, tls.accept(connection)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return tracing::debug!(%error, "a client does not use TLS"),
@@ -144,6 +152,18 @@ async fn attend(
     http2.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
     let served = http2.serve_connection(TokioIo::new(stream), service);
     finish(served, |served| served.graceful_shutdown(), stopping).await;
+}
+
+/// Answers a request without TLS on a port for HTTPS.
+async fn reject_plain(mut connection: Connection) -> io::Result<()> {
+    let error = "this port uses HTTPS: begin the address with https://";
+    let body = serde_json::json!({ "error": error, "code": "invalid_request" }).to_string();
+    let head = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close";
+    let answer = format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    connection.write_all(answer.as_bytes()).await?;
+    connection.shutdown().await?;
+    // With unread data, closing would reset the connection and could destroy the answer.
+    tokio::io::copy(&mut connection, &mut tokio::io::sink()).await.map(drop)
 }
 
 /// Serves a connection until it ends. When the server stops, `end_gently` makes the connection

@@ -142,7 +142,8 @@ pub(super) async fn delete<B: Backend>(
     asked: Asked<B>,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
-    set(&asked, ClusterRule::Notify { name: name.clone(), rule: None }).await?;
+    let deleted = set(&asked, ClusterRule::Notify { name: name.clone(), rule: None }).await;
+    deleted.map_err(|error| error.about("notification rule", &name))?;
     Ok(asked.answer(StatusCode::OK, &Gone { name }))
 }
 

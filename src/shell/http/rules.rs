@@ -260,7 +260,8 @@ pub(super) async fn drop_limit<B: Backend>(
     asked: Asked<B>,
 ) -> Result<Response, ApiError> {
     let label = label(&segment(path)?)?;
-    set(&asked, ClusterRule::Limit { label: label.clone(), max: None }).await?;
+    let deleted = set(&asked, ClusterRule::Limit { label: label.clone(), max: None }).await;
+    deleted.map_err(|error| error.about("limit for the label", &label))?;
     Ok(asked.answer(StatusCode::OK, &LimitSet { label, max: None }))
 }
 
@@ -301,7 +302,8 @@ pub(super) async fn drop_calendar<B: Backend>(
     asked: Asked<B>,
 ) -> Result<Response, ApiError> {
     let name = calendar_name(&segment(path)?)?;
-    set(&asked, ClusterRule::Calendar { name: name.clone(), days: None }).await?;
+    let deleted = set(&asked, ClusterRule::Calendar { name: name.clone(), days: None }).await;
+    deleted.map_err(|error| error.about("calendar", &name))?;
     Ok(asked.answer(StatusCode::OK, &CalendarSet { name, days: None }))
 }
 

@@ -37,6 +37,9 @@ use crate::values;
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
 
+/// The header with the id of the first execution of a new run.
+const X_RUN: &str = "x-cronclave-run";
+
 /// `POST /v1/jobs/:job` and `/v1/jobs/:job/run`: runs the job now. `Location` is the URL of the
 /// execution, or of the list if there are several. The body can contain an `executor_config` for
 /// this run only. The answer does not wait for the end of the run, except with a parameter such as
@@ -68,6 +71,7 @@ pub(super) async fn run<B: Backend>(
     if let Some(Rows { first, count: 1, .. }) = rows {
         location = format!("{location}/{first}");
     }
+    let run = rows.as_ref().map(|rows| [(X_RUN, rows.first.to_string())]);
     if let Some(Rows { first, fate: Fate::Ends, .. }) = rows {
         let reason = reason_of(&asked, until, &name, first).await;
         return Ok(([(header::LOCATION, location)], ApiError::Skipped(reason)).into_response());
@@ -82,13 +86,13 @@ pub(super) async fn run<B: Backend>(
         if let Some(rows) = ended {
             let ended = Ended::new(&rows?);
             let answer = asked.answer(StatusCode::OK, &Answer::Ended(ended));
-            return Ok(([(header::LOCATION, location)], answer).into_response());
+            return Ok(([(header::LOCATION, location)], run, answer).into_response());
         }
     }
     // Clients of Dkron accept only 200.
     let status = if patience.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
     let answer = asked.answer(status, &Answer::Started(Box::new(job)));
-    Ok(([(header::LOCATION, location)], answer).into_response())
+    Ok(([(header::LOCATION, location)], run, answer).into_response())
 }
 
 /// Returns the settings in the body for this run only, if there are any. Other fields are ignored,

@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
+use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::job_in_path::{find, named};
 use super::query::Params;
@@ -17,6 +18,7 @@ use crate::dispatch::{explain, forecast};
 use crate::history::query::{Order, Select, Sort};
 use crate::id::JobName;
 use crate::jobs::view::ExecutionView;
+use crate::node::request::MemberStatus;
 use crate::schedule::{Schedule, Upcoming, parse_zone};
 use crate::time::Wall;
 
@@ -61,6 +63,8 @@ pub(super) struct ExplainView<'a> {
     next: Option<String>,
     /// Executions for this scheduled time.
     executions: Vec<ExecutionView<'a>>,
+    /// Sentences about the active executions of the job, and about the last one that has ended.
+    activity: Vec<String>,
 }
 
 /// `GET /v1/jobs/:job/explain?at=`: explains why the job ran or did not run at a time. The default
@@ -87,7 +91,11 @@ pub(super) async fn explain<B: Backend>(
     let at = at.or(waits).or(job.next).unwrap_or(now);
     let explained = explain::explain(&view.state, job, &page.rows, at, now);
     let next = explain::next_after(&view.state, job, now.max(at));
+    let members = fetch_members(&asked, until).await?.into_iter();
+    let silent = members.filter(|member| member.status == MemberStatus::Failed);
+    let silent: Vec<_> = silent.map(|member| member.name).collect();
     Ok(asked.answer_read(&ExplainView {
+        activity: explain::activity(&view.state, job, &page.rows, &silent, now),
         job: name.as_str(),
         at: at.to_string(),
         due: explained.is_due,

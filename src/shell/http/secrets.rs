@@ -92,8 +92,43 @@ pub(super) async fn delete<B: Backend>(
     asked: Asked<B>,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
-    set(&asked, ClusterRule::Secret { name: name.clone(), secret: None }).await?;
+    let deleted = set(&asked, ClusterRule::Secret { name: name.clone(), secret: None }).await;
+    deleted.map_err(|error| error.about("secret", &name))?;
     Ok(asked.answer(StatusCode::OK, &Gone { name }))
+}
+
+/// Result of encrypting the secrets again.
+#[derive(Default, JsonSchema, Serialize)]
+pub(super) struct Rekeyed {
+    /// Number of secrets that had the key `encrypt-also`, and now have the key `encrypt`.
+    changed: usize,
+    /// Number of secrets that already had the key `encrypt`.
+    unchanged: usize,
+    /// Names of the secrets that no key of this server decrypts.
+    unreadable: Vec<String>,
+}
+
+/// `POST /v1/rekey`: encrypts all secrets with the key `encrypt` of this server.
+pub(super) async fn rekey<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::<B>::deadline()).await?;
+    let names: Vec<String> = view.state.secrets().map(|(name, _)| name.clone()).collect();
+    let mut result = Rekeyed::default();
+    for name in names {
+        // Each secret is read just before its write, because all of them can take a minute.
+        let view = asked.view(Asked::<B>::deadline()).await?;
+        let Some(old) = view.state.secret(&name) else { continue };
+        let vault = asked.api.config.vault.as_ref();
+        match vault.and_then(|vault| Some((vault, vault.open(&name, &old.sealed)?))) {
+            None => result.unreadable.push(name),
+            Some((vault, _)) if vault.is_current(&old.sealed) => result.unchanged += 1,
+            Some((vault, value)) => {
+                let secret = Secret { sealed: vault.close(&name, &value), ..Secret::clone(old) };
+                set(&asked, ClusterRule::Secret { name, secret: Some(Arc::new(secret)) }).await?;
+                result.changed += 1;
+            }
+        }
+    }
+    Ok(asked.answer(StatusCode::OK, &result))
 }
 
 fn name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {

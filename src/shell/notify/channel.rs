@@ -71,14 +71,16 @@ pub fn check(channel: &str, settings: &BTreeMap<String, String>) -> Result<(), S
     let text = |key: &str| settings.get(key).map_or("", |text| text.trim());
     // Without an address, mail goes to the owner of the job.
     if text(known.main).is_empty() && channel != MAIL {
-        return Err(format!("{channel} needs the setting {:?}", known.main));
+        let what = if known.main == "key" { "a key" } else { "an address: the URL to send to" };
+        return Err(format!("{channel} needs {what}"));
     }
     let url = text("url");
     let is_url = ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme));
     if !url.is_empty() && !is_url && secret_refs::at_start(url).is_none() {
         // The address may be as secret as a password, so it is not quoted.
         return Err(
-            "url is not valid: expected an address that begins with https:// or http://".to_owned()
+            "the address is not valid: expected a URL that begins with https:// or http://"
+                .to_owned(),
         );
     }
     for key in ["body", "subject"] {

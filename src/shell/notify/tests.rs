@@ -98,11 +98,11 @@ fn each_service_gets_its_own_words() {
 fn a_rule_that_can_tell_nobody_is_refused() {
     for (channel, of, error) in [
         ("pigeon", &[][..], "channel \"pigeon\" is not valid: expected one of webhook, mail"),
-        ("slack", &[], "slack needs the setting \"url\""),
+        ("slack", &[], "slack needs an address"),
         (
             "slack",
             &[("url", "example.com/hunter2")],
-            "url is not valid: expected an address that begins with https://",
+            "the address is not valid: expected a URL that begins with https://",
         ),
         ("slack", &[("url", "http://a"), ("to", "b")], "slack has no setting \"to\""),
         ("webhook", &[("url", "http://a"), ("body", "{{.A")], "invalid template in body"),

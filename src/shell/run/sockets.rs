@@ -1,7 +1,7 @@
 //! Binds the ports of a node, and serves HTTP on them: [`Sockets`], [`HttpServers`].
 
 use std::io::{self, Write as _};
-use std::net::{SocketAddr, TcpListener as StdListener};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener as StdListener};
 
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::runtime::Handle;
@@ -13,7 +13,7 @@ use crate::shell::client::Client;
 use crate::shell::config::{AgentConfig, Mode};
 use crate::shell::exit::ExitError;
 use crate::shell::http::{self, HttpConfig};
-use crate::shell::net;
+use crate::shell::{http_auth, net};
 
 /// Listeners of the node. They are bound before any data is touched, so a port that is in use harms
 /// nothing.
@@ -58,6 +58,28 @@ impl Sockets {
             }
         }
         Ok(Self { peers, gossip, http: HttpSockets { api, metrics } })
+    }
+}
+
+impl HttpSockets {
+    /// Writes the URL of the API to the data directory, where commands look for it.
+    pub(super) fn publish(&self, config: &AgentConfig) {
+        let Some(mut addr) = self.api.as_ref().and_then(|api| api.local_addr().ok()) else {
+            return;
+        };
+        if addr.ip().is_unspecified() {
+            let is_v4 = addr.is_ipv4();
+            addr.set_ip(if is_v4 {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        let scheme = if config.http_cert.is_some() { "https" } else { "http" };
+        let path = config.data_dir.join(http_auth::URL_FILE);
+        if let Err(error) = http_auth::write(&path, format!("{scheme}://{addr}\n").as_bytes()) {
+            tracing::warn!(%error, "cannot write {}: commands may need --addr", path.display());
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::jobs::execution::Outcome;
 use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::Job;
 use crate::node::problems::{self, Known, Problem, Voters};
-use crate::node::request::{Member, MemberStatus, NodeStatus};
+use crate::node::request::{Member, NodeStatus};
 use crate::shell::counters::{Counters, REFUSALS, RUNS};
 use crate::shell::limited_resources::LimitedResources;
 use crate::state::State;
@@ -221,15 +221,11 @@ impl Metrics {
     }
 
     fn of_members(&mut self, Sources { status, members, .. }: &Sources<'_>) {
-        let count = |wanted| members.iter().filter(|member| member.status == wanted).count();
-        let values = labelled(
-            "status",
-            [
-                ("alive", count(MemberStatus::Alive).into()),
-                ("failed", count(MemberStatus::Failed).into()),
-                ("left", count(MemberStatus::Left).into()),
-            ],
-        );
+        let count = |wanted: &str| {
+            members.iter().filter(|it| status.observed.status_of(it) == wanted).count()
+        };
+        let counts = ["alive", "failed", "left", "expelled"].map(|name| (name, count(name).into()));
+        let values = labelled("status", counts);
         let help = "Servers and agents, by status";
         self.add((Kind::Gauge, Scope::Cluster), "cronclave.members", help, values);
         if !status.server {

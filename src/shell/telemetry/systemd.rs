@@ -11,6 +11,7 @@ use tokio::time::sleep;
 use super::{Observed, members, problems, status};
 use crate::node::problems::{Problem, Voters};
 use crate::node::request::NodeStatus;
+use crate::shell::wording::{counted, servers_answer};
 
 /// Time between two reports, unless the watchdog needs shorter ones.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -40,7 +41,7 @@ pub async fn report(Observed { node, resources, .. }: Observed) {
 /// Describes the status of the node briefly.
 fn tell(status: &NodeStatus, problems: &[Problem]) -> String {
     if status.is_stopping {
-        return format!("stops when {} runs have ended", status.running);
+        return format!("stops when {} ended", counted(status.running, "run has", "runs have"));
     }
     let leader = match (&status.leader, &status.waiting_for) {
         (Some(_), _) if status.is_leader => "leader".to_owned(),
@@ -50,10 +51,10 @@ fn tell(status: &NodeStatus, problems: &[Problem]) -> String {
     };
     let servers = match Voters::of(status) {
         Voters { all: 0, .. } => String::new(),
-        Voters { all, alive, .. } => format!("; {alive} of {all} servers answer"),
+        Voters { all, alive, .. } => format!("; {}", servers_answer(alive, all)),
     };
     // The line has space for the most severe problem. A missing leader is already in it.
     let worst = problems.first().filter(|_| status.leader.is_some());
     let worst = worst.map(|problem| format!("; {}", problem.text)).unwrap_or_default();
-    format!("{leader}{servers}; {} active runs{worst}", status.running)
+    format!("{leader}{servers}; {}{worst}", counted(status.running, "active run", "active runs"))
 }

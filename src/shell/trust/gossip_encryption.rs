@@ -10,7 +10,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use super::TrustError;
 
 /// First byte of an encrypted datagram. Unencrypted ones begin with another byte.
-const MARK: u8 = 0xc2;
+pub(super) const MARK: u8 = 0xc2;
 
 const TAG_LEN: usize = 16;
 

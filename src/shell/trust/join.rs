@@ -33,8 +33,8 @@ use tokio::time::timeout;
 use super::authority::{Authority, Role, VALID_FOR};
 use super::peer_tls::{JOIN, check_issuer, client, connect};
 use super::{
-    CA_FILE, CERT_FILE, GOSSIP_FILE, KEY_FILE, SECRET_FILE, TrustError, TrustFiles, at, of_files,
-    unusable,
+    CA_FILE, CERT_FILE, GOSSIP_FILE, KEY_FILE, SECRET_FILE, TRUST_DIR, TrustError, TrustFiles, at,
+    of_files, unusable,
 };
 use crate::codec;
 use crate::id::NodeName;
@@ -45,6 +45,9 @@ const PREFIX: &str = "cronclave_join_";
 
 /// File with the address of the server that has admitted the node.
 const SERVER_FILE: &str = "server";
+
+/// File with the gossip address of that server.
+const JOIN_FILE: &str = "join";
 
 /// Timeout for admitting a node, on both sides.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -225,6 +228,11 @@ pub(super) async fn let_in(
                     --for server";
         return Err(TrustError::Refused(text.to_owned()));
     }
+    if role == Role::Agent && token.role() == Role::Server {
+        let text = "the join token is for a server, but --server is missing: add it, or use a \
+                    token from cronclave init --for agent";
+        return Err(TrustError::Refused(text.to_owned()));
+    }
     let fingerprint = token.fingerprint;
     let client = client(move |cert, between, now| {
         let text = "the server belongs to another cluster than the join token";
@@ -236,11 +244,20 @@ pub(super) async fn let_in(
     config.alpn_protocols = vec![JOIN.to_vec()];
     let grant = Some((token.grant, token.tag));
     let (given, key) = ask(&token.server, Arc::new(config), grant, name).await?;
+    keep(dir, &[(JOIN_FILE, token.gossip.as_bytes())])?;
     let secret = given.secret.filter(|_| role == Role::Server);
     if let Some(secret) = secret {
         return keep(dir, &[(SECRET_FILE, STANDARD.encode(secret).as_bytes())]);
     }
     keep_given(dir, &given, &key, &token.server)
+}
+
+/// Returns the server through which a node has joined with a token for this role: its gossip
+/// address, or only its host if an older version has stored no more.
+pub(crate) fn joined_at(data_dir: &Path, role: Role) -> Option<String> {
+    let read = |name| fs::read_to_string(data_dir.join(TRUST_DIR).join(name)).ok();
+    read(if role == Role::Server { SECRET_FILE } else { CERT_FILE })?;
+    read(JOIN_FILE).or_else(|| Some(read(SERVER_FILE)?.rsplit_once(':')?.0.to_owned()))
 }
 
 /// Renews the certificate in `dir` after a third of its lifetime. Returns whether there is a new

@@ -8,12 +8,26 @@ use crate::codec;
 
 /// Encrypts and decrypts secrets with a key that all nodes of a cluster share.
 #[derive(Clone, Debug)]
-pub struct Vault(Arc<Seal>);
+pub struct Vault {
+    current: Arc<Seal>,
+    /// Keys that only decrypt, while the cluster changes its key.
+    others: Vec<Arc<Seal>>,
+}
 
 impl Vault {
     /// Derives the key from `key`, which may also serve other purposes.
     pub(super) fn of(key: &[u8]) -> Self {
-        Self(Arc::new(Seal::of(derive(key, "secrets"))))
+        Self { current: Arc::new(Seal::of(derive(key, "secrets"))), others: Vec::new() }
+    }
+
+    /// Also decrypts secrets with this key from now on.
+    pub(super) fn accept(&mut self, key: &[u8]) {
+        self.others.push(Self::of(key).current);
+    }
+
+    /// Returns whether a secret is encrypted with the key that [`Vault::close`] uses.
+    pub fn is_current(&self, sealed: &[u8]) -> bool {
+        self.current.open(sealed).is_some()
     }
 
     /// Returns a vault with a random key, which no other process can open.
@@ -23,13 +37,14 @@ impl Vault {
 
     /// Encrypts the secret `name`.
     pub fn close(&self, name: &str, secret: &str) -> Vec<u8> {
-        self.0.close(&codec::encode(&(name, secret))).to_vec()
+        self.current.close(&codec::encode(&(name, secret))).to_vec()
     }
 
     /// Decrypts the secret `name`. Returns `None` if it was encrypted with another key or for
     /// another name.
     pub fn open(&self, name: &str, sealed: &[u8]) -> Option<String> {
-        let opened = self.0.open(sealed)?;
+        let mut keys = std::iter::once(&self.current).chain(&self.others);
+        let opened = keys.find_map(|key| key.open(sealed))?;
         let (own, secret) = codec::decode::<(String, String)>("secret", &opened).ok()?;
         (own == name).then_some(secret)
     }

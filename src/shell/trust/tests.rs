@@ -173,6 +173,9 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
     };
     assert!(refused(token(Role::Agent, 0), Role::Agent).await.contains("has expired"));
     assert!(refused(token(Role::Agent, 60), Role::Server).await.contains("is for an agent"));
+    assert!(refused(token(Role::Server, 60), Role::Agent).await.contains("--server is missing"));
+    assert_eq!(joined_at(worker.path(), Role::Agent).as_deref(), Some("127.0.0.1:1"));
+    assert_eq!(joined_at(beta.path(), Role::Agent), None, "a server does not become an agent");
     let other = Authority::of_key(b"another").unwrap();
     let addrs = ServerAddrs { peers: peers.clone(), gossip: String::new() };
     let foreign = JoinToken::new(&other, addrs, Role::Agent, Duration::from_secs(60));
@@ -245,4 +248,57 @@ async fn with_names_a_certificate_of_the_operator_is_for_one_node() {
     let unnamed = files("worker", Role::Agent, Names::None);
     let met = meet(&alpha, &open(&unnamed, &dir, "other", Role::Server).await).await;
     assert_eq!(met.1, Ok(None), "without the setting names count for nothing");
+}
+
+#[tokio::test]
+async fn neighbouring_steps_of_a_key_change_understand_each_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let stored = init(dir.path()).unwrap().secret();
+    let node = async |key: Option<&[u8]>, second: Option<&[u8]>| {
+        let config = TrustConfig { key: key.map(<[u8]>::to_vec), ..TrustConfig::default() };
+        let second = second.map(|key| SecondKey(key.to_vec()));
+        let name = name("a");
+        Trust::open_with(&config, second.as_ref(), dir.path(), &name, Role::Server).await.unwrap()
+    };
+    let (old, new) = (Some(&b"old"[..]), Some(&b"new"[..]));
+    for (first, as_second) in [(old, old), (None, Some(&stored[..]))] {
+        let steps = [
+            node(first, None).await,
+            node(first, new).await,
+            node(new, as_second).await,
+            node(new, None).await,
+        ];
+        for (from, to) in [(0, 1), (1, 0), (1, 2), (2, 1), (2, 3), (3, 2), (0, 3), (1, 3)] {
+            let works = usize::abs_diff(from, to) == 1;
+            let (from, to) = (&steps[from], &steps[to]);
+            assert_eq!(meet(from, to).await.1.is_ok(), works);
+            assert_eq!(to.open_seal(from.seal(Bytes::from_static(b"news"))).is_some(), works);
+            let secret = from.vault().unwrap().close("db", "x");
+            assert_eq!(to.vault().unwrap().open("db", &secret).is_some(), works);
+        }
+        assert_eq!(steps.map(|it| it.unfinished_step().is_some()), [false, true, true, false]);
+    }
+}
+
+#[tokio::test]
+async fn both_sides_learn_why_their_keys_do_not_fit() {
+    let with = async |key: &[u8], stance| keyed(key, stance, "a", Role::Server).await;
+    let strict = async || with(b"one", Stance::Require).await;
+    let addr = "127.0.0.1:1".parse().unwrap();
+    for (sender, receiver, sender_says, receiver_says) in [
+        (Trust::default(), strict().await, "missing here", "sends without encryption"),
+        (strict().await, Trust::default(), "missing there", "missing here"),
+        (with(b"two", Stance::Send).await, strict().await, "another", "another"),
+        (with(b"one", Stance::Accept).await, strict().await, "requires", "encrypt-mode accept"),
+    ] {
+        let datagram = sender.seal(Bytes::from_static(b"\xc1some long news"));
+        assert_eq!(receiver.open_seal(datagram.clone()), None);
+        let notice = receiver.explain_drop(addr, &datagram).unwrap();
+        assert_eq!(sender.open_seal(Bytes::from_static(notice)), None);
+        assert_eq!(sender.explain_drop(addr, notice), None, "a notice gets no answer");
+        assert!(sender.mismatch().unwrap().contains(sender_says), "{sender_says}");
+        assert!(receiver.mismatch().unwrap().contains(receiver_says), "{receiver_says}");
+        receiver.understood(addr);
+        assert_eq!(receiver.mismatch(), None);
+    }
 }

@@ -273,8 +273,10 @@ impl Leader {
                 false => self.schedules.first_of(state, job, oldest, excess),
             };
             let max = rule.max.unwrap_or(0);
-            let why =
-                Why::Missed(format!("misfire_max {max}: only the newest {max} late runs start"));
+            let why = Why::Missed(match max {
+                1 => "misfire_max 1: only the newest late run starts".to_owned(),
+                _ => format!("misfire_max {max}: only the newest {max} late runs start"),
+            });
             return Some(claim(job, oldest.first, next, why.plan(span)));
         }
         let too_late = oldest.first + grace + TICK;

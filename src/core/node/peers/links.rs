@@ -142,6 +142,8 @@ pub(in crate::node) struct Peer {
     pub(in crate::node) hello: Hello,
     pub(in crate::node) session: Option<SessionId>,
     pub(in crate::node) seen: Mono,
+    /// When the certificate of its last session was issued, if it can be revoked.
+    issued: Option<Wall>,
 }
 
 #[derive(Debug)]
@@ -235,6 +237,11 @@ impl Links {
         let refused = sessions.filter(|(_, entry)| is_refused(entry)).map(|(&id, _)| id);
         let refused: Vec<SessionId> = refused.collect();
         refused.into_iter().flat_map(|session| self.close(now, session)).collect()
+    }
+
+    /// Returns whether the certificate with which a node was last connected is revoked.
+    pub(super) fn is_revoked(&self, peer: &Peer) -> bool {
+        peer.issued.is_some_and(|issued| self.access.refuses(&peer.hello.name, issued))
     }
 
     fn expelled(&self, identity: &Identity) -> bool {
@@ -481,6 +488,7 @@ impl Links {
             return;
         }
         let identity = self.sessions.get(&session).and_then(|entry| entry.remote.identity.as_ref());
+        let issued = identity.and_then(|identity| identity.issued);
         let objection = identity.and_then(|identity| match self.expelled(identity) {
             true => Some(Objection::Refused(EXPELLED.to_owned())),
             false => impostor(identity, &hello),
@@ -509,7 +517,7 @@ impl Links {
             dial.failures = 0;
         }
         let up = known != Some(session);
-        self.peers.insert(id, Peer { hello, session: Some(session), seen: now });
+        self.peers.insert(id, Peer { hello, session: Some(session), seen: now, issued });
         self.version += 1;
         self.forget_oldest();
         events.push(if up { LinkEvent::Up(id) } else { LinkEvent::Changed(id) });

@@ -37,7 +37,9 @@ impl Peers {
             silent.iter().copied().filter(|&id| self.has_another_life(id)).collect();
         let unable = self.raft.voters.iter().copied();
         let unable = unable.filter(|id| !silent.contains(id) && !self.is_able(*id));
+        let expelled = self.links.peers().filter(|(_, peer)| self.links.is_revoked(peer));
         Observed {
+            expelled: expelled.map(|(_, peer)| peer.hello.id).collect(),
             replaced: names(&replaced),
             unable: names(&unable.collect::<Vec<_>>()),
             silent: names(&silent),

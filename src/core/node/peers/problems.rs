@@ -20,12 +20,14 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 20] = [
+pub const NAMES: [&str; 22] = [
     "certificate_ends",
     "clock_off",
     "disk_full",
+    "encryption_unfinished",
     "history_behind",
     "history_full",
+    "key_mismatch",
     "log_in_doubt",
     "no_leader",
     "node_gone",
@@ -98,19 +100,35 @@ pub struct Problem {
     pub remedy: String,
 }
 
+impl Problem {
+    /// Returns the URL of the runbook for this problem.
+    pub fn runbook(&self) -> String {
+        runbook(self.name)
+    }
+}
+
+/// Returns the URL of a section of the runbooks. Each problem has one under its name.
+pub fn runbook(section: &str) -> String {
+    format!("{}/blob/main/docs/runbooks.md#{section}", env!("CARGO_PKG_REPOSITORY"))
+}
+
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.text, self.remedy)
     }
 }
 
-/// Resources of a node that can run out, as its driver knows them.
+/// Resources of a node that can run out, and the state of its keys, as its driver knows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Upkeep {
     /// Files of its certificates, and when each expires.
     pub certificates: Vec<(String, Wall)>,
     /// Size of the execution history in bytes, and its size limit.
     pub history: Option<(u64, u64)>,
+    /// A setting that is meant only for a change of the encryption: its effect, and the next step.
+    pub encryption_step: Option<(&'static str, &'static str)>,
+    /// Description of a node that recently could not talk to this one because of their keys.
+    pub key_mismatch: Option<String>,
 }
 
 /// The information from which problems are found.
@@ -159,6 +177,7 @@ impl Voters {
 /// Returns all problems, most urgent first.
 pub fn find(known: &Known<'_>) -> Vec<Problem> {
     let mut found = Found(Vec::new());
+    found.in_encryption(known);
     found.in_leadership(known.status);
     found.in_voters(known.status);
     found.in_disks(known);
@@ -187,13 +206,26 @@ impl Found {
         self.0.push(Problem { name, severity, text, remedy });
     }
 
+    fn in_encryption(&mut self, Known { status, upkeep, .. }: &Known<'_>) {
+        // Anybody can send a datagram, so a mismatch counts only while it explains an outage.
+        if let Some(text) = upkeep.key_mismatch.as_ref().filter(|_| status.leader.is_none()) {
+            let remedy = "set encrypt to the same key on all nodes, or use a join token";
+            self.add(("key_mismatch", Severity::Critical), text, remedy);
+        }
+        if let Some((effect, next)) = upkeep.encryption_step {
+            let text = format!("{} {effect}", status.name);
+            self.add(("encryption_unfinished", Severity::Warning), text, next);
+        }
+    }
+
     fn in_leadership(&mut self, status: &NodeStatus) {
         let observed = &status.observed;
         if status.is_stopping {
+            let runs = if status.running == 1 { "run" } else { "runs" };
             self.add(
                 ("stopping", Severity::Notice),
                 format!(
-                    "{} is stopping, and waits for {} active runs",
+                    "{} is stopping, and waits for {} active {runs}",
                     status.name, status.running
                 ),
                 "use another server; to keep this one, start it again",
@@ -436,7 +468,7 @@ impl Found {
             RaftRole::Voter | RaftRole::Leader => false,
         };
         let gone = members.iter().filter(|member| member.status == MemberStatus::Failed);
-        let gone = gone.filter(is_missed);
+        let gone = gone.filter(is_missed).filter(|it| !status.observed.expelled.contains(&it.id));
         let gone: Vec<&NodeName> = gone.map(|member| &member.name).collect();
         if !gone.is_empty() {
             let verb = if gone.len() == 1 { "does" } else { "do" };

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::lines::{About, Line, TIMEOUT};
 use crate::shell::counters::RUNS;
 use crate::shell::outbound::tell;
+use crate::shell::wording::counted;
 
 /// A cluster, and the index for the documents.
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl Elasticsearch {
 
 /// Drops all lines after an error that a retry cannot fix.
 fn give_up(lines: &mut Vec<Line>, reason: String) -> Result<(), String> {
-    let reason = format!("{reason}, {} lines dropped", lines.len());
+    let reason = format!("{reason}, {} dropped", counted(lines.len(), "line", "lines"));
     lines.clear();
     Err(reason)
 }

@@ -120,6 +120,7 @@ impl<B: Backend> Reader<B> {
             Ok(Answer::Absent) if !has_ended => return Ok(reader),
             Ok(Answer::Absent) => "the whole output is not stored".to_owned(),
             Ok(Answer::Busy) => busy(),
+            Err(RequestError::OutputUnavailable(why)) => why,
             Err(error) => error.to_string(),
         };
         if !has_ended {

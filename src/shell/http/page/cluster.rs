@@ -4,7 +4,7 @@ use askama::Template;
 use axum::response::Response;
 
 use super::{Frame, Look, page};
-use crate::node::request::{MemberStatus, RaftRole};
+use crate::node::request::RaftRole;
 use crate::shell::http::error::ApiError;
 use crate::shell::http::{Asked, Backend, cluster as calls};
 use crate::shell::url::escape;
@@ -53,11 +53,7 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
         Shown {
             path: escape(member.name.as_str()),
             addr: member.gossip_addr.clone(),
-            status: match member.status {
-                MemberStatus::Alive => "alive",
-                MemberStatus::Left => "left",
-                MemberStatus::Failed => "failed",
-            },
+            status: look.status.observed.status_of(&member),
             part: match member.raft {
                 RaftRole::None => "agent",
                 RaftRole::Learner => "learner",

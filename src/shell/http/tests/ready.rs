@@ -46,7 +46,7 @@ async fn each_part_says_what_is_wrong_with_it() {
         (&json!("degraded"), &json!(true))
     );
     assert_eq!(health["parts"]["cluster"], json!({"ok": false, "about": "apart"}));
-    assert_eq!(health["parts"]["servers"]["about"], "1 of 1 answer; can lose 0 more");
+    assert_eq!(health["parts"]["servers"]["about"], "1 of 1 answers; can lose 0 more");
     bench.fake.feel(Mood::Leaderless);
     let health = bench.get("/health?verbose").await;
     assert_eq!(health.status, StatusCode::OK);

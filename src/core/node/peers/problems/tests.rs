@@ -227,7 +227,7 @@ fn what_runs_out_is_said_before_it_has() {
     let status = status(&["s1"]);
     let look = |left: Duration, bytes: u64| {
         let certificates = vec![("http.pem".to_owned(), NOW + left)];
-        let upkeep = &Upkeep { certificates, history: Some((bytes, 1 << 30)) };
+        let upkeep = &Upkeep { certificates, history: Some((bytes, 1 << 30)), ..Upkeep::default() };
         let found = find(&Known { status: &status, members: &[], state: None, upkeep, now: NOW });
         found.into_iter().map(|problem| (problem.name, problem.severity)).collect::<Vec<_>>()
     };
