@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 #[path = "tidy/loops.rs"]
 mod loops;
+#[path = "tidy/manual.rs"]
+mod manual;
 
 /// The longest line, in columns.
 const LINE_LEN_MAX: usize = 100;

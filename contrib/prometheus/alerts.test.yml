@@ -38,28 +38,38 @@ tests:
         alertname: CronclaveJobsFail
         exp_alerts:
           - exp_labels: { severity: warning }
-            exp_annotations: { summary: 3 runs have failed within ten minutes. }
+            exp_annotations:
+              summary: 'Failed runs within ten minutes: 3.'
+              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavejobsfail'
       - eval_time: 15m
         alertname: CronclaveMayLoseNoServer
         exp_alerts:
           - exp_labels: { severity: warning }
-            exp_annotations: { summary: Cronclave cannot lose another server. }
+            exp_annotations:
+              summary: Cronclave cannot lose another server.
+              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavemaylosenoserver'
       - eval_time: 15m
         alertname: CronclaveIsLate
         exp_alerts:
           - exp_labels: { severity: warning }
-            exp_annotations: { summary: A run is late by 1m 30s and has not started. }
+            exp_annotations:
+              summary: A run is late by 1m 30s and has not started.
+              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclaveislate'
       - { eval_time: 9m, alertname: CronclaveHasProblems }
       - eval_time: 15m
         alertname: CronclaveHasProblems
         exp_alerts:
           - exp_labels: { severity: warning, name: paused }
-            exp_annotations: { summary: 'Cronclave has the problem paused: see cronclave status.' }
+            exp_annotations:
+              summary: 'Cronclave has the problem paused: see cronclave status.'
+              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#paused'
       - eval_time: 7m
         alertname: CronclaveDiskIsFull
         exp_alerts:
           - exp_labels: { severity: critical, instance: b }
-            exp_annotations: { summary: The disk of b is full. }
+            exp_annotations:
+              summary: The disk of b is full.
+              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavediskisfull'
   - interval: 1m
     input_series:
       - series: cronclave_has_leader{instance="a"}
@@ -69,4 +79,6 @@ tests:
         alertname: CronclaveHasNoLeader
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: 'Cronclave has no leader, so no runs start.' }
+            exp_annotations:
+              summary: 'Cronclave has no leader, so no runs start.'
+              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavehasnoleader'
