@@ -29,10 +29,12 @@ use self::files::Files;
 use self::plan_text::list;
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Answer, Asking, Format, text};
 use crate::cli::job_definitions::{check_owner, is_same, store, stored};
+use crate::cli::terminal::{Goal, Progress};
 use crate::cli::{complain, say};
 use crate::jobs::definitions::Kind;
 use crate::shell::exit::ExitError;
 use crate::shell::job_definition::bare;
+use crate::shell::wording::counted;
 
 /// Time limit for planning or saving many jobs.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -194,7 +196,8 @@ fn diff(at: &str, asking: &Asking) -> Result<(), ExitError> {
     asking.show(&diff, || {
         let (count, at) = (list(&diff["changes"]).len(), text(&diff, "at"));
         let changes = plan_text::changes(&diff, "was deleted");
-        format!("{changes}{count} jobs and settings differ from those at {at}\n")
+        let differ = counted(count, "job or setting differs", "jobs and settings differ");
+        format!("{changes}{differ} from those at {at}\n")
     });
     Ok(())
 }
@@ -233,7 +236,9 @@ impl Applier<'_> {
         let days = saving.days.to_string();
         let mut query = vec![("days", days.as_str())];
         query.extend(saving.role.as_deref().map(|role| ("as", role)));
+        let progress = Progress::start("planning", Goal::Unknown);
         let answer = asking.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?;
+        drop(progress);
         let is_old = answer.status == StatusCode::NOT_FOUND;
         let mut plan = if is_old { self.plan_here(&body)? } else { self.checked(answer)? };
         complain(&plan_text::remarks(&plan["warnings"], "warning"));
@@ -259,7 +264,9 @@ impl Applier<'_> {
             self.save_singly(changes)?;
         } else {
             body["expect"] = plan["digest"].clone();
+            let progress = Progress::start("saving", Goal::Unknown);
             let answer = asking.call(&Method::POST, &["v1", "apply"], &[], Some(&body), TIMEOUT)?;
+            drop(progress);
             plan["change"] = self.checked(answer)?["change"].take();
         }
         plan["saved"] = json!(true);

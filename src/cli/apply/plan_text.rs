@@ -4,6 +4,7 @@ use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cli::cluster_client::{plain, text};
+use crate::cli::terminal::{Tone, paint};
 use crate::shell::job_definition::yaml;
 
 /// Maximum number of lines about runs, collisions, errors and warnings, each.
@@ -83,12 +84,13 @@ fn difference(change: &Value) -> String {
     }
     let mut all = String::new();
     for change in TextDiff::from_lines(&before, &after).iter_all_changes() {
-        let sign = match change.tag() {
-            ChangeTag::Delete => '-',
-            ChangeTag::Insert => '+',
+        let (sign, tone) = match change.tag() {
+            ChangeTag::Delete => ('-', Tone::Bad),
+            ChangeTag::Insert => ('+', Tone::Good),
             ChangeTag::Equal => continue,
         };
-        all += &format!("    {sign} {}\n", plain(change.value().trim_end()));
+        let line = format!("{sign} {}", plain(change.value().trim_end()));
+        all += &format!("    {}\n", paint(tone, &line));
     }
     all
 }
