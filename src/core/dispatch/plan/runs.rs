@@ -12,7 +12,7 @@ use crate::jobs::pause_scope::Scope;
 use crate::schedule::is_default_zone;
 use crate::time::Wall;
 
-/// Number of runs that are calculated for each of the two states, in about a second. Beyond it,
+/// Number of runs that are calculated for each of the two states, in a few seconds. Beyond it,
 /// jobs that run often are compared for a shorter time.
 pub(super) const RUNS_MAX: usize = 2_000_000;
 
