@@ -202,7 +202,7 @@ fn wrong_input_is_named() {
         (json!({ "down": ["db@+2h..+1h"] }), "after the start"),
         (json!({ "stop": ["db@02:00"], "hours": 1 }), "change --from or --hours"),
         (json!({ "hours": 1e30 }), "expected 0.001 to 168"),
-        (json!({ "from": "9999-01-01" }), "2000 to 2099"),
+        (json!({ "from": "1999-01-01" }), "2000 to 2099"),
         (json!({ "duration": ["nope=1s"] }), "no job \"nope\""),
         (json!({ "agent": ["role=db"] }), "is not a node"),
         (json!({ "each_site_once": true, "site_tag": "rack" }), "do not differ in the tag rack"),

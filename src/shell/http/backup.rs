@@ -42,6 +42,7 @@ use crate::jobs::notifications::Notify;
 use crate::jobs::view::{ExecutionView, JobView, MisfireView};
 use crate::node::request::{Consistency, MemberStatus, RaftRole, Reply, Request, View};
 use crate::schedule::format_go_duration;
+use crate::shell::wording::counted;
 
 /// Length of the pieces in which the file is sent, in bytes.
 const CHUNK_LEN: usize = 64 << 10;
@@ -343,7 +344,8 @@ async fn write_executions<B: Backend>(
     let is_there =
         |name: &JobName, created| now.state.job(name).is_some_and(|job| job.created == created);
     let gone = view.state.jobs().filter(|job| !is_there(&job.spec.name, job.created)).count();
-    Ok((gone > 0).then(|| format!("executions of {gone} jobs that were deleted during the backup")))
+    let jobs = counted(gone, "job that was", "jobs that were");
+    Ok((gone > 0).then(|| format!("executions of {jobs} deleted during the backup")))
 }
 
 /// Writes the audit log, newest entry first.
