@@ -10,7 +10,10 @@ const SHOP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios/shop.jsonl");
 /// Returns a backup with three servers in two sites, the agent `db`, and these lines. It was taken
 /// just before 2026-12-24 00:00 UTC.
 fn backup(more: &[Value]) -> String {
-    let node = |name: &str, tags: Value| json!({ "node": { "name": name, "tags": tags, "alive": true, "leader": name == "s2" } });
+    let node = |name: &str, tags: Value| {
+        let leader = name == "s2";
+        json!({ "node": { "name": name, "tags": tags, "alive": true, "leader": leader } })
+    };
     let mut lines = vec![json!({ "cronclave_backup": 1, "taken_at": "2026-12-23T23:59:30Z" })];
     for (name, site) in [("s1", "a"), ("s2", "a"), ("s3", "b")] {
         lines.push(node(name, json!({ "server": "true", "site": site })));

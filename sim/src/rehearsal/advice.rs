@@ -198,7 +198,8 @@ impl Case<'_> {
                 let servers = self.backup.servers();
                 let (quorum, grace) = (servers / 2 + 1, self.grace());
                 &format!(
-                    "Add or move servers so that a majority (now {quorum} of {servers}) stays up{grace}."
+                    "Add or move servers so that a majority (now {quorum} of {servers}) \
+                     stays up{grace}."
                 )
             }
             (_, Cause::Limit(_)) => "Raise the limit, or spread the schedules.",
