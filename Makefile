@@ -47,13 +47,8 @@ WASM := wasm32-unknown-unknown
 # Offline after `cargo fetch`. Warnings are denied by flags and never by RUSTFLAGS, which would
 # replace the flags of .cargo/config.toml. Cargo.lock is the one that ships: a build that would
 # change it fails.
-ci: export CARGO_INCREMENTAL ?= 0
-ci: export CARGO_PROFILE_DEV_DEBUG ?= 0
 ci:
-	$(CARGO) fetch --locked
-	$(MAKE) fmt audit shipped core lint doc
-	$(MAKE) test test-release test-services test-plugins test-robustness alerts page
-	@echo "ci: all is well"
+	.ci/all
 
 check:
 	.ci/check
