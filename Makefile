@@ -3,6 +3,7 @@
 #   make demo                        three servers and an agent on this machine, and a table
 #   make check                       format, lint and unit tests of what changed since main (BASE=REV: since REV)
 #   make demo-kill                   the same, and its leader is killed now and then
+#   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/lab.md
 #   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
 #   make hunt MINUTES=30             seed after seed, under every fault; 2 runs at a time
 #   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
@@ -11,7 +12,7 @@
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
 #   make fuzz T=node_inputs S=60     one fuzz target for S seconds, and the code that it reaches
 #   make transcripts                 writes the expected output of all examples anew
-#   make page                        the page of three servers, tried in Chromium
+#   make page                        the page of three servers and the lab (make test-lab), tried in Chromium
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
@@ -235,9 +236,24 @@ upgrade:
 
 # With SHOTS=DIR pictures of all screens are stored there: those in docs/page come from it. The binary
 # is that of `test`: `cargo build` would choose other features of libraries, and build it once more.
-page:
+page: test-lab
 	$(CARGO) test --locked -q --features sim --no-run --test processes
 	tests/page/run.sh
+
+.PHONY: lab lab-serve test-lab
+LAB_DIR ?= target/lab-site
+LAB_HOST ?= 127.0.0.1
+lab:
+	sim/lab/build.sh "$(LAB_DIR)"
+
+lab-serve: lab
+	python3 -m http.server --directory "$(LAB_DIR)" --bind $(LAB_HOST) 8642
+
+# A module without optimisation, compared with the simulator that `test` has built.
+test-lab:
+	$(CARGO) test --locked -q --features sim --no-run --test guard
+	sim/lab/build.sh target/lab-test quick
+	tests/page/run.sh --test --test-concurrency=1 --test-reporter=spec lab/module.test.mjs lab/page.test.mjs
 
 api:
 	$(CARGO) build --locked -q --bin cronclave

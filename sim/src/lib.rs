@@ -21,6 +21,7 @@
 //! | `campaign` | the totals of many runs, and whether they prove anything |
 //! | `shrink` | makes a failing plan smaller |
 //! | [`story`] | the log of a run, as text and as a page |
+//! | [`lab`] | a run that a page in a browser moves, shows and adds faults to |
 //! | `words` | commands, jobs and values in words |
 //! | `lattice` | every set of crashed servers, partition and lost disk of small clusters |
 //! | [`mutant`], [`mutants`] | planted faults, which the checkers have to find |
@@ -41,6 +42,7 @@ pub mod campaign;
 pub mod check;
 mod cluster;
 mod heap;
+pub mod lab;
 #[cfg(all(feature = "sim", madsim))]
 pub mod lattice;
 pub mod mutant;

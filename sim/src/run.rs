@@ -122,7 +122,7 @@ pub fn run(plan: &Plan, world: World, look: Look) -> Report {
 }
 
 fn on_heap(plan: &Plan, look: Look) -> Report {
-    #[cfg(feature = "sim")]
+    #[cfg(feature = "planted-faults")]
     let _planted = crate::mutant::plant(plan);
     let mut sim = Sim::new(plan, look);
     let mut heap = Heap::default();
@@ -188,6 +188,6 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
 }
 
 /// Replaces the ids of nodes by their names.
-fn in_names(text: &str, names: &[(String, String)]) -> String {
+pub(crate) fn in_names(text: &str, names: &[(String, String)]) -> String {
     names.iter().fold(text.to_owned(), |text, (id, name)| text.replace(id, name))
 }

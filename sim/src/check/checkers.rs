@@ -244,6 +244,16 @@ impl Checkers {
         self.commits.watermark()
     }
 
+    /// Replaces the setup, because a fault was added to the plan during the run.
+    pub(crate) fn set_setup(&mut self, setup: Setup) {
+        self.setup = setup;
+    }
+
+    /// Returns the log that was written to the disk of a machine.
+    pub(crate) fn written_log(&self, host: usize) -> &Image {
+        &self.disks.machine(host).written
+    }
+
     /// Describes the entry at `index`. If leaders wrote different ones there, it describes all.
     pub(crate) fn describe_entry(&self, index: LogIndex) -> Option<String> {
         let describe = |work: &Work| match work {

@@ -7,7 +7,7 @@ use cronclave::dispatch::agent::{LEFT_ALONE, lost};
 use cronclave::dispatch::launch::LaunchSpec;
 use cronclave::dispatch::leader::Telling;
 use cronclave::dispatch::output::{Answer, Part, Position, Question, Stage};
-use cronclave::id::ExecutionId;
+use cronclave::id::{ExecutionId, JobName};
 use cronclave::jobs::execution::{Outcome, RunResult};
 use cronclave::node::io::{Input, Reader};
 
@@ -29,6 +29,7 @@ const LEFTOVER_ENDS: Duration = Duration::from_millis(700);
 /// A running process.
 #[derive(Clone, Debug)]
 pub(crate) struct Process {
+    pub(super) job: JobName,
     /// The life of the machine in which it was started.
     life: u64,
     /// Distinguishes it from an earlier process of the same execution.
@@ -62,7 +63,8 @@ impl Sim {
         self.tell(host, || What::Process(format!("{} of {} starts", spec.execution, spec.job)));
         self.serial += 1;
         let life = self.machines[host].life;
-        let process = Process { life, serial: self.serial, killed: None, awaited: None };
+        let job = spec.job.clone();
+        let process = Process { job, life, serial: self.serial, killed: None, awaited: None };
         let (execution, serial) = (spec.execution, self.serial);
         self.machines[host].processes.insert(execution, process);
         let at = self.machines[host].clock.now(self.now).wall;

@@ -21,6 +21,7 @@
 //! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
+//! | `interactive`, `machine_view` | for the lab: steps that are added, the state of machines |
 //! | `situations` | situations that only the simulated cluster can see |
 //! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
 //! | `ending` | the end of a run |
@@ -35,10 +36,12 @@ mod expectations;
 mod failover;
 mod faults;
 mod history_store;
+mod interactive;
 mod job_processes;
 mod log_events;
 mod log_writer;
 mod machine;
+pub(crate) mod machine_view;
 pub(crate) mod network;
 mod node_checks;
 mod observers;

@@ -84,9 +84,14 @@ pub(super) fn layer(plan: &Plan) -> Layer {
 }
 
 pub(super) fn checkers(plan: &Plan) -> Checkers {
+    Checkers::new(setup(plan))
+}
+
+/// Returns what the checkers have to know about a plan.
+pub(super) fn setup(plan: &Plan) -> Setup {
     let options = &plan.options;
     let actions = || plan.steps.iter().map(|step| &step.action);
-    Checkers::new(Setup {
+    Setup {
         machines: options.machines(),
         early_max: early_max(plan),
         lease: options.election_max(),
@@ -97,7 +102,7 @@ pub(super) fn checkers(plan: &Plan) -> Checkers {
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()
-    })
+    }
 }
 
 /// Returns by how much the cluster's clock may be ahead of the true time. It is the median of a

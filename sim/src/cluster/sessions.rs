@@ -12,9 +12,12 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave::codec::decode;
 use cronclave::codec::frame::Lane;
+use cronclave::consensus::Message as Raft;
 use cronclave::id::SessionId;
 use cronclave::node::io::{CONNECT_TIMEOUT, DialId, Input, KEEP_ALIVE, SILENCE_MAX};
+use cronclave::node::message::{Envelope, Message};
 use cronclave::time::Mono;
 
 /// Port for gossip on every node.
@@ -50,10 +53,32 @@ impl Packet {
             Self::Open { .. } => "open",
             Self::Data { number: 0, .. } => "opened",
             Self::Data { frames, .. } if frames.is_empty() => "alive",
-            Self::Data { .. } => "data",
+            Self::Data { frames, .. } => label_of_frames(frames),
             Self::Reset { .. } => "reset",
         }
     }
+}
+
+/// Returns the kind of the first message about Raft or a job, or `data` if there is none.
+fn label_of_frames(frames: &[Bytes]) -> &'static str {
+    let label = |message: Message| {
+        let Message::Raft(raft) = message else {
+            return matches!(message, Message::Dispatch(_)).then_some("job");
+        };
+        Some(match raft {
+            Raft::Vote { .. } | Raft::VoteReply { .. } => "vote",
+            Raft::Transfer { .. } | Raft::TransferReply { .. } => "transfer",
+            Raft::Heartbeat { .. } | Raft::HeartbeatReply { .. } => "heartbeat",
+            Raft::Append { .. } => "append",
+            Raft::AppendReply { .. } => "appended",
+            Raft::SnapshotBegin { .. }
+            | Raft::SnapshotChunk { .. }
+            | Raft::SnapshotAck { .. }
+            | Raft::SnapshotReply { .. } => "snapshot",
+        })
+    };
+    let envelopes = frames.iter().filter_map(|frame| decode::<Envelope>("envelope", frame).ok());
+    envelopes.flat_map(|envelope| envelope.messages).find_map(label).unwrap_or("data")
 }
 
 /// Returns the machine with this address.

@@ -14,10 +14,10 @@ use std::fmt;
 use std::str::FromStr;
 
 pub use cronclave::planted::Fault;
-#[cfg(feature = "sim")]
+#[cfg(feature = "planted-faults")]
 use cronclave::planted::Planted;
 
-#[cfg(feature = "sim")]
+#[cfg(feature = "planted-faults")]
 use crate::plan::Plan;
 
 mod detection;
@@ -131,7 +131,7 @@ impl Mutant {
 
 /// Plants the fault that a plan names in this thread, if it is in the node. It is removed when the
 /// result is dropped, also by a run that unwinds.
-#[cfg(feature = "sim")]
+#[cfg(feature = "planted-faults")]
 pub(crate) fn plant(plan: &Plan) -> Planted {
     let name = plan.options.mutant.as_deref();
     let fault = Fault::ALL.iter().copied().find(|fault| Some(fault.name()) == name);
@@ -153,7 +153,7 @@ impl FromStr for Mutant {
         }
         match Self::all().find(|mutant| mutant.name() == name) {
             None => Err(MutantError::Unknown(name.to_owned())),
-            Some(Self::Node(fault)) if cfg!(not(feature = "sim")) => {
+            Some(Self::Node(fault)) if cfg!(not(feature = "planted-faults")) => {
                 Err(MutantError::NotBuilt(fault))
             }
             Some(mutant) => Ok(mutant),
@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
         for mutant in Mutant::all() {
             let expected = match mutant {
-                Mutant::Node(fault) if cfg!(not(feature = "sim")) => {
+                Mutant::Node(fault) if cfg!(not(feature = "planted-faults")) => {
                     Err(MutantError::NotBuilt(fault))
                 }
                 Mutant::World(_) | Mutant::Node(_) => Ok(mutant),

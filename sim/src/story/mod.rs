@@ -17,7 +17,7 @@ mod data;
 mod faults;
 mod machine_status;
 mod reports;
-mod sentences;
+pub(crate) mod sentences;
 
 use cronclave::consensus::Role;
 use cronclave::id::{LogIndex, Term};

@@ -60,7 +60,7 @@ pub(super) fn name(hosts: &[String], host: usize) -> String {
 }
 
 /// Returns the name of a role.
-pub(super) fn role(role: Role) -> &'static str {
+pub(crate) fn role(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",
         Role::Candidate => "candidate",
@@ -75,7 +75,7 @@ pub(super) fn index(index: Option<LogIndex>) -> String {
 }
 
 /// Returns an event as one line, without its time and its machine.
-pub(super) fn sentence(hosts: &[String], moment: &Moment) -> String {
+pub(crate) fn sentence(hosts: &[String], moment: &Moment) -> String {
     let text = match &moment.what {
         What::Up { boot } => format!("starts, boot {boot}"),
         What::Down { why } => format!("down: {why}"),

@@ -79,6 +79,10 @@ struct Show {
     /// Writes an HTML page with the run's timeline to this file.
     #[arg(long)]
     html: Option<PathBuf>,
+    /// Prints a link that replays the run in the lab, at this URL or at that of `make lab-serve`.
+    #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "http://127.0.0.1:8642/", conflicts_with = "world")]
+    lab: Option<String>,
     /// Hashes all inputs and outputs of the nodes, and prints the hash.
     #[arg(long)]
     traced: bool,

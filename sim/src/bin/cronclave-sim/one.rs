@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use cronclave_sim::lab;
 use cronclave_sim::plan::{Plan, generate};
 use cronclave_sim::run::{Class, Detail, Look, Report, World};
 use cronclave_sim::shrink::{self, Limits, run_safely};
@@ -63,15 +64,23 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
         World::Heap => replay.to_owned(),
         World::Madsim => format!("{replay} --world madsim"),
     };
+    let print_link = |violated_at| {
+        if let Some(url) = &show.lab {
+            println!("lab: {}", lab::link(url, plan, violated_at));
+        }
+    };
     match run_safely(plan, world, Look { detail, traced: show.traced, ..Look::default() }) {
         Ok(report) => {
+            let violated_at = report.violation().map(|found| found.at);
             let code = tell(report, show, &replay);
+            print_link(violated_at);
             if code != 0 {
                 println!("replay: {replay}");
             }
             code
         }
         Err(text) => {
+            print_link(None);
             println!("violated unwinds: {text}\nreplay: {replay}");
             Class::Crash.exit_code()
         }

@@ -1,0 +1,15 @@
+// Times, numbers and terms as all views show them.
+
+/** The simulator counts microseconds. */
+export const SECOND = 1_000_000;
+
+export const seconds = (micros) => (micros / SECOND).toFixed(3);
+
+export const count = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
+
+/** Returns `length` numbers from `first` on. */
+export const numbers = (length, first = 0) => Array.from({ length }, (_, at) => first + at);
+
+const TERM_COLOURS = ["#f2a9c4", "#b9d98a", "#7fd6b9", "#f6c667", "#8fc0f2", "#d5a8ff"];
+
+export const termColour = (term) => TERM_COLOURS[term % TERM_COLOURS.length];
