@@ -119,6 +119,7 @@ fn fault(source: &str, error: &serde_saphyr::Error) -> Fault {
         _ if text.contains("budget") || text.contains("limit") => {
             format!("the YAML is nested too deeply, or its aliases repeat too much ({text})")
         }
+        (Some('`'), Some('`')) => "remove the ``` of Markdown around the YAML".to_owned(),
         (Some('*'), Some(next)) if next.is_alphanumeric() => {
             format!("{text}; if this is a text, put it in quotes")
         }
@@ -126,6 +127,9 @@ fn fault(source: &str, error: &serde_saphyr::Error) -> Fault {
             "a value that begins with {first} needs quotes in YAML, as in \"*/5 * * * *\" or \
              \"@daily\""
         ),
+        _ if source.contains(":\u{a0}") => {
+            format!("{text}; the file has a no-break space after a colon, where YAML needs a space")
+        }
         (Some(':'), _) => format!("{text}; check the indentation, and put a text with : in quotes"),
         _ => text.to_owned(),
     };
@@ -248,6 +252,13 @@ mod tests {
         for text in ["*/5 * * * *", "* * * * *", "@daily", "echo a: b"] {
             let fault = parse(&format!("name: a\nschedule: {text}\nb: c\n")).unwrap_err();
             assert!(fault.line == 2 && fault.text.contains("quotes"), "{text}: {fault}");
+        }
+    }
+
+    #[test]
+    fn leftovers_of_web_pages_are_named() {
+        for (text, cause) in [("```yaml\na: b\n```", "Markdown"), ("a:\u{a0}b\nc: d", "no-break")] {
+            assert!(parse(text).unwrap_err().text.contains(cause), "{text}");
         }
     }
 

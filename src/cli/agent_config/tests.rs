@@ -153,7 +153,7 @@ fn a_flag_goes_before_our_variable_before_dkrons_before_the_file() {
 fn lists_in_variables_have_commas_and_tags_have_white_space() {
     let bench = bench()
         .env("DKRON_RETRY_JOIN", "10.0.0.1, alpha:77,,[fd00::1]")
-        .env("CRONCLAVE_TAG", "role=web  Zone=a,b");
+        .env("CRONCLAVE_TAG", "\u{feff}role=web,  Zone=a,b");
     let config = bench.config();
     assert_eq!(config.retry_join, ["10.0.0.1:8946", "alpha:77", "[fd00::1]:8946"]);
     assert_eq!(config.tags["role"], "web");
