@@ -13,6 +13,7 @@ use crate::executors::plugins::Plugins;
 use crate::executors::secret_refs;
 use crate::id::JobName;
 use crate::jobs::definitions::{Definition, Item, Kind, PauseOptions};
+use crate::jobs::job::JobSpec;
 use crate::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
 use crate::jobs::options::MANAGER_LEN_MAX;
 use crate::jobs::pause_scope::Scope;
@@ -46,6 +47,14 @@ pub(super) struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Rejects a job that would be misread, unless the stored one has the same ambiguity. That one
+    /// is returned as a warning, so that an export can always be applied.
+    fn old_ambiguity(&self, spec: &JobSpec) -> Result<Option<String>, ApiError> {
+        let Some(text) = valid::ambiguity(spec) else { return Ok(None) };
+        let stored = self.state.job(&spec.name).and_then(|job| valid::ambiguity(&job.spec));
+        if stored.as_ref() == Some(&text) { Ok(stored) } else { Err(wrong(text)) }
+    }
+
     /// Returns the job or setting of an entry, with warnings.
     pub(super) fn read(&self, kind: Kind, entry: &Value) -> Result<(Item, Vec<String>), ApiError> {
         let text = entry.to_string();
@@ -59,6 +68,7 @@ impl Reader<'_> {
                     parse_job_with_plugins(text.as_bytes(), self.plugins, &valid::check_schedule);
                 let (spec, unknown) = read.map_err(of_spec)?;
                 let mut warnings = job_warnings::of(&spec, &unknown);
+                warnings.extend(self.old_ambiguity(&spec)?);
                 warnings.extend(time_warnings(entry));
                 // An earlier version may have stored the same job with other spellings.
                 let stored = self.state.job(&spec.name).map(|job| Arc::clone(&job.spec));
