@@ -43,6 +43,7 @@ pub mod notifications;
 pub mod outlet;
 pub mod pauses;
 pub mod placement_order;
+mod problem_updates;
 mod retries;
 pub mod run_counts;
 pub mod run_problems;

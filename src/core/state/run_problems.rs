@@ -7,12 +7,10 @@
 //! - A job has at most one problem of each kind, and a job without any has no entry.
 //! - A problem stays until a later run goes well, and for at least [`KEPT`] after it last occurred.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName, NodeName};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
@@ -20,8 +18,6 @@ use crate::jobs::run_status::JobStatus;
 use crate::jobs::text_ends::{head, last_line};
 use crate::planted::{Fault, is_planted};
 use crate::schedule::format_go_duration;
-use crate::state::State;
-use crate::state::level::Level;
 use crate::time::Wall;
 
 /// How long a problem from which its job has recovered is kept after it last occurred.
@@ -78,7 +74,7 @@ impl Kind {
     }
 
     /// Returns whether an ended execution without this problem shows that `job` has recovered.
-    fn is_ended_by(self, job: &Job, row: &Execution) -> bool {
+    pub(super) fn is_ended_by(self, job: &Job, row: &Execution) -> bool {
         match self {
             Self::Failed | Self::Lost => {
                 let is_last = job.last_group.is_some_and(|group| group.id == row.group);
@@ -185,53 +181,4 @@ fn reason(row: &Execution, kind: Kind) -> String {
         }
     };
     format!("it is expected {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" and "))
-}
-
-impl State {
-    /// Returns the recorded problems of a job.
-    pub fn problems_of(&self, job: &JobName) -> &[JobProblem] {
-        self.problems.get(job).map_or(&[], |problems| problems.as_slice())
-    }
-
-    /// Returns the names of the jobs with recorded problems.
-    pub(crate) fn jobs_with_problems(&self) -> impl Iterator<Item = &JobName> {
-        self.problems.keys()
-    }
-
-    /// Records the problems and recoveries of the executions that ended with one log entry.
-    pub(super) fn record_problems(&mut self, now: Wall, changes: &[Change]) {
-        if self.level < Level::PROBLEMS {
-            return;
-        }
-        for change in changes {
-            match change {
-                Change::Put(row) => self.record_end(now, row),
-                Change::Forget(job) => drop(self.problems.remove(job)),
-                Change::Did(_) => {}
-            }
-        }
-    }
-
-    fn record_end(&mut self, now: Wall, row: &Execution) {
-        let before = self.problems_of(&row.job);
-        if before.is_empty() && Kind::all_of(row).next().is_none() {
-            return;
-        }
-        let job = self.jobs.get(&row.job).filter(|job| job.created == row.job_created);
-        let Some(job) = job else { return };
-        let mut problems = before.to_vec();
-        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
-        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, row)) {
-            problem.recovered_at.get_or_insert(now);
-        }
-        for kind in Kind::all_of(row) {
-            JobProblem::of(row, kind, now).add_to(&mut problems);
-        }
-        if problems.is_empty() {
-            self.problems.remove(&row.job);
-        } else if problems != before {
-            problems.shrink_to_fit();
-            self.problems.insert(row.job.clone(), Arc::new(problems));
-        }
-    }
 }

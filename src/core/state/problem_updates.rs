@@ -1,0 +1,60 @@
+//! Keeps the [problems of jobs](super::run_problems) up to date when executions end.
+
+use std::sync::Arc;
+
+use crate::history::change::Change;
+use crate::id::JobName;
+use crate::jobs::execution::Execution;
+use crate::state::State;
+use crate::state::level::Level;
+use crate::state::run_problems::{JobProblem, Kind};
+use crate::time::Wall;
+
+impl State {
+    /// Returns the recorded problems of a job.
+    pub fn problems_of(&self, job: &JobName) -> &[JobProblem] {
+        self.problems.get(job).map_or(&[], |problems| problems.as_slice())
+    }
+
+    /// Returns the names of the jobs with recorded problems.
+    pub(crate) fn jobs_with_problems(&self) -> impl Iterator<Item = &JobName> {
+        self.problems.keys()
+    }
+
+    /// Records the problems and recoveries of the executions that ended with one log entry.
+    pub(super) fn record_problems(&mut self, now: Wall, changes: &[Change]) {
+        if self.level < Level::PROBLEMS {
+            return;
+        }
+        for change in changes {
+            match change {
+                Change::Put(row) => self.record_end(now, row),
+                Change::Forget(job) => drop(self.problems.remove(job)),
+                Change::Did(_) => {}
+            }
+        }
+    }
+
+    fn record_end(&mut self, now: Wall, row: &Execution) {
+        let before = self.problems_of(&row.job);
+        if before.is_empty() && Kind::all_of(row).next().is_none() {
+            return;
+        }
+        let job = self.jobs.get(&row.job).filter(|job| job.created == row.job_created);
+        let Some(job) = job else { return };
+        let mut problems = before.to_vec();
+        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
+        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, row)) {
+            problem.recovered_at.get_or_insert(now);
+        }
+        for kind in Kind::all_of(row) {
+            JobProblem::of(row, kind, now).add_to(&mut problems);
+        }
+        if problems.is_empty() {
+            self.problems.remove(&row.job);
+        } else if problems != before {
+            problems.shrink_to_fit();
+            self.problems.insert(row.job.clone(), Arc::new(problems));
+        }
+    }
+}
