@@ -26,7 +26,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use self::files::Files;
-use self::plan_text::list;
+use self::plan_text::{list, number_of};
 use crate::cli::cluster_client::{ANSWER_TIMEOUT, Answer, Asking, Format, text};
 use crate::cli::job_definitions::{check_owner, is_same, store, stored};
 use crate::cli::terminal::{Goal, Progress};
@@ -252,6 +252,7 @@ impl Applier<'_> {
         if changes.is_empty() {
             asking.show(&plan, || match body.get("undo") {
                 Some(_) => "there is nothing to undo\n".to_owned(),
+                None if plan["unchanged"] == 1 => format!("{} is up to date\n", number_of(1, noun)),
                 None => format!("{} {noun} are up to date\n", plan["unchanged"]),
             });
             return Ok(0);
@@ -272,7 +273,8 @@ impl Applier<'_> {
         plan["saved"] = json!(true);
         let undo = plan["change"].as_str().map(|id| format!("; to go back: cronclave undo {id}"));
         let undo = undo.unwrap_or_default();
-        asking.show(&plan, || format!("{saved} {noun} saved, {deleted} deleted{undo}\n"));
+        asking
+            .show(&plan, || format!("{} saved, {deleted} deleted{undo}\n", number_of(saved, noun)));
         Ok(0)
     }
 
@@ -367,11 +369,12 @@ fn is_wanted(saved: usize, deleted: usize, noun: &str) -> Result<bool, ExitError
             return Ok(true);
         }
         return Err(ExitError::Usage(format!(
-            "{deleted} {noun} would be deleted, and standard input is not a terminal: to confirm, \
-             add --yes"
+            "{} would be deleted, and standard input is not a terminal: to confirm, \
+             add --yes",
+            number_of(deleted, noun)
         )));
     }
-    complain(&format!("Save {saved} {noun} and delete {deleted}? [y/N] "));
+    complain(&format!("Save {} and delete {deleted}? [y/N] ", number_of(saved, noun)));
     let mut answer = String::new();
     let read = stdin.lock().read_line(&mut answer);
     read.map_err(|error| ExitError::Environment(format!("cannot read the answer: {error}")))?;

@@ -118,7 +118,7 @@ fn a_whole_cluster_is_planned_applied_exported_and_undone() {
     let parts = ["- Europe/Vienna", "+ UTC", "- a was deleted", "2 jobs and settings differ"];
     it.run(&format!("cronclave diff --at {time}"), 0, &parts);
     it.run(&format!("cronclave undo {}", zone["change"]), 1, &["changed again by change"]);
-    it.run("cronclave undo", 0, &["+ a is new", "1 entries saved"]);
+    it.run("cronclave undo", 0, &["+ a is new", "1 entry saved"]);
     it.run(&format!("cronclave undo --at {time}cronclave apply c --dry-run"), 0, &[]);
     it.run("cronclave undo --at '2 days ago' --yes", 0, &["2 entries saved, 7 deleted"]);
     it.run("cronclave undo && cronclave apply new --dry-run", 0, &["9 entries are up to date"]);
@@ -229,18 +229,10 @@ fn owners_and_roles_change_only_what_is_theirs() {
     it.run("cronclave apply two --dry-run", 0, &[]);
     it.run("cronclave apply one/settings.yaml --owner one --prune -y", 1, &["this one: web-a"]);
     it.run("cronclave job apply two/a.yaml --owner two --prune", 0, &["up to date"]);
-    it.run(
-        "cronclave apply two/a.yaml --owner two --prune",
-        1,
-        &["- limit web", "1 entries would"],
-    );
+    it.run("cronclave apply two/a.yaml --owner two --prune", 1, &["- limit web", "1 entry would"]);
     // A pause that was made by hand does not inherit the owner of an earlier one.
     it.run("cronclave resume --label old; cronclave pause --label old", 0, &[]);
-    it.run(
-        "cronclave apply one/a.yaml --owner one --prune --dry-run",
-        2,
-        &["1 pauses are in none"],
-    );
+    it.run("cronclave apply one/a.yaml --owner one --prune --dry-run", 2, &["1 pause is in none"]);
 
     it.tokens(&["admin", "editor", "operator", "web"]);
     let by = |role: &str, line: &str, code, parts: &[&str]| {
@@ -248,9 +240,9 @@ fn owners_and_roles_change_only_what_is_theirs() {
     };
     it.write("two/b.yaml", &job("web-b", ""));
     by("operator", "apply two", 1, &["two/b.yaml:1: job web-b: this change needs the role editor"]);
-    by("web", "apply two --prune", 0, &["1 entries saved, 0 deleted"]);
+    by("web", "apply two --prune", 0, &["1 entry saved, 0 deleted"]);
     it.write("two/b.yaml", &job("web-b", "disabled: true\n"));
-    by("operator", "apply two", 0, &["1 entries saved"]);
+    by("operator", "apply two", 0, &["1 entry saved"]);
     by("web", "apply one/a.yaml --dry-run --as admin", 1, &["does not cover it"]);
     it.write("two/limit.yaml", "limits: [{label: web, max: 2}]");
     by("editor", "apply two", 1, &["limit web: this change needs the role admin"]);
@@ -280,7 +272,7 @@ fn the_examples_for_pipelines_plan_with_a_viewer_and_apply_with_an_admin() {
         it.run(&step(0, "viewer"), 0, &["runs appear"]);
         assert!(it.read("summary").contains(&format!("    + {name} is new")));
         it.run(&step(1, "viewer"), 1, &["needs the role"]);
-        it.run(&step(1, "admin"), 0, &["entries saved"]);
+        it.run(&step(1, "admin"), 0, &[" saved, "]);
         it.run(&step(0, "viewer"), 0, &["up to date"]);
     }
 }

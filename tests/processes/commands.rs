@@ -120,7 +120,7 @@ fn a_folder_of_jobs_is_applied_run_and_looked_at() {
     let others = others.display().to_string();
     shell.say(&["job", "apply", "--owner", "others", "--yes", &others]);
     let kept = shell.say(&["job", "apply", "--prune", "--yes", &path]);
-    assert!(kept.contains("1 jobs are in none of the files"), "{kept}");
+    assert!(kept.contains("1 job is in none of the files"), "{kept}");
     for owner in [&[][..], &["--owner", "others"]] {
         let prune = [&["job", "apply", "--prune", "--yes", &none][..], owner].concat();
         assert!(shell.fail(&prune, 1).contains("contains no jobs"));

@@ -21,6 +21,7 @@ use crate::cli::complain;
 use crate::cli::job_definitions::check_owner;
 use crate::shell::cluster_file::{HIDDEN, LISTS, SINGLE, entry_name};
 use crate::shell::exit::ExitError;
+use crate::shell::wording::counted;
 
 /// Maximum length of a new file's name without its extension, in bytes. File systems allow 255.
 const STEM_LEN_MAX: usize = 200;
@@ -69,7 +70,8 @@ pub(crate) fn run(args: &ExportArgs, asking: &Asking) -> Result<(), ExitError> {
     }
     let changed = folder.write()?;
     asking.show(&json!({ "entries": entries.len(), "changed": changed }), || {
-        format!("{} entries exported, {} files changed\n", entries.len(), changed.len())
+        let files = counted(changed.len(), "file", "files");
+        format!("{} exported, {files} changed\n", counted(entries.len(), "entry", "entries"))
     });
     Ok(())
 }

@@ -1,11 +1,14 @@
 //! Writes the answer to a plan or a diff as text for a terminal.
 
+use std::fmt::Display;
+
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cli::cluster_client::{plain, text};
 use crate::cli::terminal::{Tone, paint};
 use crate::shell::job_definition::yaml;
+use crate::shell::wording::counted;
 
 /// Maximum number of lines about runs, collisions, errors and warnings, each.
 const LINES_MAX: usize = 50;
@@ -19,7 +22,9 @@ pub(super) fn list(value: &Value) -> &[Value] {
 pub(super) fn plan(plan: &Value) -> String {
     let mut all = changes(plan, "will be deleted");
     for (kind, count) in plan["kept"].as_object().into_iter().flatten() {
-        all += &format!("{count} {kind} are in none of the files, but have another owner: kept\n");
+        let (is, has) = if *count == 1 { ("is", "has") } else { ("are", "have") };
+        let kept = number_of(count, kind);
+        all += &format!("{kept} {is} in none of the files, but {has} another owner: kept\n");
     }
     let of_job = |it: &Value| format!("    {}: {}", text(it, "job"), text(it, "text"));
     let runs = lines(&plan["runs"]["jobs"], of_job);
@@ -60,6 +65,12 @@ pub(super) fn remarks(remarks: &Value, level: &str) -> String {
         parts.retain(|part| !part.is_empty());
         parts.join(": ")
     })
+}
+
+/// Returns a number of entries or of one kind of them, such as `jobs`; in the singular for one.
+pub(super) fn number_of(count: impl Display, plural: &str) -> String {
+    let one = if plural == "entries" { "entry" } else { plural.trim_end_matches('s') };
+    counted(count, one, plural)
 }
 
 fn title(entry: &Value) -> String {

@@ -10,7 +10,8 @@ async fn a_job_tells_why_it_ran_or_did_not() {
     let row = bench.get(&format!("/v1/jobs/a/executions/{id}")).await.json();
     let at = row["due"].as_str().unwrap();
     let ran = bench.get(&format!("/v1/jobs/a/explain?at={at}")).await.json();
-    assert!(ran["answer"].as_str().unwrap().starts_with("it ran on alpha, and failed"), "{ran}");
+    let said = ran["answer"].as_str().unwrap();
+    assert!(said.starts_with("it ran on alpha by hand, and failed"), "{ran}");
     assert_eq!(ran["executions"][0]["id"], row["id"]);
     let answer = async |at: &str| {
         let explained = bench.get(&format!("/v1/jobs/a/explain?at={at}")).await.json();
