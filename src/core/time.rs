@@ -16,7 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The smallest step of a clock.
-pub(crate) const TICK: Duration = Duration::from_micros(1);
+pub const TICK: Duration = Duration::from_micros(1);
 
 /// A point on the node's monotonic clock: microseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

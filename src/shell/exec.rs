@@ -84,6 +84,7 @@ use crate::jobs::execution::{Outcome, RunResult};
 use crate::node::io::Reader;
 use crate::shell::counters::RUNS;
 use crate::shell::dkron_metrics::DKRON;
+use crate::shell::machine_usage::{self, Usage};
 use crate::shell::outbound::Clients;
 use crate::shell::process_limits::Inherited;
 
@@ -286,6 +287,7 @@ impl Executor {
         let shared = Arc::clone(&self.shared);
         self.shared.runtime.spawn(async move {
             let answer = match &place {
+                Ok(_) if question == machine_usage::QUESTION => Usage::answer(),
                 Ok(_) => shared.outputs.read(question).await,
                 Err(_) => Answer::Busy,
             };

@@ -15,6 +15,7 @@
 //! | [`counters`] | counters and gauges of the node since its start |
 //! | `dkron_metrics` | timers and counters for dashboards of Dkron |
 //! | [`limited_resources`] | when certificates expire, and how large the history is |
+//! | `machine_usage` | load and memory of a node's machine |
 //! | **other nodes** | |
 //! | [`net`] | moves bytes between nodes: sessions over TCP, datagrams over UDP |
 //! | [`trust`] | keys and certificates with which nodes prove their identity, and join tokens |
@@ -64,6 +65,7 @@ pub mod http_auth;
 pub mod job_definition;
 pub mod kube;
 pub mod limited_resources;
+mod machine_usage;
 pub mod net;
 pub mod node_io;
 pub mod notify;

@@ -185,6 +185,9 @@ impl Notifier {
         notices: Vec<Arc<Notice>>,
     ) -> Result<(), String> {
         let mut message = self.message(&telling.name, &notices).await;
+        if let (None, Some(url)) = (&message.page, settings.get(channel::PAGE_URL)) {
+            message.page = Some(format!("{}/", url.trim().trim_end_matches('/')));
+        }
         if telling.rule.channel == channel::MAIL {
             let mail = self.parts.mail.as_ref().ok_or("this server has no valid mail-host")?;
             if let Reply::Status(status) = self.parts.node.request(Request::Status).await {

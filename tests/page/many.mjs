@@ -45,7 +45,7 @@ const open = async (path) => {
 
 // A browser that has just started takes longer for its first page.
 await (await open("settings")).page.close();
-for (const path of ["jobs", "jobs?q=nightly-09&sort=owner", "jobs?label=team%3Dteam-7", "", "timeline"]) {
+for (const path of ["jobs", "jobs?q=nightly-09&_sort=owner", "jobs?label=team%3Dteam-7", "", "timeline", "month", "runs?to=in+1d", "nodes/s1"]) {
   const { page, sent } = await open(path);
   await page.waitForFunction(() => performance.getEntriesByName("first-contentful-paint").length);
   const shown = await page.evaluate(() => {
@@ -72,7 +72,7 @@ for (const path of ["jobs", "jobs?q=nightly-09&sort=owner", "jobs?label=team%3Dt
       last = now;
     }
     gaps.sort((a, b) => a - b);
-    return { rows: document.querySelectorAll("#rows tr").length, p99: gaps[Math.floor(gaps.length * 0.99)], max: gaps.at(-1) };
+    return { rows: document.querySelectorAll("#list [data-key] input").length, p99: gaps[Math.floor(gaps.length * 0.99)], max: gaps.at(-1) };
   }, SCROLLED);
   print(`scrolled through ${scrolled.rows} rows: 99 % of frames, the longest`, `${scrolled.p99.toFixed(0)} ms, ${scrolled.max.toFixed(0)} ms`);
   await page.close();

@@ -1,59 +1,32 @@
 // The page of three real servers, tried in Chromium as people use it.
 //
-// SHOTS=DIR stores a picture of each screen there, at the width of a phone and of a desk.
+// SHOTS=DIR stores a picture of each screen there, at the width of a desk, a tablet and a phone.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { after, afterEach, before, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { chromium } from "playwright-core";
 
+import { button, confirm, inspect, launch, picture, tidy, user, visit } from "./browser.mjs";
 import { Cluster, PROVIDER, until } from "./cluster.mjs";
 import { fill, TICKS } from "./jobs.mjs";
 import { start } from "./provider.mjs";
 
-const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const shots = process.env.SHOTS;
-const WIDTHS = { desk: 1440, phone: 390 };
-
 let cluster, browser, context, server;
-/** What went wrong in the browser since the last test. */
-let faults = [];
 
 before(async () => {
   cluster = await Cluster.start();
   await fill(cluster);
-  const args = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args });
-  context = await browser.newContext({ locale: "en-GB", timezoneId: "Europe/Vienna" });
-  context.setDefaultTimeout(20_000);
+  browser = await launch();
+  context = await user(browser);
   // A server that does not lead, as most people reach one.
   const leader = await cluster.leader();
   server = ["s1", "s2", "s3"].find((name) => name !== leader);
 }, { timeout: 90_000 });
 after(async () => { await browser?.close(); cluster?.stop(); });
-afterEach(async () => {
-  // Closing a page that is just reloading may never end.
-  for (const page of context.pages()) await Promise.race([page.close(), sleep(10_000, null, { ref: false })]);
-  const seen = faults;
-  faults = [];
-  assert.deepEqual(seen, [], "the browser complained");
-});
+afterEach(() => tidy(context));
 
-const open = async (path, within = context) => {
-  const page = await within.newPage();
-  page.on("pageerror", (error) => faults.push(`${path}: ${error.message}`));
-  page.on("console", (line) => {
-    // A server that is killed while it is asked, or that refuses an input, is no fault of the page.
-    const isExpected = /ERR_(CONNECTION|INCOMPLETE|EMPTY)|status of 40[01]/.test(line.text());
-    if (["error", "warning"].includes(line.type()) && !isExpected) faults.push(`${path}: ${line.text()}`);
-  });
-  await page.goto(cluster.url(server, path), { waitUntil: "load" });
-  return page;
-};
+const open = (path, within = context) => visit(within, cluster.url(server, path));
 const text = (page, selector) => page.locator(selector).innerText();
-/** Presses a button of the dialog that asks before harm is done. */
-const confirm = (page, name) => page.locator("#ask").getByRole("button", { name, exact: true }).click();
+const review = (page) => button(page, "Review and save").click();
+const save = async (page) => { await review(page); await confirm(page, "Save"); };
 
 const screens = async () => {
   const newest = async (job) => {
@@ -63,37 +36,30 @@ const screens = async () => {
   return {
     now: "", jobs: "jobs", job: "jobs/backup", failed: "jobs/import-orders", run: await newest("rebuild-index"),
     hostile: "jobs/hostile", "hostile-run": await newest("hostile"), new: "new", edit: "jobs/backup/edit",
-    versions: "jobs/backup/versions", audit: "audit",
+    versions: "jobs/backup/versions", audit: "audit", month: "month", hour: "runs", node: "nodes/worker",
     timeline: "timeline", chains: "chains", cluster: "cluster", settings: "settings",
   };
 };
 
-for (const [device, width] of Object.entries(WIDTHS)) {
-  test(`every screen fits a ${device}, and a screen reader finds its way`, async () => {
-    const size = { width, height: device === "desk" ? 900 : 844 };
-    // What looks at the page is put into it, which the page itself forbids.
-    const within = await browser.newContext({
-      viewport: size, bypassCSP: true, locale: "en-GB", colorScheme: device === "desk" ? "light" : "dark",
-    });
-    for (const [name, path] of Object.entries(await screens())) {
-      const page = await open(path, within);
-      assert.match(await page.title(), / - Cronclave$/);
-      const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-      assert.ok(wide <= 0, `${name} is ${wide} px too wide`);
-      const scripts = await page.evaluate(() =>
-        performance.getEntriesByType("resource").filter((it) => it.name.includes("/page.js")).length);
-      assert.equal(scripts, 1, `${name} runs its script so often`);
-      await page.addScriptTag({ content: axe });
-      const { violations } = await page.evaluate(() => globalThis.axe.run());
-      assert.deepEqual(violations.map((it) => `${name}: ${it.id}, ${it.nodes[0].html}`), []);
-      if (shots && !name.startsWith("hostile")) {
-        await page.screenshot({ path: `${shots}/${name}-${device}.png`, fullPage: device === "desk" });
-      }
-      await page.close();
-    }
-    await within.close();
-  });
-}
+test("every screen fits a desk, a tablet and a phone, and a screen reader finds its way", async () => {
+  for (const [name, path] of Object.entries(await screens())) {
+    const page = await open(path);
+    assert.match(await page.title(), / - Cronclave$/);
+    const loaded = await page.evaluate(() => performance.getEntries().filter((it) => it.encodedBodySize && it.initiatorType !== "fetch").map((it) => it.toJSON()));
+    assert.equal(loaded.filter((it) => it.name.includes("/page.js")).length, 1, `${name} runs its script so often`);
+    const size = loaded.reduce((sum, it) => sum + it.encodedBodySize, 0);
+    assert.ok(size < 100_000, `${name} has ${size} bytes with its scripts and styles`);
+    await inspect(page, `${name}-desk`);
+    await page.setViewportSize({ width: 768, height: 1_024 });
+    await picture(page, `${name}-tablet`);
+    await page.setViewportSize({ width: 390, height: 844 });
+    await page.emulateMedia({ colorScheme: "dark" });
+    await inspect(page, `${name}-phone`);
+    const last = await page.locator("#screens a").last().boundingBox();
+    assert.ok(last.x + last.width <= 390, "the last tab is out of sight");
+    await page.close();
+  }
+});
 
 test("what runs and what went wrong is there, and comes by itself", async () => {
   // The run that the other tests look at has ended by now on a slow machine.
@@ -101,14 +67,15 @@ test("what runs and what went wrong is there, and comes by itself", async () => 
   const page = await open("");
   assert.match(await text(page, "#cluster-state"), /3 of 3 servers answer\.\s+Can lose 1 more server\./);
   await page.locator("#running", { hasText: "rebuild-index" }).waitFor();
-  assert.match(await text(page, "#troubles"), /import-orders[^]*exit code 3/);
+  assert.match(await text(page, "#problems"), /import-orders[^]*exit code 3/);
   assert.match(await text(page, "#due"), /rotate-logs/);
   await cluster.job("late-comer", "sleep 30", { tags: { zone: "south:1" } });
   await cluster.call("s1", "POST", "v1/jobs/late-comer/run");
   const row = page.locator("#running tr", { hasText: "late-comer" });
   await row.getByRole("button", { name: "Cancel" }).click();
   await confirm(page, "Cancel run");
-  await page.locator("#troubles tr", { hasText: "late-comer" }).getByText("cancelled").first().waitFor();
+  await row.waitFor({ state: "detached" });
+  assert.equal((await cluster.call(server, "GET", "v1/jobs/late-comer/executions"))[0].outcome, "cancelled");
 });
 
 test("jobs are found, sorted, paused and deleted together, and come back", async () => {
@@ -118,15 +85,16 @@ test("jobs are found, sorted, paused and deleted together, and come back", async
   await page.getByRole("button", { name: "Find" }).click();
   await page.getByText(/^3 of \d+ jobs/).waitFor();
   await page.getByRole("columnheader", { name: "Job" }).getByRole("link").click();
-  await page.locator("#rows tr", { hasText: "old-3" }).first().waitFor();
+  await page.waitForURL("**/jobs?*DESC");
   assert.deepEqual(await page.locator("#rows th a").allInnerTexts(), ["old-3", "old-2", "old-1"]);
   await page.getByLabel("Select all shown").check();
   await page.getByRole("button", { name: "Pause" }).click();
+  await button(page.locator("#pause"), "Pause").click();
   await page.locator("#rows .mark-paused").nth(2).waitFor();
   await page.getByLabel("Select all shown").check();
   await page.getByRole("button", { name: "Delete" }).click();
   await confirm(page, "Delete");
-  await page.getByText("3 jobs deleted").waitFor();
+  await page.getByText("Deleted 3 jobs").waitFor();
   const left = async () => (await cluster.call(server, "GET", "v1/jobs?metadata[team]=old")).length;
   assert.equal(await left(), 0);
   await page.getByRole("button", { name: "Undo" }).click();
@@ -141,21 +109,24 @@ test("a job is written in the form, with its next runs while one types", async (
   await page.locator("#preview", { hasText: "99" }).waitFor();
   await page.getByLabel("Schedule", { exact: true }).fill("30 6 * * MON");
   await page.locator("#preview", { hasText: "at 06:30 every Monday" }).waitFor();
-  assert.equal(await page.locator("#preview li").count(), 10);
+  assert.equal(await page.locator("#preview li").count(), 5);
   await page.getByLabel("Command", { exact: true }).fill("echo $((6 * 7)) '<b>'");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await review(page);
   await page.locator("#error", { hasText: "illegal character" }).waitFor();
   assert.equal(await page.getByLabel("Name", { exact: true }).getAttribute("aria-invalid"), "true");
   await page.getByLabel("Name", { exact: true }).fill("weekly-report");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await save(page);
   await page.waitForURL("**/jobs/weekly-report");
   await page.getByRole("button", { name: "Run now" }).click();
   await page.locator("#past tr", { hasText: "succeeded" }).getByRole("link").click();
   await page.locator("#output", { hasText: "42 <b>" }).waitFor();
   await page.goto(cluster.url(server, "jobs/weekly-report/edit"));
   const yaml = page.getByLabel("YAML (all settings)");
+  await button(page, "YAML").click();
+  await yaml.waitFor();
   await yaml.fill((await yaml.inputValue()).replace("30 6 * * MON", "0 7 * * FRI"));
-  await page.getByRole("button", { name: "Save YAML" }).click();
+  await save(page);
+  await page.waitForURL("**/jobs/weekly-report");
   await page.getByText("at 07:00 every Friday").waitFor();
   await page.getByRole("button", { name: "Delete" }).click();
   await confirm(page, "Delete");
@@ -175,11 +146,11 @@ test("a job that sends a request is written in the form, with a secret in it", a
   await page.getByLabel(/^Action/).selectOption("http");
   await page.getByLabel("Command", { exact: true }).waitFor({ state: "hidden" });
   await page.getByLabel("URL", { exact: true }).fill("example.com");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await review(page);
   await page.locator("#error", { hasText: "url" }).waitFor();
   await page.getByLabel("URL", { exact: true }).fill(cluster.url(server, "health?${secret:hook}"));
   await page.getByLabel("Headers").fill("X-Key: ${secret:hook}");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await save(page);
   await page.waitForURL("**/jobs/hook");
   const { executions: [row] } = await cluster.run("hook");
   assert.deepEqual([row.success, /healthy/.test(row.output)], [true, true], JSON.stringify(row));
@@ -199,12 +170,12 @@ test("a job that sends a message is written in the form", async () => {
   await url.fill("http://127.0.0.1:1");
   await page.getByLabel("Subject", { exact: true }).fill("orders");
   await page.getByLabel(/^Message/).fill("two\nlines");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await review(page);
   await page.locator("#error", { hasText: "nats://" }).waitFor();
   assert.equal(await url.getAttribute("aria-invalid"), "true");
   await url.fill("nats://127.0.0.1:1");
   await page.getByLabel("Also send output to").fill("log\nfiles log_dir=/srv/log forward=true\n");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await save(page);
   await page.waitForURL("**/jobs/tell");
   const job = await cluster.call(server, "GET", "v1/jobs/tell");
   const config = { url: "nats://127.0.0.1:1", subject: "orders", message: "two\nlines" };
@@ -219,7 +190,7 @@ test("a job that sends a message is written in the form", async () => {
   assert.equal(await page.getByLabel("Subject", { exact: true }).inputValue(), "orders");
   await page.getByText("More settings").click();
   await page.getByLabel("User name", { exact: true }).fill("cron");
-  await page.getByRole("button", { name: "Save", exact: true }).click();
+  await save(page);
   await page.waitForURL("**/jobs/tell");
   const changed = await cluster.call(server, "GET", "v1/jobs/tell");
   assert.deepEqual(changed.executor_config, { ...config, userName: "cron" });
@@ -258,18 +229,31 @@ test("limits, calendars, pauses and the time zone are set", async () => {
   await page.getByLabel("Jobs with the label").fill("team=shop");
   await page.getByLabel("Maximum concurrent runs").fill("2");
   await page.locator("form", { hasText: "Jobs with the label" }).getByRole("button").click();
+  await confirm(page, "Save");
   await page.locator("#limits tr", { hasText: "team=shop" }).waitFor();
   await page.getByPlaceholder("holidays").fill("holidays");
   await page.getByLabel("Days", { exact: true }).fill("12-25, 12-26");
   await page.locator("form", { hasText: "Days" }).getByRole("button").click();
+  await confirm(page, "Save");
   await page.locator("#calendars li", { hasText: "12-25, 12-26" }).waitFor();
-  await page.getByRole("button", { name: "Pause all jobs" }).click();
-  await confirm(page, "Pause");
-  await page.locator("#notices", { hasText: "paused" }).waitFor();
-  await page.getByRole("button", { name: "Resume" }).click();
+  await cluster.job("payroll", "true", { schedule: "@daily", calendars: ["holidays"] });
+  await page.getByLabel("Days", { exact: true }).fill("SUN");
+  await page.keyboard.press("Enter");
+  await page.locator("#ask tr", { hasText: "payroll" }).locator("del").first().waitFor();
+  await confirm(page, "Cancel");
+  assert.deepEqual(await cluster.call(server, "GET", "v1/calendars"), { holidays: ["12-25", "12-26"] });
+  await button(page, "Pause jobs").click();
+  await page.getByLabel("Only this label").fill("team=shop");
+  await page.getByLabel("Until a time").check();
+  await page.getByLabel("End", { exact: true }).fill(`${new Date(Date.now() + 2 * 86_400_000).toISOString().slice(0, 10)}T06:00`);
+  await page.locator("#pause .plan", { hasText: "Affects 2 jobs" }).waitFor();
+  await button(page, "Pause").click();
+  await page.locator("#notices", { hasText: /team=shop are paused until .*06:00/ }).waitFor();
+  await button(page.locator("#pauses"), "Resume").click();
   await page.getByText("Nothing is paused").waitFor();
   await page.getByLabel("Default time zone").fill("Europe/Vienna");
   await page.locator("form", { hasText: "Default time zone" }).getByRole("button").click();
+  await confirm(page, "Save");
   await until("the zone is set", async () => (await cluster.call(server, "GET", "v1/timezone")).timezone === "Europe/Vienna");
 });
 

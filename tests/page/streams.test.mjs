@@ -1,8 +1,8 @@
 // What the page does when many tabs are open, and when its server dies.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { chromium } from "playwright-core";
 
+import { launch } from "./browser.mjs";
 import { Cluster, until } from "./cluster.mjs";
 
 /** A browser opens six connections to a server over HTTP/1.1. */
@@ -14,8 +14,7 @@ before(async () => {
   cluster = await Cluster.start();
   const leader = await cluster.leader();
   server = ["s1", "s2", "s3"].find((name) => name !== leader);
-  const args = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args });
+  browser = await launch();
 }, { timeout: 90_000 });
 after(async () => { await browser?.close(); cluster?.stop(); });
 

@@ -1,140 +1,123 @@
-// A job is written in the form, or as YAML. While its schedule is typed, its next runs are shown.
-import { call, localize } from "./page.js";
+// The editor of a job. The form and the YAML text are two views of one definition.
+import { call, jobPath } from "./api.js";
+import { merge } from "./conflict.js";
+import { asked, make } from "./dom.js";
+import { fill, form, read, settings } from "./job-form.js";
+import { once } from "./page.js";
+import { differences, isConflict, review } from "./plan.js";
+import "./schedule.js";
+import { testRun } from "./test-run.js";
 
-const form = document.getElementById("form");
-const preview = document.getElementById("preview");
-const error = document.getElementById("error");
+const EMPTY = { tags: { server: "true:1" }, executor: "shell", executor_config: { shell: "true" } };
+const shell = (command, timeout) => ({ executor_config: { shell: "true", command, timeout } });
+const EXAMPLES = {
+  "Nightly backup": { name: "nightly-backup", schedule: "30 3 * * *", retries: 2, concurrency: "forbid", ...shell("pg_dump -Fc -f /var/backups/shop-$(date +%F).dump shop", "1h") },
+  "Call a URL": { name: "health-check", schedule: "*/5 * * * *", executor: "http", executor_config: { url: "https://example.com/health" } },
+  "Check disks on all nodes": { name: "disk-check", schedule: "0 * * * *", tags: {}, ...shell("df -P / | awk '{ print } $5 + 0 > 90 { exit 1 }'", "1m") },
+  "Weekly container": { name: "weekly-report", schedule: "0 7 * * MON", executor: "docker", executor_config: { image: "alpine:3", command: "date" } },
+};
 
-/** The words of an error that tell which field it is about. */
+/** The words by which an error of the server names a field. */
 const FIELDS = [
-  ["schedule", /schedule|spec|cron/i], ["timezone", /time ?zone/i], ["parents", /parent|after itself/i],
-  ["retries", /retries/i], ["tags", /tag/i], ["name", /name/i],
+  ["timezone", /time ?zone/i], ["schedule", /schedule|cron/i], ["parents", /parent|after itself/i], ["retries", /retries/i],
+  ["processors", /processor/i], ["metadata", /metadata|label/i], ["tags", /\btags?\b/i], ["name", /\bname\b/i],
 ];
 
-/** The object that stands in lines of KEY=VALUE. */
-const pairs = (text) => Object.fromEntries(text.split("\n").filter((line) => line.includes("=")).map((line) => {
-  const at = line.indexOf("=");
-  return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
-}));
-/** Processors in lines such as `files log_dir=/srv/log`. Those with a space in a setting are not shown. */
-const processors = (text, before) => Object.fromEntries([
-  ...Object.entries(before ?? {}).filter(([, config]) => Object.values(config).some((value) => /\s/.test(value))),
-  ...text.split("\n").map((line) => line.trim().split(/\s+/)).filter(([name]) => name)
-    .map(([name, ...config]) => [name, pairs(config.join("\n"))]),
-]);
-/** The settings of each executor. Those of the chosen one are in the form, the others wait here. */
-const parts = new Map();
-for (const template of form.querySelectorAll("template")) {
-  const part = template.content.querySelector("fieldset");
-  parts.set(part.dataset.executor, document.adoptNode(part));
-  template.remove();
-}
-const chosen = () => form.querySelector("[data-executor]");
-/** All settings in a part, by name. */
-const settings = (part) => new Map([...part.querySelectorAll("[data-setting]")].map((field) => [field.dataset.setting, field]));
-form.elements.executor.addEventListener("change", (event) => {
-  const [before, after] = [chosen(), parts.get(event.target.value)];
-  // What is already typed stays, if the other executor has the same setting.
-  const typed = settings(before);
-  for (const [name, field] of settings(after)) {
-    const same = typed.get(name);
-    if (same && !field.value && field.type !== "checkbox") field.value = same.value;
-  }
-  parts.set(before.dataset.executor, before);
-  before.replaceWith(after);
-});
-/** The value of a setting; empty for the default. */
-const valueOf = (field) => {
-  if (field.type === "checkbox") return field.checked ? "true" : "";
-  if (field instanceof HTMLSelectElement) return field.selectedIndex > 0 ? field.value : "";
-  return field.value.trim() ? field.value : "";
-};
-const isChanged = (field) => {
-  if (field.type === "checkbox") return field.checked !== field.defaultChecked;
-  if (field instanceof HTMLSelectElement) return !field.selectedOptions[0].defaultSelected;
-  return field.value !== field.defaultValue;
+const [fields, file, views] = ["fields", "file", "views"].map((id) => document.getElementById(id));
+const { yaml } = form.elements;
+/** The version on which the edit is based. Revision 0 means that the job does not exist. */
+let saved = JSON.parse(form.dataset.saved || "null") ?? { job: EMPTY, revision: 0 };
+let isEdited = false;
+
+/** The definition in the view that is shown. */
+const current = async () => (file.hidden ? read() : (await call("POST", "editor/convert", yaml.value, "application/yaml")).job);
+
+const show = async (job, isYaml = !file.hidden) => {
+  if (isYaml) yaml.value = (await call("POST", "editor/convert", job)).yaml; else fill(job);
+  [fields.hidden, file.hidden] = [isYaml, !isYaml];
+  for (const button of views.children) button.ariaPressed = (button.value === "yaml") === isYaml;
 };
 
-let waits = 0;
-const look = async () => {
-  const schedule = form.elements.schedule.value.trim();
-  if (!schedule) { preview.textContent = ""; return; }
-  // Some schedules depend on the name. One that is not finished says nothing about the schedule.
-  const name = form.elements.name.value;
-  const job = /^[\p{Ll}\p{N}_-]+$/u.test(name) ? name : "job";
-  const query = new URLSearchParams({ schedule, timezone: form.elements.timezone.value, job });
+const fieldOf = ({ field, message }) => {
+  if (!file.hidden) return yaml;
+  const says = (name) => [`no "${name}"`, ` ${name} "`, `the ${name} `].some((text) => ` ${message}`.includes(text));
+  const unquoted = message.replace(/".*?"/g, "");
+  return field ?? [...settings()].find(([name]) => says(name))?.[1] ?? form.elements[FIELDS.find(([, words]) => words.test(unquoted))?.[0]];
+};
+
+const clearError = () => {
+  document.getElementById("error")?.remove();
+  form.querySelector("[aria-invalid]")?.removeAttribute("aria-invalid");
+};
+
+/** Does the work of a button, and shows its error beside the field that it is about. */
+const attempt = (button, work) => once(button, async () => {
+  clearError();
+  try { await work(); } catch (error) {
+    const [field, line] = [fieldOf(error), make("p.notice.error", { id: "error", role: "alert" }, error.message)];
+    if (field) {
+      field.closest("details")?.setAttribute("open", "");
+      field.closest("label").after(line);
+      field.ariaInvalid = true;
+      field.focus();
+    } else { form.prepend(line); }
+    line.scrollIntoView({ block: "center" });
+  }
+});
+
+/** Bases the edit on the version that is saved now. @returns {Promise<object | undefined>} the job to save. */
+const rebase = async (job) => {
+  if (!form.dataset.saved) throw new Error(`A job with the name "${job.name}" exists already. Choose another name.`);
+  const [theirs] = await call("POST", "editor/jobs", [job.name]);
+  if (!theirs && !(await asked("Somebody else has deleted this job.", "Create it again"))) return undefined;
+  const differs = theirs && [saved.job, job].every((other) => differences(other, theirs.job).length);
+  const merged = differs ? await merge(saved.job, theirs.job, job) : job;
+  if (!merged) return undefined;
+  await show(merged);
+  saved = theirs ?? { job: saved.job, revision: 0 };
+  return merged;
+};
+
+const save = async (job) => {
+  if (form.dataset.saved && job.name !== saved.job.name) throw new Error(`A job cannot be renamed: its name has to stay "${saved.job.name}".`);
+  const { revision } = saved;
+  const change = { jobs: [job], revisions: job.name ? { [job.name]: revision } : {} };
   try {
-    const said = await call("GET", `v1/schedule?${query}`);
-    const list = document.createElement("ol");
-    for (const due of said.next) {
-      const line = document.createElement("li");
-      const time = document.createElement("time");
-      [time.dateTime, time.textContent] = [due.due, due.due];
-      line.append(time, due.note ? ` ${due.note}` : "");
-      list.append(line);
-    }
-    localize(list);
-    preview.replaceChildren(said.description || "Runs only when triggered.", list);
-    form.elements.schedule.removeAttribute("aria-invalid");
-  } catch (cause) {
-    preview.textContent = cause.message;
-    form.elements.schedule.setAttribute("aria-invalid", "true");
+    if (!(await review(`Save ${job.name}?`, "Save", change))) return;
+    await call("POST", "v1/apply", change);
+    isEdited = false;
+    location.href = new URL(jobPath(job.name), document.baseURI);
+  } catch (error) {
+    if (!isConflict(error.value)) throw error;
+    const merged = await rebase(job);
+    if (merged && saved.revision === revision) throw error;
+    if (merged) await save(merged);
   }
 };
-for (const name of ["schedule", "timezone"]) {
-  form.elements[name].addEventListener("input", () => { clearTimeout(waits); waits = setTimeout(look, 250); });
-}
-look();
 
-const refused = (cause) => {
-  error.textContent = cause.message;
-  error.hidden = false;
-  for (const field of form.elements) field.removeAttribute?.("aria-invalid");
-  const says = (name) => [`no "${name}"`, ` ${name} "`, `the ${name} `].some((text) => cause.message.includes(text));
-  const [, setting] = [...settings(chosen())].find(([name]) => says(name)) ?? [];
-  const [name] = FIELDS.find(([, words]) => words.test(cause.message)) ?? [];
-  const field = setting ?? form.elements[name];
-  if (field) {
-    field.closest("details")?.setAttribute("open", "");
-    field.setAttribute("aria-invalid", "true");
-    field.focus();
-  } else { error.scrollIntoView(); }
-};
-const store = async (body, type) => {
-  const name = form.dataset.name;
-  const [method, path] = name ? ["PUT", `v1/jobs/${encodeURIComponent(name)}`] : ["POST", "v1/jobs"];
-  try {
-    const job = await call(method, path, body, type);
-    location.href = new URL(`jobs/${encodeURIComponent(job.name)}`, document.baseURI);
-  } catch (cause) { refused(cause); }
-};
+form.addEventListener("submit", (event) => {
+  event.preventDefault();
+  attempt(form, async () => {
+    const field = file.hidden && fields.querySelector(":is(input, textarea):not(#builder *):invalid");
+    if (field) throw Object.assign(new Error(field.validationMessage), { field });
+    await save(await current());
+  });
+});
+form.addEventListener("input", ({ target }) => {
+  isEdited = true;
+  if (target.ariaInvalid) clearError();
+});
+addEventListener("beforeunload", (event) => { if (isEdited) event.preventDefault(); });
+views.addEventListener("click", ({ target }) => {
+  if (target.ariaPressed === "false") attempt(views, async () => show(await current(), target.value === "yaml"));
+});
+document.getElementById("try").addEventListener("click", ({ target }) => attempt(target, async () => testRun(await current())));
+document.getElementById("examples")?.append(...Object.entries(EXAMPLES).map(([title, job]) => make("button", {
+  onclick: ({ target }) => attempt(target, async () => {
+    if (isEdited && !(await asked("Replace your input with this example?", "Replace"))) return;
+    await show({ ...EMPTY, ...job });
+    isEdited = false;
+  }),
+}, title)));
 
-form.addEventListener("submit", async (event) => {
-  event.preventDefault();
-  const value = (name) => form.elements[name].value.trim();
-  // What the form does not show stays as it is.
-  const before = form.dataset.name ? await call("GET", `v1/jobs/${encodeURIComponent(form.dataset.name)}`) : {};
-  const executor = value("executor");
-  const isSame = before.executor === executor;
-  const config = isSame ? { ...before.executor_config } : {};
-  const shown = settings(chosen());
-  for (const [key, field] of shown) if (!isSame || isChanged(field)) config[key] = valueOf(field);
-  const others = chosen().querySelector("[data-others]");
-  if (others) {
-    // A value with several lines is not shown.
-    for (const key of Object.keys(config)) if (!shown.has(key) && !config[key].includes("\n")) delete config[key];
-    Object.assign(config, pairs(others.value));
-  }
-  for (const key of Object.keys(config)) if (!config[key]) delete config[key];
-  const parents = value("parents").split(",").map((name) => name.trim()).filter(Boolean);
-  store(JSON.stringify({
-    ...before, parent_job: undefined, name: value("name"), schedule: value("schedule"),
-    timezone: value("timezone"), parents, executor, executor_config: config,
-    tags: pairs(value("tags")), processors: processors(value("processors"), before.processors),
-    retries: Number(value("retries") || 0), concurrency: value("concurrency"),
-  }));
-});
-document.getElementById("file").addEventListener("submit", (event) => {
-  event.preventDefault();
-  store(event.target.elements.yaml.value, "application/yaml");
-});
+show(saved.job);

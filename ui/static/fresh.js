@@ -1,4 +1,5 @@
 // Keeps a screen fresh. Where that fails, it says how old the screen is, and why.
+import { morph } from "./morph.js";
 import { connect } from "./streams.js";
 import { localize, told } from "./times.js";
 
@@ -48,14 +49,11 @@ const reason = (status, answer) => {
 const replace = (fresh) => {
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);
-    // A part in which somebody is at work stays as it is.
-    if (!next || part.contains(document.activeElement)) continue;
+    if (!next) continue;
     localize(next);
-    if (next.innerHTML === part.innerHTML) continue;
-    const scrolled = [...part.querySelectorAll(".wide")].map((it) => it.scrollLeft);
-    part.innerHTML = next.innerHTML;
-    part.querySelectorAll(".wide").forEach((it, at) => { it.scrollLeft = scrolled[at] ?? 0; });
+    morph(part, next);
   }
+  document.title = fresh.title;
   document.dispatchEvent(new CustomEvent("fresh", { detail: fresh }));
 };
 
@@ -123,9 +121,9 @@ const joinHere = () => {
   join(port2);
 };
 
-/** Follows the output at an address from its beginning. */
+/** Follows the output at an address from its beginning, or none without an address. */
 export const followOutput = (path, listen) => {
-  [wanted.output, wanted.at, hearOutput] = [new URL(path, document.baseURI).href, undefined, listen];
+  [wanted.output, wanted.at, hearOutput] = [path && new URL(path, document.baseURI).href, undefined, listen];
   wanted.session += 1;
   say();
 };

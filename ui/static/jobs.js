@@ -1,103 +1,110 @@
-// The list of jobs goes on when its end is near, and what is chosen is changed together.
-import { asked, call, localize, said } from "./page.js";
+// The list of jobs: further pages while it is scrolled, links to runs, and actions for several jobs.
+import { call, each, jobPath } from "./api.js";
+import { asked, counted, make, said } from "./dom.js";
+import { refresh } from "./fresh.js";
+import { morph } from "./morph.js";
+import { once } from "./page.js";
+import { localize, told } from "./times.js";
 
-const rows = document.getElementById("rows");
-const chosen = () => [...rows.querySelectorAll("input:checked")].map((box) => box.value);
+const list = document.getElementById("list");
+const all = document.getElementById("all");
+const boxes = () => [...list.querySelectorAll("tbody input")];
+/** The names of the selected jobs. They stay selected when their rows move to another page. */
+const selected = new Set();
+const chosen = () => [...new Set(boxes().filter((box) => box.checked).map((box) => box.value))];
 
-const more = async (link) => {
-  const row = link.closest("tr");
-  if (row.dataset.busy) return;
-  row.dataset.busy = "yes";
-  try {
-    const answer = await fetch(`${link.href}&rows`);
-    if (!answer.ok) throw new Error(answer.statusText);
-    const part = document.createElement("template");
-    part.innerHTML = await answer.text();
-    localize(part.content);
-    row.replaceWith(part.content);
-    watch();
-  } catch { delete row.dataset.busy; }
+const showSelection = () => {
+  for (const box of boxes()) box.checked = selected.has(box.value);
+  const count = chosen().length;
+  document.getElementById("chosen").value = count;
+  document.getElementById("together").hidden = count === 0;
+  all.checked = count > 0 && boxes().every((box) => box.checked);
+  all.indeterminate = count > 0 && !all.checked;
 };
-const near = new IntersectionObserver(
-  (seen) => seen.filter((it) => it.isIntersecting).forEach((it) => more(it.target)),
-  { rootMargin: "800px" },
-);
-const watch = () => rows.querySelectorAll("[data-more]").forEach((link) => near.observe(link));
-watch();
 
-const count = () => {
-  document.getElementById("chosen").value = chosen().length;
-  document.getElementById("together").hidden = chosen().length === 0;
-};
-rows.addEventListener("change", count);
-document.getElementById("all").addEventListener("change", (event) => {
-  for (const box of rows.querySelectorAll("input")) box.checked = event.target.checked;
-  count();
+let lastBox;
+list.addEventListener("click", ({ target, shiftKey }) => {
+  if (target.type !== "checkbox") return;
+  const shown = boxes();
+  const ends = [target, shiftKey && shown.includes(lastBox) ? lastBox : target].map((box) => shown.indexOf(box));
+  for (const box of target === all ? shown : shown.slice(Math.min(...ends), Math.max(...ends) + 1)) {
+    if (target.checked) selected.add(box.value); else selected.delete(box.value);
+  }
+  lastBox = target;
+  showSelection();
 });
 
-// The rows of the first page are renewed where they are, so that what is chosen stays chosen.
-document.addEventListener("fresh", ({ detail }) => {
-  const name = (row) => row.querySelector("input")?.value;
-  const shown = new Map([...rows.querySelectorAll("tr")].map((row) => [name(row), row]));
-  for (const next of detail.querySelectorAll("#rows tr")) {
-    const row = name(next) && shown.get(name(next));
-    if (!row || row.contains(document.activeElement)) continue;
-    localize(next);
-    if (next.innerHTML === row.innerHTML) continue;
-    next.querySelector("input").checked = row.querySelector("input").checked;
-    row.replaceWith(document.adoptNode(next));
-  }
-});
-
-/** Some at a time, so that the server is left to its work. */
-const each = async (names, work) => {
-  const failed = [];
-  const left = [...names];
-  const hand = async () => {
-    for (let name = left.shift(); name !== undefined; name = left.shift()) {
-      try { await work(name); } catch (error) { failed.push(`${name}: ${error.message}`); }
-    }
-  };
-  await Promise.all(Array.from({ length: 8 }, hand));
-  return failed;
-};
-const path = (name) => `v1/jobs/${encodeURIComponent(name)}`;
-const works = {
-  run: (name) => call("POST", `${path(name)}/run`),
-  pause: (name) => call("POST", `v1/pause?job=${encodeURIComponent(name)}`),
-  resume: (name) => call("POST", `v1/unpause?job=${encodeURIComponent(name)}`),
-};
-
-/** What was done, by the button. */
-const done = { run: "Run requested for", pause: "Paused", resume: "Resumed" };
-const jobs = (list) => (list.length === 1 ? "1 job" : `${list.length} jobs`);
-
-const remove = async (names) => {
-  if (!(await asked(`Delete ${jobs(names)}, including history?`, "Delete"))) return;
-  const kept = [];
-  const failed = await each(names, async (name) => {
-    const job = await call("GET", path(name));
-    await call("DELETE", path(name));
-    kept.push(job);
+// The marks of a row share one link, which follows the pointer.
+for (const name of ["pointerover", "pointerdown", "click"]) {
+  list.addEventListener(name, ({ target }) => {
+    if (!target.matches("[data-runs] i")) return;
+    const link = target.parentElement;
+    const [id, due, took] = link.dataset.runs.split(";")[[...link.children].indexOf(target)].split(",");
+    link.href = `${jobPath(link.closest("tr").dataset.key)}/runs/${id}`;
+    target.title = [told(new Date(due * 1_000)), target.className || "succeeded", took].filter(Boolean).join(", ");
   });
-  for (const box of rows.querySelectorAll("input:checked")) {
-    if (kept.some((job) => job.name === box.value)) box.closest("tr").remove();
-  }
-  count();
-  said(`${jobs(kept)} deleted. ${failed.join("; ")}`, async () => {
-    try {
-      await call("POST", "v1/restore", JSON.stringify(kept));
-      location.reload();
-    } catch (error) { said(error.message); }
-  });
+}
+
+/** The address of each page after the first. Each page is a `tbody`, and is updated while it is in sight. */
+const addresses = new WeakMap();
+const inSight = new Set();
+
+const load = async (page) => {
+  const answer = await fetch(`${addresses.get(page)}&rows`).catch(() => undefined);
+  // The next update tries again.
+  if (!answer?.ok) return;
+  const next = make("tbody", { innerHTML: await answer.text() });
+  localize(next);
+  morph(page, next);
+  extend();
 };
 
-document.getElementById("together").addEventListener("click", async (event) => {
-  const what = event.target.dataset.each;
-  if (!what) return;
-  const names = chosen();
-  if (what === "delete") return remove(names);
-  const failed = await each(names, works[what]);
-  said(failed.length ? failed.join("; ") : `${done[what]} ${jobs(names)}`);
-  if (what !== "run") location.reload();
+const sight = new IntersectionObserver((changes) => {
+  for (const { target, isIntersecting } of changes) {
+    if (isIntersecting) { inSight.add(target); load(target); } else inSight.delete(target);
+  }
+}, { rootMargin: "800px" });
+
+/** Adds an empty page at the end if there are more jobs. It is loaded when it comes near. */
+const extend = () => {
+  if (selected.size) showSelection();
+  const more = list.lastElementChild.querySelector("[data-more]");
+  if (!more) return;
+  const page = list.createTBody();
+  addresses.set(page, more.href);
+  sight.observe(page);
+};
+extend();
+document.addEventListener("fresh", () => { extend(); inSight.forEach(load); });
+
+const report = (done, names, failed, control) => {
+  said([`${done} ${counted(names.length - failed.length, "job")}`, ...failed.slice(0, 5)].join(". "), control);
+  refresh();
+};
+const confirm = (question, action, names) => asked(question, action, "Cancel", make("p", {}, names.join(", ")));
+
+const actions = {
+  edit: async (names) => (await import("./bulk.js")).edit(names),
+  pause: async (names) => (await import("./pause.js")).pause(names),
+  resume: async (names) => report("Resumed", names, await each(names, (name) => call("POST", `v1/unpause?job=${encodeURIComponent(name)}`))),
+  run: async (names) => {
+    if (names.length > 1 && !(await confirm(`Run ${names.length} jobs now?`, "Run now", names))) return;
+    report("Run requested for", names, await each(names, (name) => call("POST", `v1/${jobPath(name)}/run`)));
+  },
+  delete: async (names) => {
+    if (!(await confirm(`Delete ${counted(names.length, "job")}, including history?`, "Delete", names))) return;
+    const kept = [];
+    const failed = await each(names, async (name) => {
+      const job = await call("GET", `v1/${jobPath(name)}`);
+      await call("DELETE", `v1/${jobPath(name)}`);
+      kept.push(job);
+      selected.delete(name);
+    });
+    showSelection();
+    const onclick = ({ target }) => once(target, () => call("POST", "v1/restore", kept).then(refresh));
+    report("Deleted", names, failed, make("button", { onclick }, "Undo"));
+  },
+};
+document.getElementById("together").addEventListener("click", ({ target }) => {
+  if (target.dataset.each) once(target, () => actions[target.dataset.each](chosen()));
 });

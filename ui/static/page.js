@@ -1,122 +1,125 @@
-// What all screens have: buttons and forms that call the API, keys, and parts that stay fresh.
-import { refresh, soon } from "./fresh.js";
-import { localize, localizeFields } from "./times.js";
+// What all screens have: buttons and forms that call the API, shortcuts, and the icon of the tab.
+import { request } from "./api.js";
+import { asked, entries, make, said } from "./dom.js";
+import { refresh } from "./fresh.js";
+import { countDown, localize, localizeFields, zone } from "./times.js";
 
-const said = (text, undo) => {
-  const line = document.createElement("div");
-  line.textContent = text;
-  if (undo) {
-    const button = document.createElement("button");
-    button.textContent = "Undo";
-    button.addEventListener("click", () => { line.remove(); undo(); });
-    line.append(button);
-  }
-  document.getElementById("toast").append(line);
-  setTimeout(() => line.remove(), undo ? 20_000 : 6_000);
+const go = (place) => { location.href = new URL(place, document.baseURI); };
+
+/** Reports the result of a call, with a link if it has started a run. */
+const report = (text, path, { value, run }) => {
+  said(text, run ? make("a", { href: path.replace(/^v1\/(.*)\/run(\?.*)?$/, `$1/runs/${run}`) }, "Open run") : undefined);
+  if (value.warning) said(value.warning);
+  refresh();
 };
 
-/** Asks before harm is done. `action` and `keep` are on the buttons. @returns {Promise<boolean>} */
-const asked = (text, action, keep = "Cancel") => new Promise((answer) => {
-  const dialog = document.getElementById("ask");
-  document.getElementById("ask-text").textContent = text;
-  dialog.querySelector("[value=yes]").textContent = action;
-  dialog.querySelector("[value=no]").textContent = keep;
-  dialog.returnValue = "";
-  dialog.onclose = () => answer(dialog.returnValue === "yes");
-  dialog.showModal();
-});
-for (const button of document.querySelectorAll("#ask button")) {
-  button.addEventListener("click", () => document.getElementById("ask").close(button.value));
-}
-
-/** Calls the API. @returns {Promise<any>} what it answers; an error has the reason as its text. */
-const call = async (method, path, body, type = "application/json") => {
-  const headers = body === undefined ? {} : { "content-type": type };
-  const answer = await fetch(path, { method, body, headers }).catch(() => {
-    throw new Error("The server does not answer. It is unknown whether the action was carried out.");
-  });
-  if (answer.status === 401) refresh();
-  const text = await answer.text();
-  let value = text;
-  try { value = JSON.parse(text); } catch { /* Not everything is JSON. */ }
-  if (!answer.ok) throw new Error(value.error ?? `${answer.status} ${answer.statusText}`);
-  return value;
-};
+const isReviewed = async (...all) => (await import("./plan.js")).review(...all);
 
 const press = async (button) => {
-  const { ask, action = button.textContent, keep } = button.dataset;
-  if (ask && !(await asked(ask, action, keep))) return;
+  const { ask, action = button.textContent, keep, calendar, body, then, done = "Done" } = button.dataset;
   const [method, path] = button.dataset.call.split(" ");
-  button.disabled = true;
-  try {
-    const warning = (await call(method, path, button.dataset.body))?.warning;
-    if (button.dataset.then) { location.href = new URL(button.dataset.then, document.baseURI); return; }
-    said(button.dataset.done ?? "Done");
-    if (warning) said(warning);
-    button.blur();
-    // Buttons that say what comes next are part of the page and not of what is live.
-    if (/toggle|pause/.test(path)) location.reload(); else soon();
-  } catch (error) { said(error.message); } finally { button.disabled = false; }
+  if (ask && !(await asked(ask, action, keep))) return;
+  if (calendar && !(await isReviewed(`Delete the calendar ${calendar}?`, "Delete", { delete: { calendars: [calendar] } }))) return;
+  const answer = await request(method, path, body);
+  if (then) go(then); else report(done, path, answer);
 };
 
 const send = async (form) => {
-  const values = new FormData(form);
-  const used = new Set();
+  const { within, plan, done = "Saved" } = form.dataset;
+  const body = {};
+  for (const [name, value] of new FormData(form)) {
+    const field = form.elements[name];
+    // Of the settings for one run, only the changed ones are sent.
+    if (value === (within ? field.defaultValue : "")) continue;
+    if (field.type === "number") body[name] = Number(value);
+    else body[name] = "list" in field.dataset ? entries(value) : value;
+  }
+  if (plan && !(await isReviewed("Save this change?", "Save", plan in body ? body : { [plan]: [body] }))) return;
   const [method, pattern] = form.dataset.send.split(" ");
   const path = pattern.replace(/\{(\w+)\}/g, (_, name) => {
-    used.add(name);
-    return encodeURIComponent(values.get(name));
+    const value = body[name];
+    delete body[name];
+    return encodeURIComponent(value);
   });
-  const body = {};
-  for (const [name, value] of values) {
-    const field = form.elements[name];
-    // Of the settings for one run only those are sent that are others than before.
-    if (used.has(name) || (form.dataset.within ? value === field.defaultValue : value === "")) continue;
-    body[name] = field.type === "number" ? Number(value)
-      : "list" in field.dataset ? value.split(",").map((part) => part.trim()) : value;
-  }
-  try {
-    const { within } = form.dataset;
-    const warning = (await call(method, path, JSON.stringify(within ? { [within]: body } : body)))?.warning;
-    said(form.dataset.done ?? "Saved");
-    if (warning) said(warning);
-    document.activeElement?.blur();
-    refresh();
-  } catch (error) { said(error.message); }
+  report(done, path, await request(method, path, within ? { [within]: body } : body));
 };
 
+const busy = new WeakSet();
+/** Does the work of a button or a form, unless it is still in progress, and shows its error. */
+export const once = async (element, work) => {
+  if (busy.has(element)) return;
+  busy.add(element);
+  try { await work(element); } catch (error) { said(error.message); } finally { busy.delete(element); }
+};
+
+// A control that the role does not allow stays focusable, so that keyboard and touch get the reason too.
 document.addEventListener("click", (event) => {
-  const button = event.target.closest("[data-call]");
-  if (button) press(button);
-  if (event.target.closest("[data-keys]")) document.getElementById("keys").showModal();
+  const denied = event.target.closest("[aria-disabled]");
+  if (!denied) return;
+  event.preventDefault();
+  event.stopPropagation();
+  said(denied.title);
+}, true);
+document.addEventListener("click", ({ target }) => {
+  const button = target.closest("button");
+  const { call, keys, close, pause } = button?.dataset ?? {};
+  if (call) once(button, press);
+  if (keys !== undefined) document.getElementById("keys").showModal();
+  if (close !== undefined) button.closest("dialog").close();
+  if (pause !== undefined) once(button, async () => (await import("./pause.js")).pause(entries(pause)));
 });
 document.addEventListener("submit", (event) => {
   if (!event.target.dataset.send) return;
   event.preventDefault();
-  send(event.target);
+  once(event.target, send);
+});
+// Empty filters stay out of the address.
+document.querySelector("[role=search]")?.addEventListener("formdata", ({ formData }) => {
+  for (const [name, value] of [...formData]) if (!value) formData.delete(name);
 });
 
 const places = { n: "./", j: "jobs", t: "timeline", c: "cluster" };
 let going = 0;
+/** Whether leaving the page would lose typed text or a selection of jobs. */
+const hasInput = () => document.querySelector("#form, #together:not([hidden]), #created output")
+  || [...document.querySelectorAll("main form:not([method=get], dialog *) :is(input, textarea)")].some((it) => it.value !== it.defaultValue);
 document.addEventListener("keydown", (event) => {
-  const isTyping = event.target.closest("input, textarea, select, dialog");
+  const isTyping = event.target.closest("input, textarea, select") || document.querySelector("dialog[open]");
   if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
-  const go = (place) => { location.href = new URL(place, document.baseURI); };
-  if (Date.now() - going < 1_500 && places[event.key]) return go(places[event.key]);
+  const search = document.querySelector("[data-search]");
+  const place = (Date.now() - going < 1_500 && places[event.key]) || { c: "new", "/": !search && "jobs" }[event.key];
   going = event.key === "g" ? Date.now() : 0;
+  if (place && !hasInput()) go(place);
   if (event.key === "?") document.getElementById("keys").showModal();
-  if (event.key === "c") go("new");
   if (event.key === "/") {
     event.preventDefault();
-    const search = document.querySelector("[data-search]");
-    if (search) search.focus(); else go("jobs");
+    search?.focus();
   }
 });
 
+const icon = document.querySelector("link[rel=icon]");
+const calm = icon.href;
+const showCount = (count = Number(document.getElementById("screens").dataset.problems)) => {
+  document.title = document.title.replace(/^(\(\d+\) )?/, count ? `(${count}) ` : "");
+  const picture = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><rect width="32" height="32" rx="8" fill="#c4281c"/>
+<text x="16" y="23" text-anchor="middle" font-family="sans-serif" font-weight="700" font-size="${count > 99 ? 15 : 21}" fill="#fff">${count > 99 ? "99+" : count}</text></svg>`;
+  const href = count ? `data:image/svg+xml,${encodeURIComponent(picture)}` : calm;
+  if (icon.href !== href) icon.href = href;
+};
+showCount();
+document.addEventListener("fresh", () => showCount());
+// Of a hidden tab, only the title and the icon can be seen.
+setInterval(() => {
+  if (document.hidden) request("GET", "v1/problems?limit=0").then(({ value }) => showCount(value.count), () => undefined);
+}, 30_000);
+
+// The server needs the time zone to divide the timeline into days and hours.
+document.cookie = `cronclave-zone=${zone}; Path=/; Max-Age=31536000; SameSite=Lax`;
+if ((document.querySelector("[data-zone-name]")?.dataset.zoneName ?? zone) !== zone) refresh();
+document.querySelector("[list=zones]")?.addEventListener("focus", () => {
+  document.getElementById("zones").append(...["UTC", ...Intl.supportedValuesOf("timeZone")].map((name) => new Option(name)));
+}, { once: true });
+
 localize(document);
 localizeFields();
-for (const part of document.querySelectorAll("[data-middle]")) {
-  part.scrollLeft = Number(part.dataset.middle) - part.clientWidth / 2;
-}
-
-export { call, asked, said, localize, refresh };
+setInterval(() => countDown(document), 1_000);

@@ -1,26 +1,44 @@
 // Times as they are in this browser.
 
-const day = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
-const hour = new Intl.DateTimeFormat(undefined, { hour: "2-digit", minute: "2-digit" });
-const numeral = new Intl.DateTimeFormat(undefined, { hour: "numeric" });
+const format = (options) => new Intl.DateTimeFormat(undefined, options);
+const day = format({ weekday: "short", day: "numeric", month: "short" });
+const year = format({ dateStyle: "medium" });
+const seconds = format({ timeStyle: "medium" });
+const minutes = format({ timeStyle: "short" });
+const full = format({ dateStyle: "full", timeStyle: "long" });
+
+/** The time zone of this browser. */
+export const zone = day.resolvedOptions().timeZone;
 
 /** A time in words, with the day only if it is another one. */
-export const told = (at) => (at.toDateString() === new Date().toDateString()
-  ? clock.format(at) : `${day.format(at)}, ${clock.format(at)}`);
+export const told = (at) => {
+  const [now, clock] = [new Date(), (at.getSeconds() ? seconds : minutes).format(at)];
+  if (at.toDateString() === now.toDateString()) return clock;
+  return `${(Math.abs(at - now) < 180 * 86_400_000 ? day : year).format(at)}, ${clock}`;
+};
+
+/** Converts the times in UTC within a text of the server. */
+export const localizeText = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (iso) => (Date.parse(iso) ? told(new Date(iso)) : iso));
+
+/** Shows how long each pause still lasts. */
+export const countDown = (root) => {
+  for (const timer of root.querySelectorAll("[data-until]")) {
+    const left = Math.max(0, Math.ceil((new Date(timer.dataset.until) - Date.now()) / 1_000));
+    const [d, h, min] = [left / 86_400, left / 3_600 % 24, left / 60 % 60].map(Math.floor);
+    if (d) timer.textContent = `${d} d ${h} h left`;
+    else timer.textContent = h ? `${h} h ${min} min left` : `${min} min ${left % 60} s left`;
+  }
+};
 
 /** Shows the times in a part of the page as they are here. */
 export const localize = (root) => {
   for (const time of root.querySelectorAll("time:not([title])")) {
     const at = new Date(time.dateTime);
-    if (Number.isNaN(at.getTime())) continue;
-    time.title = time.textContent;
-    time.textContent = time.hasAttribute("data-hour") ? hour.format(at) : told(at);
+    if (!Number.isNaN(at.getTime())) [time.title, time.textContent] = [full.format(at), told(at)];
   }
-  for (const text of root.querySelectorAll("[data-at]")) {
-    text.textContent = numeral.format(new Date(text.dataset.at));
-    delete text.dataset.at;
-  }
+  for (const tip of root.querySelectorAll("[data-at]")) tip.textContent = `${told(new Date(tip.dataset.at))}, ${tip.dataset.text}`;
+  for (const text of root.querySelectorAll("strong.title, .cause span")) text.textContent = localizeText(text.textContent);
+  countDown(root);
 };
 
 /** A time in a field is that of this browser, and is sent as UTC. */

@@ -1,6 +1,8 @@
 // Creates tokens. The first one closes the cluster to all callers without one, so whoever creates it
 // here keeps a way in.
-import { asked, call, refresh, said } from "./page.js";
+import { call } from "./api.js";
+import { asked, said } from "./dom.js";
+import { refresh } from "./fresh.js";
 
 const form = document.getElementById("new-token");
 
@@ -42,7 +44,9 @@ const submit = async (fields) => {
   const token = await create(fields);
   if (lacksAdmin && isAdmin) await signIn(token);
   said("Token created");
-  document.activeElement?.blur();
+  // The next token is no admin token by accident.
+  form.elements.name.value = "";
+  form.elements.role.value = "viewer";
   refresh();
 };
 

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use crate::history::audit_entry::Deed;
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::Execution;
+use crate::time::Wall;
+
+/// The most executions that [`Select::During`] counts. Writes wait meanwhile.
+pub const COUNTED_MAX: u64 = 200_000;
 
 /// A query for executions, or for entries of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +56,32 @@ pub enum Select {
         /// The most entries to return.
         limit: u64,
     },
+    /// Ended executions of all jobs, sorted by their end, without output. [`Page::total`] is their
+    /// number, up to [`COUNTED_MAX`].
+    During {
+        /// The period in which they ran.
+        period: Period,
+        /// The most executions to return.
+        limit: u64,
+    },
+    /// The executions that ended last on a node, newest first, without output.
+    OnNode {
+        /// The node.
+        node: NodeId,
+        /// The most executions to return.
+        limit: u64,
+    },
+}
+
+/// The period in which executions ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Period {
+    /// Start of the period, which is included.
+    pub from: Wall,
+    /// End of the period, which is not included.
+    pub to: Wall,
+    /// Whether executions count too that ended after the period, but began before its end.
+    pub has_later_ends: bool,
 }
 
 /// Which entries of the audit log a query returns.

@@ -30,6 +30,7 @@
 //!   the pages of the database differ between servers.
 
 mod audit_log;
+mod by_time;
 mod error;
 mod page;
 mod tables;

@@ -335,7 +335,8 @@ fn of_plans<B: Backend>() -> Vec<Call<B>> {
 }
 
 fn of_runs<B: Backend>() -> Vec<Call<B>> {
-    const RUN: &[Param] = &[WAIT, FORCE];
+    const RUN: &[Param] =
+        &[WAIT, FORCE, Param::text("again", "Id of an execution whose settings the run gets.")];
     const RUNS: &str = "Run a job now, and with wait return its executions";
     vec![
         post("/v1/jobs/{job}", runs::run::<B>, RUNS)
@@ -503,6 +504,7 @@ fn of_secrets_and_notifications<B: Backend>() -> Vec<Call<B>> {
         )
         .gives::<tokens::Gone>(),
         post("/v1/notifications/{name}/test", notifications::test::<B>, "Send a test notification")
+            .asks(&[Param::flag("unsaved", "Use the rule in the body, which is as for PUT.")])
             .gives::<cluster::Done>(),
     ]
 }

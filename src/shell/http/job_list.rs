@@ -123,9 +123,21 @@ fn in_pieces(state: State, jobs: Vec<Arc<Job>>) -> Body {
     }))
 }
 
+/// A condition that a job meets or not.
+pub(super) type Condition = fn(&State, &Job) -> bool;
+
+/// Returns whether the name or the display name of a job contains a lowercase text, in any case.
+pub(super) fn mentions(spec: &JobSpec, text: &str) -> bool {
+    spec.name.as_str().contains(text) || spec.displayname.to_lowercase().contains(text)
+}
+
 /// Filters that only the web UI uses. Empty texts are ignored.
 #[derive(Default)]
 pub(super) struct Narrow {
+    /// The search text in lowercase. It replaces that of the API, which minds case as Dkron does.
+    pub(super) text: String,
+    /// The state of the job.
+    pub(super) condition: Option<Condition>,
     /// Label of the job, as `key` or `key=value`.
     pub(super) label: String,
     /// A part of the owner's name or email address.
@@ -135,10 +147,13 @@ pub(super) struct Narrow {
 }
 
 impl Narrow {
-    fn admits(&self, spec: &JobSpec) -> bool {
+    fn admits(&self, state: &State, job: &Job) -> bool {
+        let spec = &job.spec;
         let owns = |text: &str| text.to_lowercase().contains(&self.owner.to_lowercase());
         (self.label.is_empty() || spec.has_label(&self.label))
             && (self.owner.is_empty() || owns(&spec.owner) || owns(&spec.owner_email))
+            && mentions(spec, &self.text)
+            && self.condition.is_none_or(|holds| holds(state, job))
             && self.node.as_ref().is_none_or(|tags| fits(&spec.tags, tags))
     }
 }
@@ -186,6 +201,8 @@ pub(super) const SORTS: &[&str] = &[
     "last_success",
     "last_error",
     "next",
+    "status",
+    "owner",
 ];
 
 /// The field by which jobs are sorted. Jobs with equal values are sorted by name.
@@ -199,6 +216,8 @@ enum Sort {
     LastSuccess,
     LastError,
     Next,
+    Status,
+    Owner,
 }
 
 impl Wanted {
@@ -220,8 +239,11 @@ impl Wanted {
 
     /// Adds the filters of the web UI, and selects `len` jobs from `start` on.
     pub(super) fn narrow(&mut self, narrow: Narrow, start: usize, len: usize) {
-        let Narrow { label, owner, node } = &narrow;
-        let is_any = label.is_empty() && owner.is_empty() && node.is_none();
+        let Narrow { text, condition, label, owner, node } = &narrow;
+        let is_any = [text, label, owner].iter().all(|it| it.is_empty())
+            && node.is_none()
+            && condition.is_none();
+        self.text = None;
         self.narrow = (!is_any).then_some(narrow);
         self.page = Page::of(start, len);
     }
@@ -294,7 +316,7 @@ impl Wanted {
         let says =
             |text: &String| spec.name.as_str().contains(text) || spec.displayname.contains(text);
         self.metadata.iter().all(holds)
-            && self.narrow.as_ref().is_none_or(|narrow| narrow.admits(spec))
+            && self.narrow.as_ref().is_none_or(|narrow| narrow.admits(state, job))
             && self.text.as_ref().is_none_or(says)
             && self.status.is_none_or(|status| match status {
                 Standing::Runs => state.open_of(job).any(|row| row.outcome == Outcome::Running),
@@ -315,6 +337,8 @@ impl Sort {
             "last_success" => Ok(Self::LastSuccess),
             "last_error" => Ok(Self::LastError),
             "next" => Ok(Self::Next),
+            "status" => Ok(Self::Status),
+            "owner" => Ok(Self::Owner),
             _ => Err(invalid("_sort", text, &SORTS.join(", "))),
         }
     }
@@ -331,7 +355,21 @@ impl Sort {
             Self::LastSuccess => a.last_success.cmp(&b.last_success),
             Self::LastError => a.last_error.cmp(&b.last_error),
             Self::Next => a.next.cmp(&b.next),
+            Self::Status => health(a).cmp(&health(b)),
+            Self::Owner => a.spec.owner.to_lowercase().cmp(&b.spec.owner.to_lowercase()),
         }
+    }
+}
+
+/// Returns the position of a job in the order by status, which has the worst first.
+fn health(job: &Job) -> u8 {
+    match job.status {
+        _ if job.spec.disabled => 5,
+        _ if job.misses_runs() => 2,
+        JobStatus::Failed => 0,
+        JobStatus::PartiallyFailed => 1,
+        JobStatus::Untriggered => 3,
+        JobStatus::Success => 4,
     }
 }
 

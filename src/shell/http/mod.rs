@@ -197,7 +197,7 @@ pub fn router<B: Backend>(backend: B, config: HttpConfig) -> Router {
         let paths = [Some(call.path), call.alias].into_iter().flatten();
         paths.map(|path| ((path, call.method.clone()), call.needs))
     });
-    let needs = Arc::new(places.collect());
+    let needs = Arc::new(places.chain(page::needs()).collect());
     let provider = config.provider.as_ref().map(|provider| provider.name());
     let config = Arc::new(config);
     let reads = reads();

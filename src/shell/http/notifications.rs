@@ -148,21 +148,29 @@ pub(super) async fn delete<B: Backend>(
 }
 
 /// `POST /v1/notifications/:name/test`: sends a message about an invented run, at once and from
-/// this server.
+/// this server. With `?unsaved` it uses the rule in the body.
 pub(super) async fn test<B: Backend>(
     path: Result<Path<String>, PathRejection>,
     asked: Asked<B>,
+    body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let view = asked.view(Asked::<B>::deadline()).await?;
-    let outlet = view.state.outlet(&name);
-    let outlet = outlet
-        .ok_or_else(|| ApiError::NotFound(format!("notification rule {name:?} does not exist")))?;
+    let rule = if !asked.params.flag("unsaved") {
+        let missing = || ApiError::NotFound(format!("notification rule {name:?} does not exist"));
+        Arc::clone(&view.state.outlet(&name).ok_or_else(missing)?.rule)
+    } else if asked.caller.role.is_narrow() {
+        // A rule can send secrets, so testing it needs the same role as saving it.
+        let text = "testing a rule that is not saved needs the role admin for all jobs";
+        return Err(ApiError::Forbidden(text.to_owned()));
+    } else {
+        Arc::new(rule(read(&asked, body).await?)?)
+    };
     let Some(notifier) = &asked.api.config.notifier else {
         return Err(ApiError::Conflict("this server cannot send notifications".to_owned()));
     };
     let notice = Notice {
-        occasion: outlet.rule.on.first().copied().unwrap_or(Occasion::Failure),
+        occasion: rule.on.first().copied().unwrap_or(Occasion::Failure),
         job: JobName::new("test").map_err(|error| ApiError::BadRequest(error.to_string()))?,
         execution: ExecutionId { claim: LogIndex(0), slot: 0 },
         at: now(),
@@ -174,10 +182,10 @@ pub(super) async fn test<B: Backend>(
     };
     let telling = Telling {
         name,
-        rule: Arc::clone(&outlet.rule),
+        rule: Arc::clone(&rule),
         notices: vec![Arc::new(notice)],
         upto: 0,
-        secrets: view.state.secrets_for_all(&outlet.rule.settings),
+        secrets: view.state.secrets_for_all(&rule.settings),
     };
     notifier.send(&telling).await.map_err(ApiError::Conflict)?;
     Ok(asked.answer(StatusCode::OK, &Done { status: "sent" }))

@@ -51,7 +51,15 @@ pub(super) async fn run<B: Backend>(
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let settings = settings(&asked, body).await?;
+    let settings = match (settings(&asked, body).await?, asked.params.value("again")) {
+        (None, Some(execution)) => settings_of(&asked, &name, execution).await?,
+        (settings, _) => settings,
+    };
+    // The settings can contain another command, so they require the role that can change jobs.
+    if settings.is_some() && asked.caller.role.rank < Rank::Editor {
+        let text = "running a job with other settings needs the role editor";
+        return Err(ApiError::Forbidden(text.to_owned()));
+    }
     let patience = asked.params.duration("wait", WAIT_MAX)?;
     // Acquired before the run is claimed, so that a rejected call runs nothing.
     let _open = patience.map(|_| asked.api.runs.begin(false)).transpose()?;
@@ -112,15 +120,19 @@ async fn settings<B: Backend>(
     values::as_texts(&mut settings);
     let settings: BTreeMap<String, String> = serde_json::from_value(settings)
         .map_err(|error| ApiError::Payload(format!("executor_config: {error}")))?;
-    if settings.is_empty() {
-        return Ok(None);
-    }
-    // The settings can contain another command, so they require the role that can change jobs.
-    if asked.caller.role.rank < Rank::Editor {
-        let text = "running a job with other settings needs the role editor";
-        return Err(ApiError::Forbidden(text.to_owned()));
-    }
-    Ok(Some(Arc::new(settings.into())))
+    Ok((!settings.is_empty()).then(|| Arc::new(settings.into())))
+}
+
+/// Returns the settings that an earlier execution had for its run only, if it had any.
+async fn settings_of<B: Backend>(
+    asked: &Asked<B>,
+    job: &JobName,
+    execution: &str,
+) -> Result<Option<Arc<StringMap>>, ApiError> {
+    let select = Select::One(execution.parse().unwrap_or_default());
+    let page = asked.executions(Asked::<B>::deadline(), job, select).await?;
+    let missing = || ApiError::NoExecution { job: job.to_string(), execution: execution.into() };
+    Ok(page.rows.first().ok_or_else(missing)?.course.with.clone())
 }
 
 /// Returns the settings of one run in the spellings that agents of all versions read.

@@ -167,6 +167,9 @@ pub(super) struct ScheduleView {
     schedule: String,
     /// Description of the schedule in words.
     description: String,
+    /// The time zone of the schedule, if it depends on one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timezone: Option<&'static str>,
     /// The next scheduled times.
     next: Vec<DueView>,
 }
@@ -198,6 +201,7 @@ pub(super) async fn schedule<B: Backend>(asked: Asked<B>) -> Result<Response, Ap
     Ok(asked.answer_read(&ScheduleView {
         schedule: schedule.to_string(),
         description: schedule.describe(),
+        timezone: schedule.zone().map(|zone| zone.name()),
         next: upcoming.into_iter().map(shown).collect(),
     }))
 }

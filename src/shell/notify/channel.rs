@@ -13,6 +13,9 @@ use crate::shell::url::escape;
 /// The only channel that is not an HTTP request.
 pub(super) const MAIL: &str = "mail";
 
+/// A setting of all channels: the URL of the web UI, for servers without the setting `page-url`.
+pub(super) const PAGE_URL: &str = "page_url";
+
 /// A notification channel: its name, its required setting, and its optional ones.
 pub struct Channel {
     /// Its name.
@@ -64,7 +67,7 @@ pub fn check(channel: &str, settings: &BTreeMap<String, String>) -> Result<(), S
         let names = CHANNELS.map(|known| known.name).join(", ");
         return Err(format!("channel {channel:?} is not valid: expected one of {names}"));
     };
-    let keys: Vec<&str> = [&[known.main], known.more].concat();
+    let keys: Vec<&str> = [&[known.main], known.more, &[PAGE_URL]].concat();
     if let Some(key) = settings.keys().find(|key| !keys.contains(&key.as_str())) {
         return Err(format!("{channel} has no setting {key:?}, only {}", keys.join(", ")));
     }
@@ -82,6 +85,12 @@ pub fn check(channel: &str, settings: &BTreeMap<String, String>) -> Result<(), S
             "the address is not valid: expected a URL that begins with https:// or http://"
                 .to_owned(),
         );
+    }
+    let page = text(PAGE_URL);
+    if !page.is_empty() && !["http://", "https://"].iter().any(|it| page.starts_with(it)) {
+        return Err(format!(
+            "{PAGE_URL} {page:?} is not valid: expected a URL such as https://cron.example.com/"
+        ));
     }
     for key in ["body", "subject"] {
         message::check(text(key)).map_err(|error| format!("invalid template in {key}: {error}"))?;
@@ -214,7 +223,7 @@ fn pagerduty(url: &str, key: &str, message: &Message) -> Call {
 fn opsgenie(url: &str, key: &str, message: &Message) -> Call {
     let alias = format!("cronclave/{}", message.first().job);
     let mut call = if message.last().occasion.is_bad() {
-        let (title, text) = (message.title(), message.text());
+        let (title, text) = (message.title(), message.text_with_link());
         let alert = json!({
             "message": head(&title, 130), "alias": alias, "description": head(&text, 15_000),
         });

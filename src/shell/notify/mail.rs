@@ -125,7 +125,7 @@ impl Mail {
             .subject(self.subject(text("subject"), message)?)
             .message_id(Some(format!("<{id}.{unique:016x}@{cluster}cronclave>")))
             .header(ContentType::TEXT_PLAIN)
-            .body(body.unwrap_or_else(|| message.text()))
+            .body(body.unwrap_or_else(|| message.text_with_link()))
             .map_err(|error| error.to_string())?;
         let (to, letter) = (letter.envelope().to(), letter.formatted());
         refusals.extend(self.server.send(to, &letter).await.map_err(|error| error.to_string())?);

@@ -135,6 +135,11 @@ impl Message {
         text
     }
 
+    /// Returns the text, after the link to the run if there is one.
+    pub(super) fn text_with_link(&self) -> String {
+        self.link().map_or_else(|| self.text(), |link| format!("{link}\n\n{}", self.text()))
+    }
+
     /// Returns the message as JSON.
     pub(super) fn json(&self) -> serde_json::Value {
         let notice = |notice: &Arc<Notice>| {

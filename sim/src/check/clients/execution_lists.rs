@@ -172,7 +172,10 @@ fn is_page_of(
     let total = rows.len() as u64;
     match *select {
         // Simulated clients never request the audit log or a whole history.
-        Select::Deeds { .. } | Select::Ended { .. } => return None,
+        Select::Deeds { .. }
+        | Select::Ended { .. }
+        | Select::During { .. }
+        | Select::OnNode { .. } => return None,
         Select::One(id) => rows.retain(|row| row.id == id),
         Select::Part { sort, order, skip, limit, .. } => {
             match sort {

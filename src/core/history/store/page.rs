@@ -11,7 +11,7 @@ use super::tables::{
     BareRow, JOBS, JobRecord, OUTPUTS, ROWS, RowKey, id_of, key_of, keys_of, read_sort_value,
     sort_value,
 };
-use super::{Store, audit_log};
+use super::{Store, audit_log, by_time};
 use crate::history::query::{Order, Page, Query, Select, Sort, Subject};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::Execution;
@@ -63,6 +63,12 @@ impl Store {
             }
             Select::Ended { after } => {
                 Ok(Page { rows: ended(&txn, &query.job, after)?, ..Page::default() })
+            }
+            Select::During { period, limit } => {
+                by_time::during(&txn, period, limit.min(PAGE_ROWS_MAX))
+            }
+            Select::OnNode { node, limit } => {
+                by_time::on_node(&txn, node, limit.min(PAGE_ROWS_MAX))
             }
             Select::Deeds { of, before, limit } => {
                 let job = Some(&query.job).filter(|_| of == Subject::Job);
@@ -216,6 +222,9 @@ pub(super) fn read_output(
 ) -> Result<Execution, HistoryError> {
     if row.output_len == 0 {
         return Ok(row.execution);
+    }
+    if len_max == 0 {
+        return Ok(Execution { output_truncated: true, ..row.execution });
     }
     let value = outputs.get(key)?;
     let bytes = value.as_ref().map_or(&[][..], |value| value.value());

@@ -224,7 +224,10 @@ impl Clients {
         replica: &Replica,
     ) -> bool {
         let open = match select {
-            Select::Deeds { .. } | Select::Ended { .. } => Vec::new(),
+            Select::Deeds { .. }
+            | Select::Ended { .. }
+            | Select::During { .. }
+            | Select::OnNode { .. } => Vec::new(),
             Select::One(_) | Select::Part { .. } => {
                 let open = replica.read(|state| {
                     let stored = state.job(&job)?;

@@ -209,7 +209,10 @@ impl Queue {
 /// of all jobs.
 fn add_rows(query: &mut Query, held: &[&[(LogIndex, Change)]]) -> bool {
     let is_of_deeds = matches!(query.select, Select::Deeds { .. });
-    let is_of_all = matches!(query.select, Select::Ended { .. });
+    let is_of_all = matches!(
+        query.select,
+        Select::Ended { .. } | Select::During { .. } | Select::OnNode { .. }
+    );
     for (_, change) in held.iter().copied().flatten() {
         match change {
             Change::Put(_) | Change::Forget(_) if is_of_all => return false,

@@ -4,15 +4,15 @@ use askama::Template;
 use axum::response::Response;
 
 use super::{Frame, Look, page};
-use crate::node::request::RaftRole;
+use crate::node::request::{Member, RaftRole};
 use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend, cluster as calls};
+use crate::shell::http::{Asked, Backend};
 use crate::shell::url::escape;
 
 /// Tags that each node sets itself. They are left out of the list of tags, and some have columns of
 /// their own.
-const OWN: [&str; 9] =
-    ["version", "server", "role", "expect", "rpc_addr", "port", "bootstrap", "dc", "region"];
+const OWN: [&str; 8] =
+    ["version", "server", "expect", "rpc_addr", "port", "bootstrap", "dc", "region"];
 
 #[derive(Template)]
 #[template(path = "cluster.html")]
@@ -25,35 +25,33 @@ struct Cluster {
     level: u32,
 }
 
-struct Shown {
-    name: String,
-    path: String,
-    addr: String,
-    status: &'static str,
-    part: &'static str,
-    version: String,
-    place: String,
-    tags: Vec<String>,
-    disk: &'static str,
-    running: usize,
-    votes: bool,
-    leads: bool,
+/// A node, as pages show it.
+pub(super) struct Shown {
+    pub(super) name: String,
+    pub(super) path: String,
+    pub(super) addr: String,
+    pub(super) status: &'static str,
+    pub(super) part: &'static str,
+    pub(super) version: String,
+    pub(super) place: String,
+    pub(super) tags: Vec<String>,
+    pub(super) disk: &'static str,
+    pub(super) running: usize,
+    pub(super) votes: bool,
+    pub(super) leads: bool,
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let look = Look::at(&asked).await?;
-    let members = calls::fetch_members(&asked, Asked::<B>::deadline()).await?;
-    let state = &look.view.state;
-    let members = members.into_iter().map(|member| {
+impl Shown {
+    pub(super) fn new(look: &Look, member: &Member) -> Self {
         let tag = |key: &str| member.tags.get(key).cloned().unwrap_or_default();
         let own = |(key, _): &(&String, &String)| !OWN.contains(&key.as_str());
-        let runs = state.open().filter(|row| {
+        let runs = look.view.state.open().filter(|row| {
             row.started_at.is_some() && row.node.as_ref().is_some_and(|node| node.id == member.id)
         });
-        Shown {
+        Self {
             path: escape(member.name.as_str()),
             addr: member.gossip_addr.clone(),
-            status: look.status.observed.status_of(&member),
+            status: look.status.observed.status_of(member),
             part: match member.raft {
                 RaftRole::None => "agent",
                 RaftRole::Learner => "learner",
@@ -74,7 +72,13 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
             leads: member.raft == RaftRole::Leader,
             name: member.name.to_string(),
         }
-    });
+    }
+}
+
+pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+    let look = Look::at(&asked).await?;
+    let state = &look.view.state;
+    let members = look.members.iter().map(|member| Shown::new(&look, member));
     page(&Cluster {
         members: members.collect(),
         term: look.status.term.0,

@@ -1,4 +1,5 @@
-//! The page to create or change a job, in a form or as YAML.
+//! The page to create or change a job, in a form or as YAML. A script fills the form from the
+//! definition of the job.
 
 use askama::Template;
 use axum::extract::Path;
@@ -6,39 +7,27 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 
 use super::formatting::link;
-use super::{Frame, Look, page};
-use crate::collections::string_map::StringMap;
+use super::{Frame, Look, definitions, page};
 use crate::executors::plugins::{PluginKind, Plugins};
-use crate::executors::{Executor, Field, FieldKind, Named, is_on};
-use crate::id::JobName;
-use crate::jobs::job::JobSpec;
-use crate::jobs::view::JobView;
+use crate::executors::{Executor, Field, FieldKind};
+use crate::jobs::job::Job;
 use crate::shell::http::cluster::fetch_plugins;
 use crate::shell::http::error::ApiError;
 use crate::shell::http::job_in_path::{find, named};
 use crate::shell::http::{Asked, Backend};
-use crate::shell::job_definition::{bare, yaml};
 
-/// The beginning of the YAML text for a new job. Executor and settings follow.
-const EXAMPLE: &str = "name: backup\nschedule: 30 2 * * *\ntags: { server: \"true:1\" }\n";
+/// Maximum number of job names that a field suggests.
+const OFFERED_MAX: usize = 500;
 
 #[derive(Template)]
 #[template(path = "edit.html")]
 struct Edit {
     frame: Frame,
-    /// Name of the job to change; empty for a new job.
-    name: String,
-    schedule: String,
-    timezone: String,
+    /// The URL of the job to change, or of the list of jobs.
+    back: String,
+    /// The definition and the revision of the job as JSON; empty for a new job.
+    saved: String,
     executors: Vec<Part>,
-    /// The output processors, one on each line with its settings.
-    processors: String,
-    tags: String,
-    retries: u32,
-    concurrency: &'static str,
-    parents: String,
-    yaml: String,
-    zones: Vec<&'static str>,
     jobs: Vec<String>,
 }
 
@@ -47,66 +36,31 @@ struct Part {
     executor: Executor,
     /// The name of the executor, or of the plugin.
     name: String,
-    is_chosen: bool,
     inputs: Vec<Input>,
     /// Settings that few jobs need.
     rare: Vec<Input>,
-    /// All other settings, one on each line, if the executor allows them or the job has some.
-    others: Option<String>,
 }
 
-/// A setting with its value.
+/// The field of the form for a setting.
 struct Input {
     field: Field,
-    value: String,
 }
 
 impl Part {
-    /// Returns the part for an executor. `config` has the settings of the job, if it has this
-    /// executor.
-    fn new(executor: Executor, config: Option<&StringMap>) -> Self {
-        let value = |field: &Field| match config {
-            Some(config) => config.get(field.name).unwrap_or_default().to_owned(),
-            None => field.preset.to_owned(),
-        };
+    fn new(executor: Executor, name: &str) -> Self {
         let shown = executor.fields().iter().filter(|field| field.kind != FieldKind::Ignored);
-        let inputs = shown.map(|field| Input { field: *field, value: value(field) });
+        let inputs = shown.map(|field| Input { field: *field });
         let (rare, inputs) = inputs.partition(|input| input.field.is_rare);
-        let is_other = |key: &str| executor.fields().iter().all(|field| field.name != key);
-        let others = config.into_iter().flat_map(StringMap::iter);
-        let others = others.filter(|(key, value)| is_other(key) && !value.contains('\n'));
-        let others: Vec<String> = others.map(|(key, value)| format!("{key}={value}")).collect();
-        let others = (executor.has_own_settings() || !others.is_empty()).then(|| others.join("\n"));
-        Self {
-            executor,
-            name: executor.name().to_owned(),
-            is_chosen: config.is_some(),
-            inputs,
-            rare,
-            others,
-        }
+        Self { executor, name: name.to_owned(), inputs, rare }
     }
 
-    /// Returns the parts for all built-in executors. Without a job, the first one is chosen.
-    fn all(chosen: Option<(Executor, &StringMap)>) -> Vec<Self> {
-        let config = |executor: &Executor| chosen.filter(|(its, _)| its == executor);
-        let part = |it: &Executor| Self::new(*it, config(it).map(|(_, config)| config));
-        let mut parts: Vec<Self> = Executor::ALL.iter().map(part).collect();
-        if chosen.is_none() {
-            parts[0].is_chosen = true;
-        }
-        parts
-    }
-
-    /// Returns the parts for the plugins of the cluster, and for that of the job.
-    fn of_plugins(plugins: &Plugins, job: Option<&JobSpec>) -> Vec<Self> {
+    /// Returns the parts for the built-in executors, the cluster's plugins, and the job's own.
+    fn all(plugins: &Plugins, job: Option<&Job>) -> Vec<Self> {
         let mut names = plugins.names(PluginKind::Executor);
-        names.extend(job.map(|job| job.executor.as_str()));
-        let part = |name: &str| {
-            let config = job.filter(|job| job.executor == name).map(|job| &job.executor_config);
-            Self { name: name.to_owned(), ..Self::new(Executor::Plugin, config) }
-        };
-        names.into_iter().filter(|name| Executor::of(name) == Executor::Plugin).map(part).collect()
+        names.extend(job.map(|job| job.spec.executor.as_str()));
+        let names = names.into_iter().filter(|name| Executor::of(name) == Executor::Plugin);
+        let built_in = Executor::ALL.iter().map(|it| Self::new(*it, it.name()));
+        built_in.chain(names.map(|name| Self::new(Executor::Plugin, name))).collect()
     }
 
     fn title(&self) -> String {
@@ -114,11 +68,6 @@ impl Part {
             true => format!("{} {}", self.executor.title(), self.name),
             false => self.executor.title().to_owned(),
         }
-    }
-
-    /// Returns whether a job uses one of the rare settings.
-    fn is_open(&self) -> bool {
-        self.is_chosen && self.rare.iter().any(|input| !input.value.is_empty())
     }
 }
 
@@ -128,81 +77,38 @@ impl Input {
         match self.field.kind {
             FieldKind::Text(lines) => Some(lines),
             FieldKind::Object => Some(6),
-            // A field with one line would remove the line ends.
-            FieldKind::Line => self.value.contains('\n').then_some(2),
-            FieldKind::Flag | FieldKind::Choice(_) | FieldKind::Ignored => None,
+            FieldKind::Line | FieldKind::Flag | FieldKind::Choice(_) | FieldKind::Ignored => None,
         }
     }
 
-    /// Returns the words to choose from, with the one that the job has.
-    fn words(&self) -> Vec<&str> {
-        let FieldKind::Choice(words) = self.field.kind else { return Vec::new() };
-        let own = Some(self.value.as_str()).filter(|own| !own.is_empty() && !words.contains(own));
-        words.iter().copied().chain(own).collect()
-    }
-
-    /// Returns whether this word is the value, or the default if the job has no value.
-    fn is(&self, word: &str) -> bool {
-        match self.value.as_str() {
-            "" => self.words().first() == Some(&word),
-            value => value == word,
-        }
+    /// Returns the words to choose from. The first one is the default.
+    fn words(&self) -> &[&str] {
+        if let FieldKind::Choice(words) = self.field.kind { words } else { &[] }
     }
 
     fn is_flag(&self) -> bool {
         self.field.kind == FieldKind::Flag
     }
-
-    fn is_on(&self) -> bool {
-        is_on(&self.value)
-    }
 }
 
-/// Maximum number of job names that a field suggests.
-const OFFERED_MAX: usize = 500;
-
-impl Edit {
-    fn new(look: &Look, title: &str, here: String) -> Self {
-        let names = look.view.state.jobs().take(OFFERED_MAX);
-        Self {
-            frame: look.frame("jobs", title, here),
-            name: String::new(),
-            schedule: String::new(),
-            timezone: String::new(),
-            executors: Part::all(None),
-            processors: String::new(),
-            tags: "server=true:1".to_owned(),
-            retries: 0,
-            concurrency: "allow",
-            parents: String::new(),
-            yaml: example(),
-            zones: chrono_tz::TZ_VARIANTS.iter().map(|zone| zone.name()).collect(),
-            jobs: names.map(|job| job.spec.name.to_string()).collect(),
-        }
-    }
-}
-
-/// Returns the YAML text for a new job, with the first executor.
-fn example() -> String {
-    let executor = Executor::ALL[0];
-    let required = executor.fields().iter().filter(|field| field.is_required);
-    let config: String =
-        required.map(|field| format!("  {}: {}\n", field.name, field.example)).collect();
-    format!("{EXAMPLE}executor: {}\nexecutor_config:\n{config}", executor.name())
-}
-
-/// Formats a processor as one line. Returns `None` if one of its settings contains white space.
-fn line(Named { name, config }: &Named) -> Option<String> {
-    let is_plain = config.iter().all(|(_, value)| !value.contains(char::is_whitespace));
-    let settings: String = config.iter().map(|(key, value)| format!(" {key}={value}")).collect();
-    is_plain.then(|| format!("{name}{settings}\n"))
+fn editor(look: &Look, plugins: &Plugins, job: Option<&Job>) -> Result<Response, ApiError> {
+    let (title, here, back) = match job.map(|job| &job.spec.name) {
+        Some(name) => (format!("Edit {name}"), format!("{}/edit", link(name)), link(name)),
+        None => ("New job".to_owned(), "new".to_owned(), "jobs".to_owned()),
+    };
+    let jobs = look.view.state.jobs().take(OFFERED_MAX);
+    page(&Edit {
+        frame: look.frame("jobs", &title, here),
+        back,
+        saved: job.map(|job| definitions::of(job).to_string()).unwrap_or_default(),
+        executors: Part::all(plugins, job),
+        jobs: jobs.map(|job| job.spec.name.to_string()).collect(),
+    })
 }
 
 pub(super) async fn new<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let look = Look::at(&asked).await?;
-    let mut edit = Edit::new(&look, "New job", "new".to_owned());
-    edit.executors.extend(Part::of_plugins(&fetch_plugins(&asked).await?, None));
-    page(&edit)
+    let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
+    editor(&look, &plugins, None)
 }
 
 pub(super) async fn change<B: Backend>(
@@ -210,69 +116,20 @@ pub(super) async fn change<B: Backend>(
     asked: Asked<B>,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let look = Look::at(&asked).await?;
-    let job = find(&look.view.state, &name)?;
-    let spec = &job.spec;
-    let mut executors = Part::all(Some((Executor::of(&spec.executor), &spec.executor_config)));
-    executors.extend(Part::of_plugins(&fetch_plugins(&asked).await?, Some(spec)));
-    let tags: Vec<String> = spec.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let parents: Vec<&str> = spec.rules().parents.iter().map(JobName::as_str).collect();
-    let shown = serde_json::to_value(JobView::within(job, &look.view.state)).unwrap_or_default();
-    page(&Edit {
-        name: name.to_string(),
-        schedule: spec.schedule.clone(),
-        timezone: spec.timezone.to_string(),
-        executors,
-        processors: spec.rules().processors.iter().filter_map(line).collect(),
-        tags: tags.join("\n"),
-        retries: spec.retries,
-        concurrency: spec.concurrency.as_str(),
-        parents: parents.join(", "),
-        yaml: yaml(&bare(shown)),
-        ..Edit::new(&look, &format!("Edit {name}"), format!("{}/edit", link(&name)))
-    })
+    let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
+    let job: &Job = find(&look.view.state, &name)?;
+    editor(&look, &plugins, Some(job))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn inputs(part: &Part) -> impl Iterator<Item = &Input> {
-        part.inputs.iter().chain(&part.rare)
-    }
-
     #[test]
-    fn the_form_has_each_executor_with_all_its_settings() {
-        let parts = Part::all(None);
-        for (part, executor) in parts.iter().zip(Executor::ALL) {
-            let fields = executor.fields().iter().filter(|it| it.kind != FieldKind::Ignored);
-            assert_eq!(part.executor, *executor);
-            assert_eq!(inputs(part).count(), fields.count(), "{}", executor.name());
+    fn each_executor_shows_its_main_settings_at_once() {
+        for executor in Executor::ALL {
+            let part = Part::new(*executor, executor.name());
             assert!(part.inputs.len() >= 2, "{} shows nothing at first", executor.name());
         }
-        assert_eq!(parts.iter().filter(|part| part.is_chosen).count(), 1);
-    }
-
-    #[test]
-    fn settings_of_a_job_are_in_the_form_as_they_are() {
-        let config = [("command", "a\nb"), ("cwd", "/srv\n"), ("title", "disk"), ("su", "www")];
-        let config = config.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let config = StringMap::from(config);
-        let part = Part::new(Executor::Exec, Some(&config));
-        let input = |name: &str| inputs(&part).find(|input| input.field.name == name).unwrap();
-        assert_eq!((input("command").value.as_str(), input("command").lines()), ("a\nb", Some(3)));
-        assert_eq!((input("cwd").lines(), input("su").lines()), (Some(2), None));
-        assert_eq!((part.others.as_deref(), part.is_open()), (Some("title=disk"), true));
-        let choice =
-            Input { field: *Executor::Http.fields().get(1).unwrap(), value: String::new() };
-        assert!(choice.is("GET") && !choice.is("POST"));
-        let choice = Input { value: "OPTIONS".to_owned(), ..choice };
-        assert!(choice.is("OPTIONS") && !choice.is("GET") && choice.words().contains(&"OPTIONS"));
-    }
-
-    #[test]
-    fn the_example_is_a_job() {
-        let job = serde_saphyr::from_str::<serde_json::Value>(&example()).unwrap().to_string();
-        crate::jobs::json::parse_job(job.as_bytes(), &crate::jobs::valid::check_schedule).unwrap();
     }
 }

@@ -1,6 +1,7 @@
 //! Formats times, durations and outcomes for the web UI.
 
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration as Span;
 
 use crate::id::JobName;
@@ -8,6 +9,8 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::JobStatus;
 pub(super) use crate::shell::http::authorization::now;
+use crate::shell::http::error::ApiError;
+use crate::shell::http::query::{Page, Params};
 use crate::shell::url::escape;
 use crate::state::State;
 use crate::time::Wall;
@@ -29,9 +32,9 @@ impl Moment {
             .map_or_else(String::new, |time| time.format("%Y-%m-%dT%H:%M:%S").to_string())
     }
 
-    /// Returns only the hour.
-    pub(super) fn hour(&self) -> String {
-        self.0.to_utc().map_or_else(String::new, |time| time.format("%H").to_string())
+    /// Returns the time as an HTML element.
+    pub(super) fn html(&self) -> String {
+        format!(r#"<time datetime="{}">{self}</time>"#, self.0)
     }
 }
 
@@ -48,6 +51,13 @@ impl fmt::Display for Moment {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Duration(pub(super) Span);
 
+impl Duration {
+    /// Returns this duration as a percentage of `whole`, but at most 100.
+    pub(super) fn percent_of(self, whole: Self) -> u128 {
+        (self.0.as_micros() * 100 / whole.0.as_micros().max(1)).min(100)
+    }
+}
+
 impl fmt::Display for Duration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let secs = self.0.as_secs();
@@ -58,6 +68,58 @@ impl fmt::Display for Duration {
             3_600..86_400 => write!(f, "{} h {} min", secs / 3_600, secs / 60 % 60),
             _ => write!(f, "{} d {} h", secs / 86_400, secs / 3_600 % 24),
         }
+    }
+}
+
+/// Returns a number with commas between its thousands.
+pub(super) fn number(count: u64) -> String {
+    match count {
+        0..1_000 => count.to_string(),
+        _ => format!("{},{:03}", number(count / 1_000), count % 1_000),
+    }
+}
+
+/// Returns a number with its noun, such as "1 job" or "2 jobs".
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{} {noun}{}", number(count), if count == 1 { "" } else { "s" })
+}
+
+/// Returns a URL with those of the parameters that are not empty.
+pub(super) fn address(path: &str, params: &[(&str, &str)]) -> String {
+    let pairs = params.iter().filter(|(_, value)| !value.is_empty());
+    let pairs: Vec<String> = pairs.map(|(key, value)| format!("{key}={}", escape(value))).collect();
+    if pairs.is_empty() { path.to_owned() } else { format!("{path}?{}", pairs.join("&")) }
+}
+
+/// The part of a long list that is shown, with the URLs of its neighbours.
+pub(super) struct Pager {
+    pub(super) range: Range<usize>,
+    pub(super) total: String,
+    pub(super) before: Option<String>,
+    pub(super) after: Option<String>,
+}
+
+impl Pager {
+    /// Reads the parameter `_start`. The URLs keep the parameters `kept`.
+    pub(super) fn new(
+        path: &str,
+        params: &Params,
+        kept: &[&str],
+        len: usize,
+        total: usize,
+    ) -> Result<Self, ApiError> {
+        let range = Page::of(params.number("_start")?.unwrap_or(0), len).range(total);
+        let from = |start: usize| {
+            let start = start.to_string();
+            let kept = kept.iter().filter_map(|key| Some((*key, params.value(key)?)));
+            address(path, &kept.chain([("_start", start.as_str())]).collect::<Vec<_>>())
+        };
+        Ok(Self {
+            before: (range.start > 0).then(|| from(range.start.saturating_sub(len))),
+            after: (range.end < total).then(|| from(range.end)),
+            total: number(total as u64),
+            range,
+        })
     }
 }
 
@@ -86,30 +148,62 @@ pub(super) struct Run {
     pub(super) reason: String,
     pub(super) attempt: u32,
     pub(super) trigger: &'static str,
+    pub(super) node_link: String,
+    pub(super) started: Option<Moment>,
     pub(super) is_late: bool,
+    pub(super) is_overdue: bool,
+    /// The expected times that the execution did not meet, in words.
+    pub(super) delays: String,
+    /// Whether the execution is open on a node that does not answer.
+    pub(super) is_silent: bool,
     pub(super) is_open: bool,
 }
 
 impl Run {
     pub(super) fn new(row: &Execution, now: Wall) -> Self {
         let job_link = link(&row.job);
+        let node = row.node.as_ref().map_or("", |node| node.name.as_str());
         Self {
             job: row.job.to_string(),
             id: row.id.to_string(),
             link: format!("{job_link}/runs/{}", row.id),
             job_link,
             due: Moment(row.due),
-            node: row.node.as_ref().map_or_else(String::new, |node| node.name.to_string()),
+            node: node.to_owned(),
+            node_link: format!("nodes/{}", escape(node)),
+            started: row.started_at.map(Moment),
             outcome: row.outcome.as_str(),
             lasted: lasted(row, now),
             exit_code: row.exit_code,
             reason: row.reason.clone(),
             attempt: row.attempt,
             trigger: row.trigger.as_str(),
-            is_late: row.course.marks.is_late || row.course.marks.is_overdue,
+            is_late: row.course.marks.is_late,
+            is_overdue: row.course.marks.is_overdue,
+            delays: delays(row, now),
+            is_silent: false,
             is_open: row.outcome.is_open(),
         }
     }
+}
+
+/// Explains why an execution is marked as late or overdue.
+fn delays(row: &Execution, now: Wall) -> String {
+    let (expect, marks) = (row.course.expect, row.course.marks);
+    let end = row.finished_at.unwrap_or(now);
+    let start = row.started_at.unwrap_or(end);
+    let over = |max: Option<Span>, is_marked: bool, from: Wall, to: Wall| {
+        max.filter(|max| is_marked && to.saturating_since(from) > *max).map(Duration)
+    };
+    let delays = [
+        over(expect.start_within, marks.is_late, row.due, start)
+            .map(|max| format!("Should start within {max} of its scheduled time.")),
+        over(expect.end_within, marks.is_overdue, row.due, end)
+            .map(|max| format!("Should end within {max} of its scheduled time.")),
+        over(expect.max_runtime, marks.is_overdue, start, end)
+            .map(|max| format!("Should run for at most {max}.")),
+    ];
+    delays.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the status of a job as one word.
@@ -122,6 +216,8 @@ pub(super) fn standing(state: &State, job: &Job) -> &'static str {
         "paused"
     } else if job.misses_runs() {
         "missed"
+    } else if !job.late.reason.is_empty() {
+        "waiting"
     } else {
         match job.status {
             JobStatus::Untriggered => "new",

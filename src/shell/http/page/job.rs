@@ -8,13 +8,17 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 
-use super::formatting::{Moment, Run, lasted, link, now, standing};
-use super::{Frame, Look, newest, page};
+use super::formatting::{Moment, Run, lasted, link};
+use super::frame::Paused;
+use super::history::{Usual, newest};
+use super::job_problem::Trouble;
+use super::{Frame, Look, page};
 use crate::collections::string_map::StringMap;
 use crate::dispatch::explain::{explain, next_after};
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
 use crate::jobs::view::JobView;
+use crate::node::job_problems;
 use crate::schedule::{Schedule, parse_zone};
 use crate::shell::http::error::ApiError;
 use crate::shell::http::job_in_path::{find, named};
@@ -27,7 +31,7 @@ use crate::time::Wall;
 const STRIP_LEN: usize = 60;
 
 /// Width of a bar and height of the highest bar, in pixels.
-const BAR: usize = 12;
+const BAR: usize = 14;
 const HEIGHT: u64 = 60;
 
 /// Number of executions in the list, at first and after "more".
@@ -50,7 +54,10 @@ struct Job {
     owner: String,
     standing: &'static str,
     is_disabled: bool,
-    is_paused: bool,
+    /// The pause of the job, if no banner shows it.
+    pause: Option<Paused>,
+    troubles: Vec<Trouble>,
+    usual: Option<Usual>,
     /// Warnings about settings without effect.
     warnings: Vec<String>,
     schedule: String,
@@ -61,6 +68,7 @@ struct Job {
     children: Vec<(String, String)>,
     successes: u64,
     errors: u64,
+    missed: u64,
     bars: Vec<Bar>,
     strip_width: usize,
     rows: Vec<Run>,
@@ -81,6 +89,7 @@ struct Bar {
     height: u64,
     link: String,
     outcome: &'static str,
+    due: Moment,
     text: String,
 }
 
@@ -107,7 +116,8 @@ fn strip(rows: &[Arc<Execution>], now: Wall) -> Vec<Bar> {
                 y: HEIGHT - height,
                 height,
                 outcome: run.outcome,
-                text: format!("{} {}{took}", run.due, run.outcome),
+                text: format!("{}{took}", run.outcome),
+                due: run.due,
                 link: run.link,
             }
         })
@@ -127,7 +137,7 @@ pub(super) async fn show<B: Backend>(
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let look = Look::at(&asked).await?;
-    let (state, now) = (&look.view.state, now());
+    let (state, now) = (&look.view.state, look.now);
     let job = find(state, &name)?;
     let spec = &job.spec;
     let rows = newest(&asked, &name, LOOK_MAX).await;
@@ -148,17 +158,24 @@ pub(super) async fn show<B: Backend>(
     let bars = strip(&rows, now);
     let is_long = asked.params.flag("runs");
     let listed = rows.iter().take(if is_long { ROWS_MAX } else { ROWS });
+    let frame = look.frame("jobs", spec.name.as_str(), link(&name));
+    let pause = state.pauses().of_job(spec).map(Paused::new);
+    let pause = pause.filter(|own| frame.pauses.iter().all(|it| it.resume != own.resume));
+    let problems = job_problems::of_job(state, job, &look.members, now);
     page(&Job {
-        frame: look.frame("jobs", spec.name.as_str(), link(&name)),
+        frame,
         name: name.to_string(),
         link: link(&name),
         displayname: spec.displayname.to_string(),
         owner: spec.owner.to_string(),
-        standing: standing(state, job),
+        standing: look.standing(job),
         is_disabled: spec.disabled,
         warnings: job_warnings::of(spec, &[]),
-        is_paused: state.pauses().of_job(spec).is_some(),
-        schedule: spec.schedule.clone(),
+        pause,
+        troubles: problems.iter().map(Trouble::new).collect(),
+        usual: Usual::of(&rows),
+        missed: job.totals.missed,
+        schedule: spec.schedule.trim().replace('\n', "; "),
         words: schedule.map(|schedule| schedule.describe()).unwrap_or_default(),
         zone: spec.timezone.to_string(),
         waiting: job.late.reason.clone(),
@@ -168,7 +185,7 @@ pub(super) async fn show<B: Backend>(
         errors: job.error_count,
         strip_width: bars.len().max(1) * BAR,
         bars,
-        rows: listed.map(|row| Run::new(row, now)).collect(),
+        rows: listed.map(|row| look.run(row)).collect(),
         has_more: rows.len() > ROWS && !is_long,
         next,
         at: Moment(wanted.or_else(|| rows.first().map(|row| row.due)).unwrap_or(now)),

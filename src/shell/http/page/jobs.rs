@@ -1,48 +1,87 @@
-//! The page with the list of jobs: search, filters, sorting, and actions for several jobs.
+//! The page with the list of jobs: their last runs, search, filters, sorting, and actions for
+//! several jobs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use askama::Template;
 use axum::response::Response;
+use futures_util::future::join_all;
 
-use super::formatting::{Moment, link, standing};
-use super::{Frame, Look, page};
+use super::formatting::{Moment, address, lasted, link, number};
+use super::{Frame, Look, aside, history, page};
+use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::JobStatus;
 use crate::shell::http::error::ApiError;
-use crate::shell::http::job_list::{Narrow, Wanted};
-use crate::shell::http::{Asked, Backend, cluster as calls};
+use crate::shell::http::job_list::{Condition, Narrow, Wanted};
+use crate::shell::http::query::{Params, invalid};
+use crate::shell::http::{Asked, Backend};
 use crate::state::State;
 
 /// Number of jobs that are loaded at a time.
-const PAGE: usize = 100;
+const PAGE: usize = 50;
+
+/// Number of runs in the row of a job.
+const MARKS: usize = 20;
+
+/// Maximum number of labels in the row of a job.
+const LABELS_MAX: usize = 4;
 
 /// Maximum number of suggested nodes. Others can be typed.
 const NODES_MAX: usize = 200;
 
-/// The columns by which the list can be sorted.
-const COLUMNS: [(&str, &str); 4] = [
+/// The parameters that links to another order, state or page keep.
+const KEPT: [&str; 9] =
+    ["q", "label", "owner", "node", "status", "disabled", "is", "_sort", "_order"];
+
+/// The columns: the field by which each one sorts, and its title.
+const COLUMNS: [(&str, &str); 6] = [
     ("name", "Job"),
+    ("status", "Status"),
+    ("last_error", "Last 20 runs"),
     ("next", "Next run"),
     ("schedule", "Schedule"),
-    ("last_error", "Last failure"),
+    ("owner", "Owner and labels"),
+];
+
+/// The values of the parameter `is`, with their titles.
+const STATES: [(&str, &str, Condition); 7] = [
+    ("", "All", |_, _| true),
+    ("failed", "Failed", |_, job| {
+        matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed)
+    }),
+    ("missed", "Missed", |_, job| job.misses_runs()),
+    ("running", "Running", |state, job| {
+        state.open_of(job).any(|row| row.outcome == Outcome::Running)
+    }),
+    ("paused", "Paused", |state, job| state.pauses().of(&job.spec).is_some()),
+    ("disabled", "Disabled", |_, job| job.spec.disabled),
+    ("new", "Never ran", |state, job| {
+        job.status == JobStatus::Untriggered && state.open_of(job).next().is_none()
+    }),
 ];
 
 #[derive(Template)]
 #[template(path = "jobs.html")]
-struct Jobs {
+struct Jobs<'a> {
     frame: Frame,
     list: Rows,
-    text: String,
-    label: String,
-    owner: String,
-    node: String,
-    nodes: Vec<String>,
-    status: String,
-    total: usize,
-    counts: Counts,
+    params: &'a Params,
+    nodes: Vec<&'a str>,
+    total: String,
+    is_filtered: bool,
+    states: Vec<Choice>,
     columns: Vec<Column>,
 }
 
-/// Further rows for a list that is already shown.
+impl Jobs<'_> {
+    fn param(&self, key: &str) -> &str {
+        self.params.value(key).unwrap_or_default()
+    }
+}
+
+/// One page of the list.
 #[derive(Template)]
 #[template(path = "rows.html")]
 struct Rows {
@@ -51,17 +90,18 @@ struct Rows {
 }
 
 struct Column {
+    field: &'static str,
     title: &'static str,
     link: String,
     order: &'static str,
-    /// Whether the column is hidden on narrow screens.
-    is_less: bool,
 }
 
-struct Counts {
-    all: usize,
-    failed: usize,
-    disabled: usize,
+/// A link to the jobs in one state.
+struct Choice {
+    title: &'static str,
+    link: String,
+    count: String,
+    is_chosen: bool,
 }
 
 struct Row {
@@ -71,111 +111,140 @@ struct Row {
     schedule: String,
     next: Option<Moment>,
     standing: &'static str,
-    last_error: Option<Moment>,
     owner: String,
-    labels: Vec<String>,
+    /// Each label with the URL of its jobs.
+    labels: Vec<(String, String)>,
+    /// The outcomes of the last runs, oldest first.
+    marks: Vec<&'static str>,
+    /// Id, scheduled time and duration of these runs. A link for each would double the page.
+    details: String,
+    /// The number of these runs by outcome.
+    summary: String,
 }
 
 impl Row {
-    fn new(state: &State, job: &Job) -> Self {
+    async fn new<B: Backend>(asked: &Asked<B>, look: &Look, job: &Job) -> Self {
         let spec = &job.spec;
-        let label = |(key, value): (&str, &str)| format!("{key}={value}");
+        let is_enough = |rows: &[Arc<Execution>]| history::runs(rows).len() > MARKS;
+        let rows = history::newest_until(asked, &spec.name, is_enough).await;
+        let runs = history::runs(&rows);
+        let (mut marks, mut details, mut counts) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for run in &runs[runs.len().saturating_sub(MARKS)..] {
+            let took = lasted(run, look.now).map(|took| took.to_string()).unwrap_or_default();
+            details.push(format!("{},{},{took}", run.id, run.due.as_secs()));
+            marks.push(run.outcome.as_str());
+            *counts.entry(run.outcome.as_str()).or_insert(0) += 1;
+        }
+        let counts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
+        let label = |(key, value): (&str, &str)| {
+            let label = format!("{key}={value}");
+            let link = address("jobs", &[("label", &label)]);
+            (label, link)
+        };
         let parents: Vec<&str> = spec.rules().parents.iter().map(|name| name.as_str()).collect();
         Self {
             name: spec.name.to_string(),
             link: link(&spec.name),
             displayname: spec.displayname.to_string(),
             schedule: match parents.is_empty() {
-                true => spec.schedule.clone(),
+                true => spec.schedule.trim().replace('\n', "; "),
                 false => format!("after {}", parents.join(", ")),
             },
             next: job.next.map(Moment),
-            standing: standing(state, job),
-            last_error: job.last_error.map(Moment),
+            standing: look.standing(job),
             owner: spec.owner.to_string(),
-            labels: spec.metadata.iter().map(label).collect(),
+            labels: spec.metadata.iter().take(LABELS_MAX).map(label).collect(),
+            marks,
+            details: details.join(";"),
+            summary: counts.join(", "),
         }
     }
 }
 
-/// Returns the URL of the page with these parameters.
-fn query(params: &[(&str, &str)]) -> String {
-    let pairs = params.iter().filter(|(_, value)| !value.is_empty());
-    let mut text = String::from("jobs");
-    for (place, (key, value)) in pairs.enumerate() {
-        text.push(if place == 0 { '?' } else { '&' });
-        text.push_str(&format!("{key}={}", crate::shell::url::escape(value)));
+/// Returns the URL of the list with some parameters changed.
+fn with(params: &Params, changed: &[(&str, &str)]) -> String {
+    let kept = KEPT.into_iter().filter(|key| changed.iter().all(|(other, _)| other != key));
+    let kept = kept.filter_map(|key| Some((key, params.value(key)?)));
+    let mut all: Vec<(&str, &str)> = kept.collect();
+    all.extend(changed);
+    address("jobs", &all)
+}
+
+fn column(params: &Params, (field, title): (&'static str, &'static str)) -> Column {
+    let is_down = params.value("_order").is_some_and(|order| order.eq_ignore_ascii_case("desc"));
+    let (order, turned) = match (params.value("_sort").unwrap_or("name") == field, is_down) {
+        (false, _) => ("none", if field == "last_error" { "DESC" } else { "ASC" }),
+        (true, false) => ("ascending", "DESC"),
+        (true, true) => ("descending", "ASC"),
+    };
+    Column { field, title, link: with(params, &[("_sort", field), ("_order", turned)]), order }
+}
+
+/// Reads the filters that only the web UI has.
+fn filters(params: &Params, look: &Look) -> Result<Narrow, ApiError> {
+    let text = |key: &str| params.value(key).unwrap_or_default().trim().to_owned();
+    let node = params.value("node").map(|name| {
+        let node = look.members.iter().find(|member| member.name.as_str() == name.trim());
+        node.map(|node| node.tags.clone())
+            .ok_or_else(|| invalid("node", name, "the name of a node"))
+    });
+    let condition = params.value("is").map(|name| {
+        let known = STATES.iter().find(|(known, ..)| *known == name);
+        let names = STATES.map(|(name, ..)| name)[1..].join(", ");
+        known.map(|(.., condition)| *condition).ok_or_else(|| invalid("is", name, &names))
+    });
+    Ok(Narrow {
+        text: text("q").to_lowercase(),
+        label: text("label"),
+        owner: text("owner"),
+        node: node.transpose()?,
+        condition: condition.transpose()?,
+    })
+}
+
+/// Returns the number of jobs in each of the states.
+fn counts(state: &State) -> [u64; STATES.len()] {
+    let mut counts = [0; STATES.len()];
+    for job in state.jobs() {
+        for (count, (.., holds)) in counts.iter_mut().zip(&STATES) {
+            *count += u64::from(holds(state, job));
+        }
     }
-    text
+    counts
 }
 
 pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let said = |key: &str| asked.params.value(key).unwrap_or_default().to_owned();
-    let (text, label, status) = (said("q"), said("label"), said("status"));
-    let (owner, node) = (said("owner"), said("node"));
-    let (sort, order) = (said("_sort"), said("_order"));
-    let start = asked.params.number("_start")?.unwrap_or(0);
-    let mut wanted = Wanted::read(&asked.params)?;
-    let members = calls::fetch_members(&asked, Asked::<B>::deadline()).await?;
-    let tags = match node.is_empty() {
-        true => None,
-        false => match members.iter().find(|member| member.name.as_str() == node) {
-            Some(member) => Some(member.tags.clone()),
-            None => return Err(ApiError::BadRequest(format!("node {node:?} does not exist"))),
-        },
-    };
-    wanted.narrow(Narrow { label: label.clone(), owner: owner.clone(), node: tags }, start, PAGE);
+    let params = &asked.params;
+    let start = params.number("_start")?.unwrap_or(0);
+    let mut wanted = Wanted::read(params)?;
     let look = Look::at(&asked).await?;
-    let state = &look.view.state;
-    let (jobs, total) = wanted.pick(state);
-    let rows: Vec<Row> = jobs.into_iter().map(|job| Row::new(state, job)).collect();
+    wanted.narrow(filters(params, &look)?, start, PAGE);
+    let (view, is_whole) = (Arc::clone(&look.view), !params.flag("rows"));
+    let (jobs, total, counts) = aside(move || {
+        let (jobs, total) = wanted.pick(&view.state);
+        let jobs: Vec<Arc<Job>> = jobs.into_iter().cloned().collect();
+        (jobs, total, is_whole.then(|| counts(&view.state)))
+    })
+    .await;
+    let rows = join_all(jobs.iter().map(|job| Row::new(&asked, &look, job))).await;
     let end = start + rows.len();
-    let with = |more: &[(&str, &str)]| {
-        let mut params = vec![
-            ("q", text.as_str()),
-            ("label", label.as_str()),
-            ("owner", owner.as_str()),
-            ("node", node.as_str()),
-            ("status", status.as_str()),
-        ];
-        params.extend(more);
-        query(&params)
-    };
-    let from = end.to_string();
-    let more =
-        (end < total).then(|| with(&[("_sort", &sort), ("_order", &order), ("_start", &from)]));
+    let more = (end < total).then(|| with(params, &[("_start", &end.to_string())]));
     let list = Rows { rows, more };
-    if asked.params.flag("rows") {
-        return page(&list);
-    }
-    let column = |(name, title)| {
-        let is_it = sort == name || (sort.is_empty() && name == "name");
-        let is_down = order.eq_ignore_ascii_case("desc");
-        let turned = if is_it && !is_down { "DESC" } else { "ASC" };
-        let order = match (is_it, is_down) {
-            (false, _) => "none",
-            (true, false) => "ascending",
-            (true, true) => "descending",
-        };
-        let is_less = matches!(name, "schedule" | "last_error");
-        Column { title, link: with(&[("_sort", name), ("_order", turned)]), order, is_less }
-    };
-    let counted = |is_it: fn(&Job) -> bool| state.jobs().filter(|job| is_it(job)).count();
+    let Some(counts) = counts else { return page(&list) };
+    let states = STATES.into_iter().zip(counts).map(|((name, title, _), count)| Choice {
+        title,
+        link: with(params, &[("is", name), ("status", ""), ("disabled", "")]),
+        count: number(count),
+        is_chosen: params.value("is").unwrap_or_default() == name,
+    });
     page(&Jobs {
-        frame: look.frame("jobs", "Jobs", "jobs".to_owned()),
-        counts: Counts {
-            all: state.job_count(),
-            failed: counted(|job| job.status == JobStatus::Failed),
-            disabled: counted(|job| job.spec.disabled),
-        },
-        columns: COLUMNS.into_iter().map(column).collect(),
+        frame: look.frame("jobs", "Jobs", with(params, &[])),
+        columns: COLUMNS.into_iter().map(|it| column(params, it)).collect(),
+        states: states.collect(),
+        nodes: look.members.iter().map(|member| member.name.as_str()).take(NODES_MAX).collect(),
+        total: number(total as u64),
+        is_filtered: total < look.view.state.job_count(),
         list,
-        total,
-        text,
-        label,
-        owner,
-        node,
-        nodes: members.into_iter().map(|member| member.name.to_string()).take(NODES_MAX).collect(),
-        status,
+        params,
     })
 }

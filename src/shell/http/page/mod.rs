@@ -11,16 +11,27 @@
 //! - Without a leader the web UI shows the state of this server, and says so.
 
 mod cluster;
+mod compression;
+mod definitions;
 mod dependencies;
 mod edit;
 mod formatting;
+mod frame;
+mod history;
 mod job;
+mod job_problem;
 mod jobs;
+mod load;
+mod local_time;
 mod login;
 mod logout;
+mod month;
+mod node;
 mod oidc_login;
 mod overview;
+mod period;
 mod run;
+mod scheduled;
 mod settings;
 mod static_files;
 mod timeline;
@@ -32,18 +43,24 @@ use askama::Template;
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{Request as Call, State};
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 
+use self::formatting::{Run, now};
+use self::frame::{Frame, Needs, Paused};
 use self::login::Login;
 use super::error::ApiError;
+use super::problems::{self, Problems};
 use super::{Api, Asked, Backend, cluster as calls, mismatch};
-use crate::history::query::{Order, Select, Sort};
-use crate::id::JobName;
+use crate::jobs::access::{Rank, Role};
 use crate::jobs::execution::Execution;
-use crate::node::request::{Consistency, NodeStatus, Reply, Request, View};
+use crate::jobs::job::Job;
+use crate::jobs::pause_scope::Scope;
+use crate::node::request::{Consistency, Member, MemberStatus, NodeStatus, Reply, Request, View};
+use crate::state::pauses::Pause;
+use crate::time::Wall;
 
 /// The Content-Security-Policy: only resources of this server, and no inline scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
@@ -57,6 +74,14 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Maximum length of an error that is shown, in bytes.
 const ERROR_LEN_MAX: usize = 64 << 10;
 
+/// Maximum number of pauses that have a banner.
+const BANNERS_MAX: usize = 3;
+
+/// Returns the role for the routes that only read, although their method is POST.
+pub(super) fn needs() -> [((&'static str, Method), Option<Rank>); 2] {
+    ["/editor/jobs", "/editor/convert"].map(|path| ((path, Method::POST), Some(Rank::Viewer)))
+}
+
 /// Returns the routes of all pages. `provider` is the display name of the OpenID Connect provider.
 pub(super) fn routes<B: Backend>(provider: Option<String>) -> Router<Api<B>> {
     Router::new()
@@ -68,6 +93,9 @@ pub(super) fn routes<B: Backend>(provider: Option<String>) -> Router<Api<B>> {
         .route("/jobs/{job}/runs/{execution}", get(run::show::<B>))
         .route("/new", get(edit::new::<B>))
         .route("/timeline", get(timeline::show::<B>))
+        .route("/month", get(month::show::<B>))
+        .route("/runs", get(period::show::<B>))
+        .route("/nodes/{node}", get(node::show::<B>))
         .route("/chains", get(dependencies::show::<B>))
         .route("/cluster", get(cluster::show::<B>))
         .route("/settings", get(settings::show::<B>))
@@ -81,6 +109,10 @@ pub(super) fn routes<B: Backend>(provider: Option<String>) -> Router<Api<B>> {
         .route("/ui", get(|| async { Redirect::temporary("./") }))
         .route("/ui/", get(|| async { Redirect::temporary("../") }))
         .layer(from_fn_with_state(provider, around))
+        .layer(from_fn(compression::around))
+        // Scripts call these, and expect errors as JSON.
+        .route("/editor/jobs", post(definitions::list::<B>))
+        .route("/editor/convert", post(definitions::convert::<B>))
 }
 
 /// Middleware for all pages: shows errors as HTML, and adds security headers.
@@ -127,54 +159,78 @@ fn base_of(path: &str) -> String {
     if depth == 0 { "./".to_owned() } else { "../".repeat(depth) }
 }
 
-/// The common parts of all pages.
-struct Frame {
-    base: String,
-    /// The path of the page, relative to the start page.
-    here: String,
-    title: String,
-    screen: &'static str,
-    version: &'static str,
-    server: String,
-    leader: Option<String>,
-    /// Name of the signed-in user, or empty.
-    who: String,
-    /// Messages that are shown on every page.
-    notices: Vec<String>,
-}
-
 /// The data on which a page is based.
 struct Look {
     view: Arc<View>,
     status: NodeStatus,
+    members: Vec<Member>,
+    problems: Problems,
     who: String,
+    role: Role,
+    now: Wall,
 }
 
 impl Look {
     /// Reads the state: linearizable if possible, else the state of this server.
     async fn at<B: Backend>(asked: &Asked<B>) -> Result<Self, ApiError> {
-        let status = calls::status(asked, Asked::<B>::deadline()).await?;
-        let who = asked.caller.name.clone();
-        if status.leader.is_some()
+        Self::with_problems(asked, 0).await
+    }
+
+    /// Reads the state, and lists up to `max` problems of jobs.
+    async fn with_problems<B: Backend>(asked: &Asked<B>, max: usize) -> Result<Self, ApiError> {
+        let mut status = calls::status(asked, Asked::<B>::deadline()).await?;
+        let members = calls::fetch_members(asked, Asked::<B>::deadline()).await?;
+        let view = if status.leader.is_some()
             && let Ok(view) = asked.view(Asked::<B>::deadline()).await
         {
-            return Ok(Self { view, status, who });
+            view
+        } else {
+            let request = Request::Read(Consistency::Stale);
+            let reply = asked.ask(Asked::<B>::deadline(), request).await?;
+            let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
+            // The leader that the status names does not answer.
+            status.leader = None;
+            Arc::from(view)
+        };
+        let problems = problems::list(asked, &status, &members, Some(&view.state), max);
+        let (who, role) = (asked.caller.name.clone(), Role::clone(&asked.caller.role));
+        Ok(Self { view, status, members, problems, who, role, now: now() })
+    }
+
+    /// Returns an execution as pages show it.
+    fn run(&self, row: &Execution) -> Run {
+        let node = row.node.as_ref().filter(|_| row.outcome.is_open());
+        let member = node.and_then(|node| self.members.iter().find(|it| it.id == node.id));
+        let is_silent = member.is_some_and(|member| member.status == MemberStatus::Failed);
+        Run { is_silent, ..Run::new(row, self.now) }
+    }
+
+    /// Returns the status of a job in a word or two.
+    fn standing(&self, job: &Job) -> &'static str {
+        match self.view.state.open_of(job).any(|row| self.run(row).is_silent) {
+            true => "node down",
+            false => formatting::standing(&self.view.state, job),
         }
-        let request = Request::Read(Consistency::Stale);
-        let reply = asked.ask(Asked::<B>::deadline(), request).await?;
-        let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
-        // The leader that the status names does not answer.
-        Ok(Self { view: Arc::from(view), status: NodeStatus { leader: None, ..status }, who })
+    }
+
+    /// Returns the pauses in force, without those of jobs that the user cannot see.
+    fn pauses(&self) -> impl Iterator<Item = &Pause> {
+        self.view.state.pauses().open().filter(|pause| match &pause.scope {
+            Scope::Cluster | Scope::Label(_) => true,
+            Scope::Job(job) => self.view.state.job(job).is_some(),
+        })
     }
 
     fn frame(&self, screen: &'static str, title: &str, here: String) -> Frame {
-        let (status, state) = (&self.status, &self.view.state);
+        let status = &self.status;
+        // A job that is paused without an end has a banner on its own page only.
+        let mut pauses =
+            self.pauses().filter(|it| it.until.is_some() || !matches!(it.scope, Scope::Job(_)));
         let mut notices = Vec::new();
         if status.leader.is_none() {
             let missing = status.waiting_for.clone().unwrap_or_else(|| "no leader".to_owned());
             notices.push(format!("No job starts, and this page may be out of date: {missing}"));
         }
-        notices.extend(state.pauses().of_cluster().map(|pause| pause.explain()));
         notices.extend(status.disk_full.as_ref().map(|why| format!("The disk is full: {why}")));
         notices.extend(status.divided.clone());
         notices.extend(status.in_doubt.clone());
@@ -188,6 +244,10 @@ impl Look {
             leader: status.leader.as_ref().map(ToString::to_string),
             who: self.who.clone(),
             notices,
+            pauses: pauses.by_ref().take(BANNERS_MAX).map(Paused::new).collect(),
+            more_pauses: pauses.count(),
+            problems: self.problems.count,
+            needs: Needs::of(&self.role),
         }
     }
 }
@@ -200,15 +260,7 @@ fn page(template: &impl Template) -> Result<Response, ApiError> {
     Ok((StatusCode::OK, Html(text)).into_response())
 }
 
-/// Returns the newest executions of a job from this server, without their output.
-async fn newest<B: Backend>(asked: &Asked<B>, job: &JobName, limit: u64) -> Vec<Arc<Execution>> {
-    let (sort, order) = (Sort::Id, Order::Descending);
-    let select = Select::Part { sort, order, skip: 0, limit, output_len_max: 0 };
-    let (job, consistency) = (job.clone(), Consistency::Stale);
-    let request = Request::Executions { job, select, consistency };
-    match asked.ask(Asked::<B>::deadline(), request).await {
-        Ok(Reply::Executions(page)) => page.rows,
-        // Missing data is shown as missing, not as an error.
-        Ok(_) | Err(_) => Vec::new(),
-    }
+/// Does work that grows with the number of jobs on another thread, so that no other call waits.
+async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    tokio::task::spawn_blocking(work).await.expect("pages only read")
 }

@@ -1,12 +1,14 @@
-//! The page of an execution: its live output, and the other attempts and nodes of the same run.
+//! The page of an execution: its output, its duration against the usual one, and the other attempts
+//! and nodes of the same run.
 
 use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 
-use super::formatting::{Moment, Run, link, now};
-use super::{Frame, Look, newest, page};
+use super::formatting::{Duration, Moment, Run, link};
+use super::history::{self, Usual};
+use super::{Frame, Look, page};
 use crate::history::query::Select;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::exit_status;
@@ -17,16 +19,51 @@ use crate::shell::http::{Asked, Backend, mismatch};
 /// Number of executions of the job that are searched for others of the same run.
 const LOOK_MAX: u64 = 1_000;
 
+/// Number of bytes at the end of the output that are in the page. A script loads all of it.
+const INLINE_LEN_MAX: usize = 12_000;
+
+/// Maximum number of attempts that are listed.
+const ATTEMPTS_MAX: usize = 100;
+
 #[derive(Template)]
 #[template(path = "run.html")]
 struct Shown {
     frame: Frame,
     run: Run,
-    started: Option<Moment>,
     ended: Option<Moment>,
     output: String,
     is_cut: bool,
+    is_shortened: bool,
     others: Vec<Run>,
+    before: Option<Run>,
+    after: Option<Run>,
+    gauge: Option<Gauge>,
+    /// The executor settings that only this run had.
+    settings: Vec<(String, String)>,
+}
+
+/// A duration against the usual range. Positions are percentages of the width.
+struct Gauge {
+    usual: Usual,
+    low: u128,
+    width: u128,
+    own: u128,
+}
+
+impl Gauge {
+    fn new((usual, own): (Usual, Duration)) -> Self {
+        let whole = Duration(usual.high.0.max(own.0).mul_f64(1.15));
+        let (low, high) = (usual.low.percent_of(whole), usual.high.percent_of(whole));
+        Self { usual, low, width: (high - low).max(1), own: own.percent_of(whole) }
+    }
+}
+
+/// Returns output for readers without scripts: no escape codes, and the last state of each
+/// line that was rewritten.
+fn plain(output: &str) -> String {
+    let text = anstream::adapter::strip_str(output).to_string();
+    let lines = text.split('\n').map(|line| line.rsplit('\r').find(|state| !state.is_empty()));
+    lines.map(Option::unwrap_or_default).collect::<Vec<_>>().join("\n")
 }
 
 pub(super) async fn show<B: Backend>(
@@ -48,25 +85,32 @@ pub(super) async fn show<B: Backend>(
             page.rows.first().cloned().ok_or_else(missing)?
         }
     };
-    let now = now();
-    let all = newest(&asked, &name, LOOK_MAX).await;
-    let mut others: Vec<Run> = all
-        .iter()
-        .filter(|other| other.group == row.group)
-        .map(|other| Run::new(other, now))
-        .collect();
-    others.reverse();
+    let output = exit_status::strip(&row.output, row.exit_code);
+    if asked.params.flag("output") {
+        return Ok(output.to_owned().into_response());
+    }
+    let output = plain(output);
+    let start = output.ceil_char_boundary(output.len().saturating_sub(INLINE_LEN_MAX));
+    let all = history::newest(&asked, &name, LOOK_MAX).await;
+    let others = all.iter().rev().filter(|other| other.group == row.group).take(ATTEMPTS_MAX);
+    let (runs, run) = (history::runs(&all), look.run(&row));
+    let usual = Usual::of(all.iter().filter(|other| other.id != id));
+    let settings = row.course.with.iter().flat_map(|with| with.iter());
     page(&Shown {
         frame: look.frame(
             "jobs",
             &format!("{name}, run {id}"),
             format!("{}/runs/{id}", link(&name)),
         ),
-        run: Run::new(&row, now),
-        started: row.started_at.map(Moment),
+        gauge: usual.zip(run.lasted).map(Gauge::new),
+        run,
         ended: row.finished_at.map(Moment),
-        output: exit_status::strip(&row.output, row.exit_code).to_owned(),
+        output: output[start..].to_owned(),
         is_cut: row.output_truncated,
-        others,
+        is_shortened: start > 0,
+        others: others.map(|other| look.run(other)).collect(),
+        before: runs.iter().rfind(|it| it.group < row.group).map(|it| look.run(it)),
+        after: runs.iter().find(|it| it.group > row.group).map(|it| look.run(it)),
+        settings: settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
     })
 }

@@ -5,9 +5,9 @@ use askama::Template;
 use axum::response::Response;
 
 use super::formatting::{Moment, now};
+use super::frame::Paused;
 use super::{Frame, Look, page};
 use crate::jobs::access::Rank;
-use crate::jobs::pause_scope::Scope;
 use crate::jobs::view::MisfireView;
 use crate::shell::http::error::ApiError;
 use crate::shell::http::notifications::NotifyView;
@@ -17,6 +17,9 @@ use crate::shell::http::{Asked, Backend};
 use crate::shell::notify::CHANNELS;
 use crate::shell::url::escape;
 
+/// Maximum number of pauses that are listed.
+const PAUSES_MAX: usize = 100;
+
 #[derive(Template)]
 #[template(path = "settings.html")]
 struct Settings {
@@ -24,7 +27,9 @@ struct Settings {
     timezone: String,
     misfire: &'static str,
     grace: String,
-    pauses: Vec<Pause>,
+    pauses: Vec<Paused>,
+    /// Number of pauses that are not listed.
+    left_out: usize,
     limits: Vec<Limit>,
     calendars: Vec<Calendar>,
     /// Whether tokens and roles are shown.
@@ -36,7 +41,8 @@ struct Settings {
     roles: Vec<Role>,
     secrets: Vec<Secret>,
     rules: Vec<Rule>,
-    channels: Vec<&'static str>,
+    /// Each channel with the name of its required setting.
+    channels: Vec<(&'static str, &'static str)>,
 }
 
 struct Token {
@@ -72,13 +78,6 @@ struct Role {
     is_own: bool,
 }
 
-struct Pause {
-    of: String,
-    query: String,
-    since: Moment,
-    reason: String,
-}
-
 struct Limit {
     label: String,
     path: String,
@@ -100,16 +99,6 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let misfire = MisfireView::from(state.misfire());
-    let pauses = state.pauses().open().map(|pause| {
-        let (of, query) = match &pause.scope {
-            Scope::Cluster => ("All jobs".to_owned(), String::new()),
-            Scope::Label(label) => {
-                (format!("Jobs with the label {label}"), format!("?label={}", escape(label)))
-            }
-            Scope::Job(job) => (format!("Job {job}"), format!("?job={}", escape(job.as_str()))),
-        };
-        Pause { of, query, since: Moment(pause.from), reason: pause.reason.clone() }
-    });
     let limits = state.limits().iter().map(|(label, max, running)| {
         let (label, path) = (label.to_owned(), escape(label));
         Limit { label, path, max, running }
@@ -151,7 +140,8 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
         timezone: timezone.to_owned(),
         misfire: misfire.misfire.unwrap_or("all"),
         grace: misfire.misfire_grace.unwrap_or_default(),
-        pauses: pauses.collect(),
+        pauses: look.pauses().take(PAUSES_MAX).map(Paused::new).collect(),
+        left_out: look.pauses().skip(PAUSES_MAX).count(),
         limits: limits.collect(),
         calendars: calendars.collect(),
         is_admin: asked.caller.role.rank == Rank::Admin && !asked.caller.role.is_narrow(),
@@ -160,7 +150,7 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
         tokens: tokens.collect(),
         secrets: secrets.collect(),
         rules: rules.collect(),
-        channels: CHANNELS.iter().map(|channel| channel.name).collect(),
+        channels: CHANNELS.iter().map(|channel| (channel.name, channel.main)).collect(),
         roles: common.chain(own).collect(),
         frame: look.frame("settings", "Settings", "settings".to_owned()),
     })

@@ -1,145 +1,171 @@
-//! The page with a timeline of the last and the next 24 hours: overlapping runs, and hours with
-//! many scheduled runs.
+//! The page with a timeline of one day, or of the last and the next 24 hours: the number of runs in
+//! each hour, and a lane for each job.
 
 use std::collections::BTreeMap;
-use std::time::Duration as Span;
+use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
+use axum::http::HeaderMap;
 use axum::response::Response;
+use chrono::{Days, NaiveDate};
 
-use super::formatting::{Moment, Run, link, now};
-use super::{Frame, Look, newest, page};
-use crate::dispatch::forecast::forecast;
-use crate::id::JobName;
+use super::formatting::{Pager, link};
+use super::load::Load;
+use super::local_time::{self, HOUR, Zone};
+use super::{Frame, Look, history, page, scheduled};
+use crate::dispatch::timing::Schedules;
+use crate::jobs::execution::Execution;
+use crate::jobs::job::Job;
 use crate::shell::http::error::ApiError;
+use crate::shell::http::job_list::mentions;
 use crate::shell::http::{Asked, Backend};
-use crate::time::Wall;
+use crate::state::State;
+use crate::time::{TICK, Wall};
 
-/// The length of the timeline before and after now.
-const DAY: Span = Span::from_secs(86_400);
+/// Number of lanes on a page.
+const LANES: usize = 60;
 
-/// Width of an hour, in pixels.
-const HOUR: i64 = 40;
-
-/// Height of a lane, in pixels.
-const LANE: usize = 24;
-
-/// Maximum number of lanes, each for one of the jobs that are scheduled next.
-const LANES_MAX: usize = 40;
-
-/// Maximum number of scheduled times that are counted.
-const DUE_MAX: usize = 20_000;
-
-/// Maximum number of past runs that are shown for a job.
-const RUNS_MAX: u64 = 100;
-
-/// Height of the bar for the busiest hour, in pixels.
-const PEAK: usize = 60;
-
-/// Number of hours, from the current one to the last one of the next 24 hours.
-const HOURS: usize = 25;
+/// Number of slots in a lane. Runs in the same slot share a mark, which keeps the page small.
+const SLOTS: u32 = 288;
 
 #[derive(Template)]
 #[template(path = "timeline.html")]
 struct Timeline {
     frame: Frame,
-    /// The start of each hour.
-    ticks: Vec<(i64, Moment)>,
-    hours: Vec<Hour>,
-    /// The start of the busiest hour.
-    busiest: Option<Moment>,
+    zone: Zone,
+    /// The day that is shown, or empty for the 48 hours around now.
+    day: String,
+    heading: String,
+    before: NaiveDate,
+    after: NaiveDate,
+    text: String,
+    load: Load,
     lanes: Vec<Lane>,
-    width: i64,
-    height: usize,
-    now: i64,
-    jobs: usize,
-    peak: usize,
-}
-
-/// The number of scheduled runs in one hour.
-struct Hour {
-    x: i64,
-    height: usize,
-    count: usize,
-    at: Moment,
+    /// The position of the present as a percentage of the width, if it is in sight.
+    now: Option<f64>,
+    pager: Pager,
 }
 
 struct Lane {
     job: String,
     link: String,
-    y: usize,
-    marks: Vec<Mark>,
+    /// An SVG path for each outcome.
+    paths: BTreeMap<&'static str, String>,
 }
 
-/// A past run, or the scheduled time of a future one.
-struct Mark {
-    x: i64,
-    width: i64,
-    link: String,
-    outcome: &'static str,
-    text: String,
+/// The period of the timeline.
+#[derive(Clone, Copy)]
+struct Axis {
+    from: Wall,
+    to: Wall,
+    now: Wall,
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+impl Axis {
+    fn slot_len(self) -> Duration {
+        self.to.saturating_since(self.from) / SLOTS
+    }
+
+    fn slot(self, at: Wall) -> u32 {
+        let slot = at.saturating_since(self.from).as_micros() / self.slot_len().as_micros();
+        u32::try_from(slot).unwrap_or(SLOTS).min(SLOTS - 1)
+    }
+
+    /// Returns whether a job can have runs in the period.
+    fn concerns(self, state: &State, job: &Job) -> bool {
+        let last = job.last_success.max(job.last_error).max(Some(job.totals.missed_at));
+        job.next.is_some_and(|next| next < self.to)
+            || last >= Some(self.from)
+            || state.pauses().of(&job.spec).is_some()
+            || state.open_of(job).next().is_some()
+    }
+
+    fn lane(self, state: &State, job: &Job, mut rows: Vec<Arc<Execution>>) -> Lane {
+        let mut slots = [""; SLOTS as usize];
+        let mut parsed = Schedules::default();
+        let mut from = scheduled::earliest(state, job, self.now).map(|at| at.max(self.from));
+        while let Some(at) = from.and_then(|from| parsed.next_after(state, job, from - TICK))
+            && at < self.to
+        {
+            slots[self.slot(at) as usize] = "scheduled";
+            from = Some((self.from + self.slot_len() * (self.slot(at) + 1)).max(at + TICK));
+        }
+        rows.sort_by_key(|row| history::weight(row.outcome));
+        for row in rows {
+            let (start, end) = match row.started_at {
+                Some(start) => (start, row.finished_at.unwrap_or(self.now).max(start)),
+                None => (row.due, row.span.map_or(row.due, |span| span.last.max(row.due))),
+            };
+            if start < self.to && end >= self.from {
+                slots[self.slot(start) as usize..=self.slot(end) as usize]
+                    .fill(row.outcome.as_str());
+            }
+        }
+        Lane { job: job.spec.name.to_string(), link: link(&job.spec.name), paths: paths(&slots) }
+    }
+}
+
+/// Returns an SVG path for each outcome, with one line for each series of its slots.
+fn paths(slots: &[&'static str]) -> BTreeMap<&'static str, String> {
+    let (mut paths, mut x) = (BTreeMap::new(), 0);
+    for series in slots.chunk_by(|a, b| a == b) {
+        let (path, end) = paths.entry(series[0]).or_insert((String::new(), 0));
+        path.push_str(&format!("m{} 0h{}", x - *end, series.len()));
+        x += series.len();
+        *end = x;
+    }
+    paths.remove("");
+    paths.into_iter().map(|(outcome, (path, _))| (outcome, path)).collect()
+}
+
+pub(super) async fn show<B: Backend>(
+    headers: HeaderMap,
+    asked: Asked<B>,
+) -> Result<Response, ApiError> {
+    let (zone, day) = (Zone::of(&headers), local_time::day(&asked.params)?);
     let look = Look::at(&asked).await?;
-    let (state, now) = (&look.view.state, now());
-    let begin = Wall::from_micros(now.as_micros() - 86_400_000_000);
-    let place = |at: Wall| (at.as_micros() - begin.as_micros()) * HOUR / 3_600_000_000;
-    let (due, _) = forecast(state, now, now + DAY, DUE_MAX);
-    let hour_of = |at: Wall| at.as_micros().div_euclid(3_600_000_000);
-    let moment = |hour: i64| Moment(Wall::from_micros(hour * 3_600_000_000));
-    let mut counts = [0_usize; HOURS];
-    let mut lanes: BTreeMap<&JobName, Vec<Wall>> = BTreeMap::new();
-    for due in &due {
-        let hour = usize::try_from(hour_of(due.at) - hour_of(now)).unwrap_or(HOURS);
-        if let Some(count) = counts.get_mut(hour) {
-            *count += 1;
-        }
-        if lanes.len() < LANES_MAX || lanes.contains_key(&due.job) {
-            lanes.entry(&due.job).or_default().push(due.at);
-        }
+    let (state, now) = (&look.view.state, look.now);
+    let (from, to) = match day {
+        Some(day) => (zone.start_of(day), zone.start_of(day + Days::new(1))),
+        None => (zone.hour_of(now) - 23 * HOUR, zone.hour_of(now) + 25 * HOUR),
+    };
+    // A time zone can skip a whole day.
+    let axis = Axis { from, to: to.max(from + HOUR), now };
+    let hours = (0_u32..).map(|hour| from + hour * HOUR).take_while(|at| *at < axis.to);
+    let bounds: Vec<Wall> = hours.chain([axis.to]).collect();
+
+    let text = asked.params.value("q").unwrap_or_default().trim().to_owned();
+    let lower = text.to_lowercase();
+    let is_wanted = |job: &Job| mentions(&job.spec, &lower) || job.spec.has_label(&text);
+    let mut jobs: Vec<&Arc<Job>> =
+        state.jobs().filter(|job| is_wanted(job) && axis.concerns(state, job)).collect();
+    // Jobs with failed or missed runs come first.
+    jobs.sort_by_cached_key(|job| job.last_error.max(Some(job.totals.missed_at)) < Some(from));
+    let pager = Pager::new("timeline", &asked.params, &["day", "q"], LANES, jobs.len())?;
+    let mut lanes = Vec::new();
+    for job in &jobs[pager.range.clone()] {
+        let is_enough = |rows: &[Arc<Execution>]| rows.last().is_some_and(|row| row.due < from);
+        let rows = history::newest_until(&asked, &job.spec.name, is_enough).await;
+        lanes.push(axis.lane(state, job, rows));
     }
-    let peak = counts.iter().copied().max().unwrap_or(0);
-    let hours = (hour_of(now)..).map(moment).zip(counts).map(|(at, count)| {
-        let height = count * PEAK / peak.max(1);
-        Hour { x: place(at.0), height, count, at }
-    });
-    let hours: Vec<Hour> = hours.collect();
-    let ticks = (hour_of(begin) + 1..=hour_of(now + DAY)).map(moment);
-    let mut shown = Vec::new();
-    for (lane, (job, due)) in lanes.into_iter().enumerate() {
-        let rows = newest(&asked, job, RUNS_MAX).await;
-        let recent = rows.iter().filter(|row| row.claimed_at > begin);
-        let mut marks: Vec<Mark> = recent
-            .map(|row| {
-                let from = row.started_at.unwrap_or(row.claimed_at);
-                let to = row.finished_at.unwrap_or(now);
-                let run = Run::new(row, now);
-                let text = format!("{}, {}", run.due, run.outcome);
-                let width = (place(to) - place(from)).max(3);
-                Mark { x: place(from), width, link: run.link, outcome: run.outcome, text }
-            })
-            .collect();
-        marks.extend(due.into_iter().map(|at| Mark {
-            x: place(at),
-            width: 3,
-            link: link(job),
-            outcome: "due",
-            text: Moment(at).to_string(),
-        }));
-        let (job, link) = (job.to_string(), link(job));
-        shown.push(Lane { job, link, y: lane * LANE, marks });
-    }
+    let load = Load::of(&asked, &look, &bounds).await;
+    let middle = day.unwrap_or_else(|| zone.local(now).date_naive());
+    let part = now.saturating_since(from).div_duration_f64(axis.to.saturating_since(from));
     page(&Timeline {
         frame: look.frame("timeline", "Timeline", "timeline".to_owned()),
-        ticks: ticks.map(|at| (place(at.0), at)).collect(),
-        busiest: hours.iter().find(|hour| hour.count == peak && peak > 0).map(|hour| hour.at),
-        hours,
-        height: shown.len().max(1) * LANE,
-        lanes: shown,
-        width: 48 * HOUR,
-        now: place(now),
-        jobs: state.job_count(),
-        peak,
+        heading: match day {
+            Some(day) => day.format("%A, %-d %B %Y").to_string(),
+            None => "The last and the next 24 hours".to_owned(),
+        },
+        day: day.map(|day| day.to_string()).unwrap_or_default(),
+        before: middle - Days::new(1),
+        after: middle + Days::new(1),
+        now: (from..to).contains(&now).then_some((part * 1_000.0).round() / 10.0),
+        zone,
+        text,
+        load,
+        lanes,
+        pager,
     })
 }

@@ -49,7 +49,11 @@ impl FakeNode {
     }
 
     pub(super) fn executions(&self, job: JobName, select: Select) -> Reply {
-        if let Select::Deeds { .. } | Select::Ended { .. } = select {
+        if let Select::Deeds { .. }
+        | Select::Ended { .. }
+        | Select::During { .. }
+        | Select::OnNode { .. } = select
+        {
             let page = self.history.page(&Query { job, open: Vec::new(), select }).unwrap();
             return Reply::Executions(Box::new(page));
         }

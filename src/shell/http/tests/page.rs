@@ -15,7 +15,7 @@ async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
     let id = bench.ran("a", Outcome::Failed, HOSTILE).await;
     let run = format!("/jobs/a/runs/{id}");
     for (path, shown) in [
-        ("/", "Problems in the last 24 hours"),
+        ("/", "Next runs"),
         ("/jobs", "2 of 2 jobs"),
         ("/jobs?q=a&rows", "Select a"),
         ("/jobs?owner=ONERROR&node=alpha", "1 of 2 jobs"),
@@ -27,6 +27,13 @@ async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
         (run.as_str(), "failed"),
         ("/new", "New job"),
         ("/timeline", "The last and the next 24 hours"),
+        ("/timeline?day=2023-11-14", "<path class=\"failed\""),
+        ("/month?day=2099-02-10", "February 2099"),
+        ("/runs?from=2023-11-14T22:00:00Z", "1 execution<"),
+        ("/runs?from=2099-01-01T02:00:00Z", "1 run of 1 job<"),
+        ("/runs?from=2099-01-01T01:00:00Z", "0 runs of 0 jobs"),
+        ("/jobs?q=ONERROR&is=failed", "1 of 2 jobs"),
+        ("/nodes/alpha", "2 jobs can run only here"),
         ("/chains", "after failure"),
         ("/cluster", "alpha"),
         ("/settings", "Nothing is paused"),
@@ -82,4 +89,30 @@ async fn what_is_not_there_is_said_as_a_page_and_without_a_leader_there_is_still
     let answer = bench.get("/jobs/a").await;
     assert_eq!(answer.status, StatusCode::OK);
     assert!(answer.text.contains("may be out of date: 3 servers, know 1"), "{}", answer.text);
+}
+
+#[tokio::test]
+async fn wrong_parameters_are_named() {
+    let bench = Bench::start().await;
+    for (path, text) in [
+        ("/timeline?day=2026-02-30", "a date such as"),
+        ("/month?day=%2B262142-12-31", "from 1970 to 9998"),
+        ("/runs?from=2026-01-02T00:00:00Z&to=2026-01-01T00:00:00Z", "has to be after"),
+        ("/runs?from=2026-01-01T00:00:00Z&to=2027-01-01T00:00:00Z", "at most 31 days"),
+        ("/jobs?is=broken", "failed, missed"),
+    ] {
+        let answer = bench.get(path).await;
+        assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{path}");
+        assert!(answer.text.contains(text), "{path}: {}", answer.text);
+    }
+}
+
+#[tokio::test]
+async fn pages_are_compressed_unless_another_site_asks_for_them() {
+    let bench = Bench::start().await;
+    for (site, is_compressed) in [("same-origin", true), ("cross-site", false)] {
+        let request = bench.request(Method::GET, "/jobs").header("accept-encoding", "br, gzip");
+        let answer = bench.send(request.header("sec-fetch-site", site)).await;
+        assert_eq!(answer.text.starts_with('\x1f'), is_compressed, "{site}");
+    }
 }

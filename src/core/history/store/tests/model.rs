@@ -10,10 +10,10 @@ use proptest::prelude::*;
 use super::{Execution, Limits, all, empty, id, job, row};
 use crate::history::audit_entry::{Act, Author, Deed};
 use crate::history::change::Change;
-use crate::history::query::{Order, Page, Query, Select, Sort, Subject};
+use crate::history::query::{Order, Page, Period, Query, Select, Sort, Subject};
 use crate::history::store::tables::weight;
 use crate::history::store::{DROPS_MAX, PAGE_ROWS_MAX, ROW_OVERHEAD};
-use crate::id::{ExecutionId, JobName, LogIndex};
+use crate::id::{ExecutionId, JobName, LogIndex, NodeId};
 use crate::jobs::execution::Outcome;
 use crate::time::Wall;
 
@@ -56,6 +56,25 @@ impl Model {
         (aged || bytes > limits.bytes).then(|| (first.job.clone(), first.id))
     }
 
+    /// Returns the executions of all jobs by their end, without output.
+    fn by_end(&self) -> Vec<Arc<Execution>> {
+        let bare = |row: &Arc<Execution>| Execution { output: "".into(), ..Execution::clone(row) };
+        let mut rows: Vec<_> = self.rows.values().map(bare).map(Arc::new).collect();
+        rows.sort_by_key(|row| row.finished_at);
+        rows
+    }
+
+    fn during(&self, Period { from, to, has_later_ends }: Period, limit: u64) -> Page {
+        let mut rows = self.by_end();
+        rows.retain(|row| {
+            let (start, end) = (row.started_at.unwrap_or(row.due), row.finished_at.unwrap());
+            end >= from && (end < to || (has_later_ends && start < to))
+        });
+        let total = rows.len() as u64;
+        rows.truncate(limit as usize);
+        Page { rows, total, ..Page::default() }
+    }
+
     fn page(&self, query: &Query) -> Page {
         let mut rows: BTreeMap<ExecutionId, Arc<Execution>> =
             query.open.iter().map(|row| (row.id, Arc::clone(row))).collect();
@@ -77,6 +96,12 @@ impl Model {
                 let behind = |row: &&Arc<Execution>| (row.job.clone(), Some(row.id)) > first;
                 let rows = self.rows.values().filter(behind).cloned().collect();
                 return Page { rows, ..Page::default() };
+            }
+            Select::During { period, limit } => return self.during(period, limit),
+            Select::OnNode { node, limit } => {
+                let rows = self.by_end().into_iter().rev();
+                let rows = rows.filter(|row| row.node.as_ref().is_some_and(|it| it.id == node));
+                return Page { rows: rows.take(limit as usize).collect(), ..Page::default() };
             }
             Select::One(id) => rows.remove(&id).into_iter().collect(),
             Select::Part { sort, order, skip, limit, output_len_max } => {
@@ -126,6 +151,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
         let mut row = row(NAMES[name], claim * 4 + name as u64, &output);
         row.started_at = started.then_some(row.claimed_at);
         row.finished_at = Some(Wall::from_micros(-i64::from(lag) * 100_000));
+        row.due = Wall::from_micros(-i64::from(lag) * 150_000);
         row.attempt = attempt;
         Change::Put(Arc::new(row))
     });
@@ -153,7 +179,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
 fn place(change: Change, at: usize) -> Change {
     match change {
         Change::Put(mut row) => {
-            let since = Duration::from_millis(at as u64);
+            let since = Duration::from_micros(at as u64 * 1_001);
             let end = &mut Arc::make_mut(&mut row).finished_at;
             *end = end.map(|end| end + since);
             Change::Put(row)
@@ -196,8 +222,17 @@ fn query() -> impl Strategy<Value = Query> {
         let after = (claim > 20).then(|| id(claim));
         Select::Ended { after }
     });
+    let during = (0_i64..260, 0_u64..15_000, any::<bool>(), 0_u64..30);
+    let during = during.prop_map(|(start, len, has_later_ends, limit)| {
+        let from = Wall::from_micros(-start * 100_000);
+        let period = Period { from, to: from + Duration::from_millis(len), has_later_ends };
+        Select::During { period, limit }
+    });
+    let on_node = (6_u8..8, 0_u64..30)
+        .prop_map(|(node, limit)| Select::OnNode { node: NodeId(node.into()), limit });
+    let ended = prop_oneof![ended, during, on_node];
     let open = vec(0_u64..160, 0..6);
-    (0..NAMES.len(), open, prop_oneof![3 => part, 1 => one, 1 => deeds, 1 => ended]).prop_map(
+    (0..NAMES.len(), open, prop_oneof![3 => part, 1 => one, 1 => deeds, 3 => ended]).prop_map(
         |(name, open, select)| {
             let mut open: Vec<u64> = open;
             open.sort_unstable();

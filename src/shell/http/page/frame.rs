@@ -1,0 +1,88 @@
+//! The parts that all pages have: navigation, the number of problems, banners, and the permissions
+//! of the user.
+
+use super::formatting::{Moment, address};
+use crate::jobs::access::{Rank, Role};
+use crate::jobs::pause_scope::Scope;
+use crate::state::pauses::Pause;
+
+/// The common parts of all pages.
+pub(super) struct Frame {
+    pub(super) base: String,
+    /// The path of the page, relative to the start page.
+    pub(super) here: String,
+    pub(super) title: String,
+    pub(super) screen: &'static str,
+    pub(super) version: &'static str,
+    pub(super) server: String,
+    pub(super) leader: Option<String>,
+    /// Name of the signed-in user, or empty.
+    pub(super) who: String,
+    /// Messages that are shown on every page.
+    pub(super) notices: Vec<String>,
+    /// The pauses that have a banner, and the number of the others.
+    pub(super) pauses: Vec<Paused>,
+    pub(super) more_pauses: usize,
+    pub(super) problems: usize,
+    pub(super) needs: Needs,
+}
+
+/// The HTML attributes of a button that needs a role. They are empty if the user has the role.
+/// Otherwise they disable the button and give the reason.
+pub(super) struct Needs {
+    pub(super) operator: String,
+    pub(super) operator_of_all: String,
+    pub(super) editor: String,
+    pub(super) admin: String,
+}
+
+impl Needs {
+    pub(super) fn of(role: &Role) -> Self {
+        let needs = |rank: Rank, is_for_all: bool| {
+            let reason = if role.rank < rank {
+                format!("Needs the role {}; yours is {}", rank.as_str(), role.rank.as_str())
+            } else if is_for_all && role.is_narrow() {
+                "Needs a role for all jobs; yours covers only some".to_owned()
+            } else {
+                return String::new();
+            };
+            format!(r#" aria-disabled="true" title="{reason}""#)
+        };
+        Self {
+            operator: needs(Rank::Operator, false),
+            operator_of_all: needs(Rank::Operator, true),
+            editor: needs(Rank::Editor, false),
+            admin: needs(Rank::Admin, true),
+        }
+    }
+}
+
+/// A pause that is in force.
+pub(super) struct Paused {
+    /// The paused jobs, with the verb: "All jobs are".
+    pub(super) subject: String,
+    /// The URL of the call that ends the pause.
+    pub(super) resume: String,
+    pub(super) is_of_job: bool,
+    pub(super) since: Moment,
+    pub(super) until: Option<Moment>,
+    pub(super) reason: String,
+}
+
+impl Paused {
+    pub(super) fn new(pause: &Pause) -> Self {
+        let (subject, param) = match &pause.scope {
+            Scope::Cluster => ("All jobs are".to_owned(), ("", "")),
+            Scope::Label(it) => (format!("Jobs with the label {it} are"), ("label", it.as_str())),
+            Scope::Job(job) => (format!("Job {job} is"), ("job", job.as_str())),
+        };
+        Self {
+            subject,
+            resume: address("v1/unpause", &[param]),
+            is_of_job: matches!(pause.scope, Scope::Job(_)),
+            since: Moment(pause.from),
+            until: pause.until.map(Moment),
+            reason: pause.reason.clone(),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Reads the execution history of this server for pages. If it cannot be read, a page shows no runs
+//! instead of an error.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration as Span;
+
+use super::formatting::Duration;
+use crate::history::query::{Order, Page, Period, Select, Sort};
+use crate::history::store::PAGE_ROWS_MAX;
+use crate::id::{ExecutionId, JobName, NodeId};
+use crate::jobs::execution::{Execution, Outcome};
+use crate::node::request::{Consistency, Reply, Request};
+use crate::shell::http::authorization::now;
+use crate::shell::http::{ANSWER_TIMEOUT, Asked, Backend};
+use crate::state::State;
+use crate::time::Wall;
+
+/// Number of executions from which the usual duration of a job is calculated.
+pub(super) const SAMPLE: u64 = 50;
+
+async fn read<B: Backend>(asked: &Asked<B>, job: JobName, select: Select) -> Page {
+    // A page makes many reads. With a disk that hangs, their timeouts must not add up.
+    if now().saturating_since(asked.begun) > 2 * ANSWER_TIMEOUT {
+        return Page::default();
+    }
+    let request = Request::Executions { job, select, consistency: Consistency::Stale };
+    match asked.ask(Asked::<B>::deadline(), request).await {
+        Ok(Reply::Executions(page)) => *page,
+        Ok(_) | Err(_) => Page::default(),
+    }
+}
+
+/// Returns the newest executions of a job, without their output.
+pub(super) async fn newest<B: Backend>(
+    asked: &Asked<B>,
+    job: &JobName,
+    limit: u64,
+) -> Vec<Arc<Execution>> {
+    let (sort, order) = (Sort::Id, Order::Descending);
+    let select = Select::Part { sort, order, skip: 0, limit, output_len_max: 0 };
+    read(asked, job.clone(), select).await.rows
+}
+
+/// Returns the newest executions of a job. It reads more of them until `is_enough` holds.
+pub(super) async fn newest_until<B: Backend>(
+    asked: &Asked<B>,
+    job: &JobName,
+    is_enough: impl Fn(&[Arc<Execution>]) -> bool,
+) -> Vec<Arc<Execution>> {
+    for limit in [25, 150] {
+        let rows = newest(asked, job, limit).await;
+        if (rows.len() as u64) < limit || is_enough(&rows) {
+            return rows;
+        }
+    }
+    newest(asked, job, PAGE_ROWS_MAX).await
+}
+
+/// Reads executions of all jobs, and leaves out those of jobs outside of the caller's role.
+async fn of_all_jobs<B: Backend>(
+    asked: &Asked<B>,
+    state: &State,
+    limit: u64,
+    select: impl Fn(u64) -> Select,
+) -> Page {
+    if !asked.caller.role.is_narrow() {
+        return read(asked, JobName::least(), select(limit)).await;
+    }
+    let mut page = read(asked, JobName::least(), select(PAGE_ROWS_MAX)).await;
+    page.rows.retain(|row| state.job(&row.job).is_some());
+    page.total = page.rows.len() as u64;
+    page.rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+    page
+}
+
+/// Returns the ended executions that ran at any time from `from` to `to`.
+pub(super) async fn during<B: Backend>(
+    asked: &Asked<B>,
+    state: &State,
+    from: Wall,
+    to: Wall,
+) -> Page {
+    let period = Period { from, to, has_later_ends: true };
+    of_all_jobs(asked, state, PAGE_ROWS_MAX, |limit| Select::During { period, limit }).await
+}
+
+/// Returns the number of executions that ended from `from` to `to`.
+pub(super) async fn ended<B: Backend>(
+    asked: &Asked<B>,
+    state: &State,
+    from: Wall,
+    to: Wall,
+) -> u64 {
+    let period = Period { from, to, has_later_ends: false };
+    of_all_jobs(asked, state, 0, |limit| Select::During { period, limit }).await.total
+}
+
+/// Returns the executions that ended last on a node.
+pub(super) async fn on_node<B: Backend>(
+    asked: &Asked<B>,
+    state: &State,
+    node: NodeId,
+    limit: u64,
+) -> Vec<Arc<Execution>> {
+    of_all_jobs(asked, state, limit, |limit| Select::OnNode { node, limit }).await.rows
+}
+
+/// Returns one execution for each run, oldest first: the worst of the last attempts on its nodes.
+pub(super) fn runs(rows: &[Arc<Execution>]) -> Vec<&Execution> {
+    let retried: Vec<ExecutionId> = rows.iter().filter_map(|row| row.course.after).collect();
+    let mut runs: BTreeMap<ExecutionId, &Execution> = BTreeMap::new();
+    // An attempt that was lost and retried can still have succeeded.
+    let counts = |row: &&Arc<Execution>| {
+        row.outcome == Outcome::Succeeded || !(retried.contains(&row.id) || row.is_spare())
+    };
+    for row in rows.iter().filter(counts) {
+        let worst = runs.entry(row.group).or_insert(row);
+        if weight(row.outcome) > weight(worst.outcome) {
+            *worst = row;
+        }
+    }
+    runs.into_values().collect()
+}
+
+/// Returns which outcome is shown where several share one mark: that with the highest number.
+pub(super) fn weight(outcome: Outcome) -> u8 {
+    match outcome {
+        Outcome::Skipped => 0,
+        Outcome::Succeeded => 1,
+        Outcome::Cancelled => 2,
+        Outcome::Waiting | Outcome::Claimed | Outcome::Running => 3,
+        Outcome::Missed => 4,
+        Outcome::Lost | Outcome::Failed => 5,
+    }
+}
+
+/// The usual duration of a job: the 10th, 50th and 90th percentile of its successful executions.
+#[derive(Clone, Copy)]
+pub(super) struct Usual {
+    pub(super) low: Duration,
+    pub(super) median: Duration,
+    pub(super) high: Duration,
+}
+
+impl Usual {
+    /// Returns `None` if none of the executions has succeeded.
+    pub(super) fn of<'a>(rows: impl IntoIterator<Item = &'a Arc<Execution>>) -> Option<Self> {
+        let mut lasted: Vec<Span> = rows
+            .into_iter()
+            .filter(|row| row.outcome == Outcome::Succeeded)
+            .filter_map(|row| Some(row.finished_at?.saturating_since(row.started_at?)))
+            .take(SAMPLE as usize)
+            .collect();
+        lasted.sort_unstable();
+        let at = |percent: usize| lasted.get(lasted.len() * percent / 100).copied().map(Duration);
+        Some(Self { low: at(10)?, median: at(50)?, high: at(90)? })
+    }
+}

@@ -1,0 +1,64 @@
+// Chromium, and the checks that every screen has to pass.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
+import { chromium } from "playwright-core";
+
+const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
+
+export const launch = () => chromium.launch({
+  executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+  args: ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
+});
+
+/** The browser of a user in Vienna. */
+export const user = async (browser, options) => {
+  const context = await browser.newContext({ locale: "en-GB", timezoneId: "Europe/Vienna", viewport: { width: 1_440, height: 900 }, ...options });
+  context.setDefaultTimeout(20_000);
+  return context;
+};
+
+/** Errors in the browser since the last test. */
+const faults = [];
+
+export const visit = async (context, url) => {
+  const page = await context.newPage();
+  page.on("pageerror", (error) => faults.push(`${url}: ${error.message}`));
+  page.on("console", (line) => {
+    // A server that is killed while it is asked, or that rejects an input, is no fault of the page.
+    const isExpected = /ERR_(CONNECTION|INCOMPLETE|EMPTY)|status of 40[019]/.test(line.text());
+    // The page of a job can be updated once more while the job is deleted.
+    const isDeleted = /status of 404/.test(line.text()) && /:8080\/jobs\/[\w-]+$/.test(line.location().url);
+    if (["error", "warning"].includes(line.type()) && !isExpected && !isDeleted) faults.push(`${url}: ${line.text()}`);
+  });
+  await page.goto(url, { waitUntil: "load" });
+  return page;
+};
+
+/** Closes all pages, and fails if the browser has reported an error. */
+export const tidy = async (context) => {
+  // Closing a page that is just reloading may never end.
+  for (const page of context.pages()) await Promise.race([page.close(), sleep(10_000, null, { ref: false })]);
+  assert.deepEqual(faults.splice(0), [], "the browser complained");
+};
+
+export const button = (within, name) => within.getByRole("button", { name, exact: true });
+
+/** Presses a button of the dialog that asks before a change. */
+export const confirm = (page, name) => button(page.locator("#ask"), name).click();
+
+/** Checks that a screen fits its window, and stores its picture in the folder SHOTS. */
+export const picture = async (page, name) => {
+  if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${name}.png` });
+  const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+  assert.ok(wide <= 0, `${name} is ${wide} px too wide`);
+};
+
+/** The same, and checks the screen with axe-core. */
+export const inspect = async (page, name) => {
+  await picture(page, name);
+  if (!await page.evaluate(() => "axe" in globalThis)) await page.evaluate(axe);
+  const { violations } = await page.evaluate(() => globalThis.axe.run({ preload: false, resultTypes: ["violations"] }));
+  assert.deepEqual(violations.map((it) => `${name}: ${it.id}, ${it.nodes[0].html}`), []);
+};

@@ -1,0 +1,60 @@
+// Elements, messages and questions. Texts become text nodes, never HTML.
+
+/** Creates an element from `tag.class.class`, its properties and its children. */
+export const make = (selector, properties, ...children) => {
+  const [tag, ...classes] = selector.split(".");
+  const element = Object.assign(document.createElement(tag), properties);
+  if (classes.length) element.className = classes.join(" ");
+  element.append(...children.filter(Boolean));
+  return element;
+};
+
+/** Creates a table whose rows begin with their heading. */
+export const table = (titles, rows) => make("table", {},
+  make("thead", {}, make("tr", {}, ...titles.map((title) => make("th", { scope: "col" }, title)))),
+  make("tbody", {}, ...rows.map(([first, ...cells]) =>
+    make("tr", {}, make("th", { scope: "row" }, first), ...cells.map((cell) => make("td", {}, cell))))));
+
+/** A number with its noun, such as "2 jobs". */
+export const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+
+/** Shows a message for a while, with a link or a button if there is one. */
+export const said = (text, control) => {
+  const line = make("div", {}, make("span", {}, text), control);
+  control?.addEventListener("click", () => setTimeout(() => line.remove()));
+  document.getElementById("toast").append(line);
+  setTimeout(() => line.remove(), control ? 20_000 : Math.max(6_000, 80 * text.length));
+};
+
+/** Asks a question, with `details` below it. `action` and `keep` are on the buttons. @returns {Promise<boolean>} */
+export const asked = (text, action, keep = "Cancel", details = undefined) => new Promise((answer) => {
+  const buttons = [make("button", {}, keep), make("button.strong", { value: "yes" }, action)];
+  const dialog = make(details ? "dialog.large" : "dialog", { id: "ask", ariaLabel: text },
+    make(details ? "h2" : "p", {}, text), details, make("form.row", { method: "dialog" }, ...buttons));
+  dialog.onclose = () => {
+    dialog.remove();
+    answer(dialog.returnValue === "yes");
+  };
+  document.body.append(dialog);
+  dialog.showModal();
+});
+
+/** Returns a function that does `work` once typing pauses. `work` can ask whether its input is still the latest. */
+export const debounced = (work) => {
+  let latest;
+  return () => {
+    clearTimeout(latest);
+    const own = setTimeout(() => work(() => latest === own), 250);
+    latest = own;
+  };
+};
+
+/** The entries of a list as people type it, without blanks around them and without empty ones. */
+export const entries = (text, separator = ",") => text.split(separator).map((it) => it.trim()).filter(Boolean);
+
+/** The object for entries such as `key=value`. */
+export const pairs = (list) => Object.fromEntries(list.map((entry) => {
+  const at = entry.indexOf("=");
+  if (at < 1) throw new Error(`"${entry}" is not valid: expected key=value`);
+  return [entry.slice(0, at).trim(), entry.slice(at + 1).trim()];
+}));

@@ -1,0 +1,83 @@
+// Shows what a change will do before it is saved: its differences, and its effect on runs.
+import { call } from "./api.js";
+import { asked, counted, make, table } from "./dom.js";
+import { localizeText, told } from "./times.js";
+
+/** Maximum number of entries in each list of a plan. */
+const SHOWN_MAX = 50;
+/** Number of changed runs that are shown for a job. */
+const RUNS = 3;
+
+export const isObject = (value) => value instanceof Object && !Array.isArray(value);
+
+/** A value of a definition as text. */
+export const textOf = (value) => {
+  if (Array.isArray(value)) return value.map(textOf).join(", ");
+  return isObject(value) ? JSON.stringify(value) : String(value ?? "");
+};
+
+/** The values in which two definitions differ, each with the keys that lead to it. */
+export const differences = (before, after, path = []) => {
+  const keys = isObject(before ?? {}) && isObject(after ?? {}) ? Object.keys({ ...before, ...after }) : [];
+  if (keys.length) return keys.flatMap((key) => differences(before?.[key], after?.[key], [...path, key]));
+  return JSON.stringify(before ?? null) === JSON.stringify(after ?? null) ? [] : [{ path, before, after }];
+};
+
+const oldAndNew = (before, after) => [before && make("del", {}, before), " ", after && make("ins", {}, after)];
+
+const changed = ({ before, after }) => make("div.mono", {}, ...differences(before, after)
+  .filter(({ path }) => path.join() !== "name")
+  .map((it) => make("div", {}, make("span.quiet", {}, `${it.path.join(".")} `), ...oldAndNew(textOf(it.before), textOf(it.after)))));
+
+const moved = (job) => {
+  const time = (iso) => iso && told(new Date(iso));
+  const first = job.first.slice(0, RUNS);
+  const more = job.appear + job.vanish + job.move - first.length;
+  return make("div", {}, ...first.map(({ from, to }) => make("div", {}, ...oldAndNew(time(from), time(to)))),
+    more > 0 && make("span.sub", {}, `and ${job.estimated ? "about " : ""}${counted(more, "more run")}`));
+};
+
+export const errorLine = (text) => make("p.notice.error", { role: "alert" }, text);
+
+/** The elements that show a plan. */
+export const planView = ({ errors, warnings, changes, runs, collisions }) => {
+  const named = ({ name, text }) => (name ? `${name}: ${text}` : text);
+  // A wrong value in a bulk edit gives the same error for each job.
+  const alike = (list) => [...Map.groupBy(list, (it) => it.text)].slice(0, SHOWN_MAX)
+    .map(([text, all]) => (all.length > 1 ? `${all[0].name} and ${all.length - 1} more: ${text}` : named(all[0])));
+  if (errors.length) return alike(errors).map(errorLine);
+  if (!changes.length) return [make("p.quiet", {}, "Nothing changes.")];
+  const effects = new Map(runs.jobs.map((job) => [job.job, job]));
+  // The dialog of a pause already shows its settings.
+  const edits = changes.filter(({ kind }) => kind !== "pause");
+  const rows = edits.map((change) => {
+    const effect = change.kind === "job" && effects.get(change.name);
+    if (effect) effects.delete(change.name);
+    return [change.name || change.kind, changed(change), effect && moved(effect)];
+  });
+  rows.push(...[...effects.values()].map((job) => [job.job, "", moved(job)]));
+  const columns = (row) => row.filter((_, at) => [true, edits.length, runs.jobs.length][at]);
+  const hidden = Math.max(rows.length, runs.job_count) - SHOWN_MAX;
+  const tile = (title, count) => make("div", {}, make("dt", {}, title), make("dd", {}, make("b", {}, count.toLocaleString("en"))));
+  return [
+    runs.job_count > 0 && make("dl.tiles", {}, tile("Runs added", runs.appear), tile("Runs removed", runs.vanish), tile("Runs moved", runs.move)),
+    make("p.quiet.small", {}, runs.job_count ? `Affects ${counted(runs.job_count, "job")}` : "No scheduled run changes",
+      " in the next 30 days.", !runs.complete && " There are too many runs to compare all of them."),
+    ...[...alike(warnings), ...collisions.slice(0, SHOWN_MAX).map((it) => it.text)].map((text) => make("p.notice", {}, localizeText(text))),
+    rows.length > 0 && make("div.changes", { tabIndex: 0, role: "region", ariaLabel: "Changes" },
+      table(columns(["Name", "Change", "Next runs"]), rows.slice(0, SHOWN_MAX).map(columns))),
+    hidden > 0 && make("p.quiet", {}, `And ${hidden.toLocaleString("en")} more.`),
+  ].filter(Boolean);
+};
+
+export const planOf = (change) => call("POST", "v1/plan", change);
+
+/** Shows the plan of a change, and asks for it. A change that would be rejected is an error. */
+export const review = async (question, action, change) => {
+  const plan = await planOf(change);
+  if (plan.errors.length) throw Object.assign(new Error(plan.errors[0].text), { value: plan });
+  return asked(question, action, "Cancel", make("div.plan", {}, ...planView(plan)));
+};
+
+/** Whether a plan or an error says that somebody else has changed a job. */
+export const isConflict = (answer) => answer?.errors?.some(({ code }) => code === "changed");

@@ -1,0 +1,54 @@
+// Runs a job that is not saved, as a temporary job. So the real one keeps its status, its history and
+// its child jobs untouched.
+import { call, jobPath, request } from "./api.js";
+import { make, said } from "./dom.js";
+import { followOutput } from "./fresh.js";
+import { Terminal } from "./terminal.js";
+
+const dialog = document.getElementById("trial");
+const [status, output] = [dialog.querySelector("[role=status]"), dialog.querySelector("pre")];
+
+/** Tags for one of the nodes that match. Every node has the role `cronclave`. */
+const oneNode = (tags) => Object.fromEntries(Object.entries({ role: "cronclave", ...tags })
+  .map(([key, value]) => [key, `${String(value).split(":")[0]}:1`]));
+
+const follow = (execution) => {
+  const terminal = new Terminal(output);
+  status.replaceChildren(make("span.mark.mark-running", {}, "running"));
+  followOutput(`${execution}/output?follow`, ({ name, data }) => {
+    const { text, outcome } = JSON.parse(data ?? "{}");
+    if (name === "output") terminal.write(text);
+    if (name === "end") status.replaceChildren(make(`span.mark.mark-${outcome}`, {}, outcome), ` ${text ?? ""}`);
+    output.scrollTop = output.scrollHeight;
+  });
+};
+
+/** Runs the action of a job once, and shows its output until the dialog is closed. */
+export const testRun = async (job) => {
+  // Roles and secrets that go by the beginning of a name or by a label cover this job too.
+  const name = `${(job.name || "job").slice(0, 60)}-test-${Math.random().toString(36).slice(2, 10)}`;
+  const path = `v1/${jobPath(name)}`;
+  const { executor, executor_config: config, metadata, timezone } = job;
+  await call("PUT", path, {
+    displayname: "Temporary job of a test run", schedule: "@manually", tags: oneNode(job.tags), executor, executor_config: config, metadata, timezone,
+  });
+  let execution;
+  // These calls are sent even if the tab is closing.
+  const cancel = () => execution && fetch(`${execution}/cancel`, { method: "POST", keepalive: true }).catch(() => undefined);
+  const remove = () => fetch(path, { method: "DELETE", keepalive: true }).catch(() => undefined);
+  const isRunning = () => status.querySelector(".mark-running");
+  // A job that still runs is kept, since its run could not be cancelled after it is deleted.
+  const leave = () => (isRunning() ? cancel() : remove());
+  addEventListener("pagehide", leave);
+  try {
+    execution = `${path}/executions/${(await request("POST", `${path}/run`)).run}`;
+    follow(execution);
+    dialog.showModal();
+    await new Promise((closed) => { dialog.onclose = closed; });
+    if (isRunning()) await cancel();
+  } finally {
+    removeEventListener("pagehide", leave);
+    followOutput();
+    if (!(await remove())?.ok) said("The temporary job could not be deleted.", make("a", { href: jobPath(name) }, "Open job"));
+  }
+};
