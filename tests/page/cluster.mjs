@@ -64,6 +64,11 @@ export class Cluster {
     return { url };
   }
 
+  /** The path of a file that is deleted with the cluster. */
+  file(name) {
+    return join(this.#dir, name);
+  }
+
   kill(name) {
     this.#nodes.get(name).kill("SIGKILL");
     this.#nodes.delete(name);

@@ -1,5 +1,6 @@
 // What the page does when many tabs are open, and when its server dies.
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 
 import { launch } from "./browser.mjs";
@@ -27,8 +28,12 @@ const open = async (context, path) => {
 test("eight tabs follow their runs at once, and the server answers all of them", async () => {
   const context = await browser.newContext();
   context.setDefaultTimeout(20_000);
+  // The runs wait halfway until this file exists, so that they outlast a slow browser.
+  const signal = cluster.file("go-on");
+  const command = `for n in $(seq 60); do echo line $n; sleep 0.2
+if [ $n = 30 ]; then for _ in $(seq 180); do [ -e '${signal}' ] || sleep 1; done; fi; done`;
   for (let n = 0; n < TABS; n += 1) {
-    await cluster.job(`job-${n}`, "for n in $(seq 60); do echo line $n; sleep 0.5; done", { tags: { zone: "south:1" } });
+    await cluster.job(`job-${n}`, command, { tags: { zone: "south:1" } });
     await cluster.call(server, "POST", `v1/jobs/job-${n}/run`);
   }
   const pages = [];
@@ -45,6 +50,7 @@ test("eight tabs follow their runs at once, and the server answers all of them",
   // The first screen lists it among the problems.
   await now.getByText("lunch").first().waitFor();
   await cluster.call(server, "POST", "v1/unpause");
+  writeFileSync(signal, "");
   await Promise.all(pages.map((page) => page.getByText("Run ended: succeeded").waitFor({ timeout: 60_000 })));
   for (const page of pages) {
     const lines = (await page.locator("#output").textContent()).trim().split("\n");
