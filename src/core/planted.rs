@@ -125,6 +125,8 @@ faults! {
         LostRunAlwaysRetried = "lost-run-always-retried",
         /// A lost execution with a real result counts twice in the numbers per day.
         LostStaysInItsDay = "lost-stays-in-its-day",
+        /// A new leader takes the median of the clocks that it knows, though no quorum agrees.
+        MinoritySetsClock = "minority-sets-clock",
         /// All late runs start where only the latest one should.
         MisfireLatestRunsAll = "misfire-latest-runs-all",
         /// A run that is seconds late counts as missed, as if its grace period were over.

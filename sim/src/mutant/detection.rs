@@ -237,6 +237,9 @@ impl From<Fault> for Detection {
             Fault::RoleInUseDeleted => by(&["access"]).plan("scenarios/administrator_at_work"),
             // Only one seed in three has secrets.
             Fault::SecretForEveryJob => by(&["what is started"]).drawn(3..=60),
+            Fault::MinoritySetsClock => {
+                by(&["run ledger"]).plan("corpus/two-of-five-clocks-ahead").seen_in(CRONCLAVE)
+            }
             Fault::SnapshotOpenedLate => {
                 by(&["expectations"]).plan("scenarios/snapshot_receiver_dies").seen_in(CRONCLAVE)
             }

@@ -144,7 +144,9 @@ impl ClusterClock {
         let median = self.median(now, me, voters);
         let mut running = match (self.running, median) {
             (None, None) => return None,
-            (None, Some(Median { offset, .. })) => Running { offset, at: now.mono },
+            (None, Some(median)) => {
+                Running { offset: self.first_offset(now, me, voters, median, floor), at: now.mono }
+            }
             (Some(running), Some(Median { offset, agreed: true }))
                 if is_near(running.offset, offset) =>
             {
@@ -160,6 +162,27 @@ impl ClusterClock {
             Other { offset, since: same.map_or(now.mono, |other| other.since) }
         });
         Some(at_offset(now.mono, running.offset))
+    }
+
+    /// Returns the offset with which the clock starts. Without a quorum for it, the median may be
+    /// that of a minority whose clocks are ahead, and runs that start early cannot be taken back.
+    /// So the earliest time counts that may be the median of all, unless the log has passed it.
+    fn first_offset(
+        &self,
+        now: Now,
+        me: NodeId,
+        voters: &[NodeId],
+        median: Median,
+        floor: Wall,
+    ) -> i64 {
+        if median.agreed || floor == Wall::EPOCH || is_planted(Fault::MinoritySetsClock) {
+            return median.offset;
+        }
+        let mut offsets: Vec<i64> =
+            voters.iter().filter_map(|id| self.offset_of(now, me, *id)).collect();
+        offsets.sort_unstable();
+        let latest_quorum = offsets.into_iter().rev().take(voters.len() / 2 + 1);
+        latest_quorum.filter(|it| *it >= offset(floor, now.mono)).fold(median.offset, i64::min)
     }
 
     /// Returns whether a quorum agrees on another time than the cluster's clock, but not yet for
