@@ -22,7 +22,8 @@ fn command(cluster: &Cluster, program: &str) -> Command {
 
 /// Runs a command line, and returns its standard output, or standard error too if it fails.
 fn run(cluster: &Cluster, line: &str) -> Result<String, String> {
-    let output = command(cluster, BINARY).args(line.split(' ')).output().expect("it starts");
+    let output = command(cluster, BINARY).args(line.split(' ')).output();
+    let output = output.unwrap_or_else(|error| panic!("it does not start: {error}"));
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     match output.status.success() {
         true => Ok(text),

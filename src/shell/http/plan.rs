@@ -50,7 +50,7 @@ use crate::jobs::access::{Rank, Role};
 use crate::jobs::definitions::{Edit, Kind};
 use crate::jobs::execution::Outcome;
 use crate::node::request::{Consistency, MemberStatus, Reply, Request, RequestError, Write};
-use crate::shell::{text_encoding, yaml};
+use crate::shell::{text_encoding, wording, yaml};
 use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Reject};
@@ -136,7 +136,8 @@ pub(super) async fn plan<B: Backend>(asked: Asked<B>, body: Body) -> Result<Resp
     let (plan, jobs) = slot.run(find_timed).await?;
     let (usual, unread) = durations(&asked, jobs).await;
     if unread > 0 {
-        let text = format!("the usual durations of {unread} jobs were not read, and count as 1s");
+        let jobs = wording::counted(unread, "job", "jobs");
+        let text = format!("the usual duration of {jobs} was not read, and counts as 1s");
         report.warnings.push(Remark::general("warning", text));
     }
     let compare = move || {

@@ -93,7 +93,8 @@ impl Context {
                 }
             }
             _ if DURATIONS.contains(&field) => {
-                if value.as_str().is_none_or(|text| parse_go_duration(text).is_err()) {
+                let is_old = value.as_str().is_some_and(|text| parse_go_duration(text).is_ok());
+                if !is_old {
                     replace(value, |text| values::duration(text).ok().map(format_go_duration));
                 }
             }

@@ -18,6 +18,7 @@ use crate::id::JobName;
 use crate::jobs::definitions::{Edit, Key};
 use crate::jobs::job::Concurrency;
 use crate::schedule::{format_go_duration, parse_zone};
+use crate::shell::wording::counted;
 use crate::state::State;
 use crate::time::Wall;
 
@@ -351,8 +352,4 @@ fn local(at: Wall, zone: Tz) -> String {
 /// Returns a duration in whole seconds, at least one.
 fn rounded(time: Duration) -> String {
     format_go_duration(Duration::from_secs(time.as_secs().max(1)))
-}
-
-fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
 }
