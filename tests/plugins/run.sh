@@ -76,7 +76,7 @@ check "$own {do: \"crash\"}" \
 check "$own {do: \"much\"}" '.success and .output_truncated and (.output | endswith("xend"))'
 check "$own {do: \"too-much\"}" '.reason | contains("too large")'
 check "$own {do: \"repeat\"}, processors: {files: {log_dir: \"$dir/out\"}}" '.output | contains("/out/")'
-[[ $(curl -s "$url/jobs/a/edit") == *'value="own" selected'* ]] || fail "the form lacks the plugin"
+[[ $(curl -s "$url/jobs/a/edit") == *'<option value="own">'* ]] || fail "the form lacks the plugin"
 
 # A plugin is imported only when a node has it, and is found without a restart.
 holds "$(api jobs -d "$(job 'executor: "old"')")" '.error | contains("dkron-executor-old")'

@@ -65,13 +65,13 @@ fn sigterm_hands_over_drains_and_keeps_the_membership() {
     assert_eq!(read.status, 200, "{read:?}");
     std::fs::write(&go, "").expect("the directory is ours");
     assert_eq!(cluster.wait_exit(leader).code(), Some(0));
-    assert_eq!(lines(&file).iter().filter(|line| *line == "end").count(), 3);
     let rows = wait("all rows to end", || {
         let rows = cluster.rows(rest[0], "slow")?;
         rows.iter().all(crate::cluster::Row::has_ended).then_some(rows)
     });
     assert_eq!(rows.len(), 3);
     assert!(rows.iter().all(|row| row.outcome == "succeeded"), "{rows:?}");
+    assert_eq!(lines(&file).iter().filter(|line| *line == "end").count(), 3);
     let name = cluster.nodes[leader].name.clone();
     let role = wait("its role", || cluster.raft_role(rest[0], &name));
     assert_eq!(role, "voter", "a stop is no leave");

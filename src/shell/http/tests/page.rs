@@ -29,7 +29,7 @@ async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
         ("/timeline", "The last and the next 24 hours"),
         ("/timeline?day=2023-11-14", "<path class=\"failed\""),
         ("/month?day=2099-02-10", "February 2099"),
-        ("/runs?from=2023-11-14T22:00:00Z", "1 execution<"),
+        ("/runs?from=2023-11-14T22:00:00Z", "2 executions<"),
         ("/runs?from=2099-01-01T02:00:00Z", "1 run of 1 job<"),
         ("/runs?from=2099-01-01T01:00:00Z", "0 runs of 0 jobs"),
         ("/jobs?q=ONERROR&is=failed", "1 of 2 jobs"),

@@ -48,7 +48,7 @@ async fn the_rules_of_a_job_come_back_as_they_were_written() {
         bench.post("/v1/jobs", body.to_string()).await.assert_error(400, "invalid_job", text);
     }
     let mut body = job("leaf");
-    body["retry_lost"] = json!("no");
+    body["retry_lost"] = json!("maybe");
     let answer = bench.post("/v1/jobs", body.to_string()).await;
     answer.assert_error(400, "invalid_payload", "true or false");
 }
