@@ -37,7 +37,7 @@ pub struct Fault {
     pub line: u64,
     /// The column, from 1.
     pub column: u64,
-    /// What is wrong.
+    /// A description of the fault.
     pub text: String,
 }
 
@@ -167,7 +167,7 @@ fn value(node: Spanned<Node>, source: Option<&str>) -> Value {
 enum Node {
     /// A text, or `null`.
     Certain(Value),
-    /// What YAML takes for a boolean or a number.
+    /// A value that YAML takes for a boolean or a number.
     Guessed(Value),
     List(Vec<Spanned<Self>>),
     Map(Vec<(String, Spanned<Self>)>),

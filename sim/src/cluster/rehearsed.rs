@@ -48,7 +48,7 @@ pub(crate) enum Health {
     Unavailable,
     /// Its node has ended. The processes of jobs continue.
     Ended,
-    /// It has no power.
+    /// The machine has no power.
     Off,
 }
 

@@ -24,14 +24,14 @@ pub(super) enum Kind {
     Lost,
     /// At the end of the period it still waits for a node or a leader.
     Blocked,
-    /// It starts or ends later than its job expects.
+    /// The run starts or ends later than its job expects.
     Overdue,
     /// Its process was started again after it was lost.
     Twice,
     Skipped,
     /// A later run has ended it.
     Replaced,
-    /// It ran on fewer nodes than it would without faults.
+    /// The run had fewer nodes than it would without faults.
     Partial,
     Late,
     /// At the end of the period it still waits for a limit or an earlier run.

@@ -56,7 +56,7 @@ pub(super) struct Summary {
     counts: BTreeMap<Kind, u64>,
     longest_delay: f64,
     longest_without_leader: f64,
-    /// For how long the limit of each label was reached.
+    /// The time that each label spent at its limit.
     limits_reached: BTreeMap<String, f64>,
     busiest_minutes: Vec<Minute>,
     pub(super) findings: Vec<Finding>,

@@ -94,7 +94,7 @@ pub struct JobProblem {
     pub job: JobName,
     /// The kind of the problem.
     pub kind: Kind,
-    /// When the problem first occurred.
+    /// The time at which the problem first occurred.
     pub since: Wall,
     /// When the problem last occurred.
     pub last_at: Wall,

@@ -80,15 +80,15 @@ struct JobProblemView {
     kind: &'static str,
     /// Description of the problem.
     text: String,
-    /// What to do about the problem.
+    /// The remedy for the problem.
     remedy: String,
-    /// When the problem first occurred.
+    /// The time at which the problem first occurred.
     since: String,
     /// When the problem last occurred.
     last_at: String,
     /// Number of executions or scheduled times with the problem.
     count: u64,
-    /// When a run went well again; `null` if none has.
+    /// The time at which a run went well again; `null` if none has.
     recovered_at: Option<String>,
     /// The last execution with the problem.
     execution: Option<String>,

@@ -54,7 +54,7 @@ pub(crate) struct Pause {
     pub(crate) scope: Scope,
     pub(crate) from: Wall,
     pub(crate) until: Option<Wall>,
-    /// When it is to end by itself.
+    /// The time at which the pause ends by itself.
     pub(crate) planned_end: Option<Wall>,
     /// When its end was committed. Without a quorum, that may be long after the entry's time stamp.
     pub(crate) over_at: Option<Mono>,

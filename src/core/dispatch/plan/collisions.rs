@@ -49,7 +49,7 @@ pub struct Collision {
     pub at: Wall,
     /// Number of runs that are affected.
     pub count: usize,
-    /// What the runs collide with.
+    /// The cause of the collision.
     pub cause: Cause,
 }
 

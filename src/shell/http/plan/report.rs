@@ -51,7 +51,7 @@ pub(in crate::shell::http) struct Report {
     /// The jobs and settings that change.
     pub(super) changes: Vec<ChangeView>,
     runs: RunsView,
-    /// What the new runs collide with; at most 1,000.
+    /// The collisions of the new runs; at most 1,000.
     collisions: Vec<CollisionView>,
     /// The first error, if an apply was refused.
     #[serde(skip_serializing_if = "Option::is_none")]
