@@ -5,6 +5,7 @@
 //!   then what applying an entry costs, how fast the disk syncs, and how long a server takes to
 //!   start on a log of 1 GiB.
 //! - `-- --peers` measures etcd with the same load as well: three members, puts of 256 bytes.
+//! - `-- --beside PROGRAM` compares with another build of `cronclave`, in turns.
 //! - `-- --only load` (or `disk`, `recovery`) does one part; `-- --clients 256` and
 //!   `-- --at leader` do one step of the load, and `-- --seconds 60` makes each step that long.
 
@@ -12,6 +13,7 @@
 #![expect(clippy::print_stderr, reason = "the shared harness shows logs of a failed run")]
 
 mod apply;
+mod beside;
 #[path = "../../tests/processes/cluster.rs"]
 #[allow(dead_code, reason = "the tests use what this bench does not")]
 mod cluster;
@@ -51,6 +53,9 @@ fn main() {
     let clients = clients.map_or(CLIENTS.to_vec(), |clients| vec![clients]);
     let paths = value("--at").map_or(PATHS.map(String::from).to_vec(), |path| vec![path]);
     println!("{}", sample::machine());
+    if let Some(other) = value("--beside") {
+        return beside::compare(other.as_ref(), &clients, length);
+    }
     if wants("load") {
         let apply = apply::micros_per_entry();
         let steps = cronclave(&paths, &clients, length, apply);
