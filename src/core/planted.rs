@@ -159,6 +159,8 @@ faults! {
         PauseStaysADeadline = "pause-stays-a-deadline",
         /// A pause begins in the future after the clock was set back.
         PauseStaysAhead = "pause-stays-ahead",
+        /// An edit of a paused job whose zone or calendar has changed does not decide its times.
+        PausedJobCannotChange = "paused-job-cannot-change",
         /// The plan of a change promises runs of jobs that are paused.
         PlanIgnoresPauses = "plan-ignores-pauses",
         /// A job that fails again after a success still counts as recovered.

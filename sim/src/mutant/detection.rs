@@ -66,7 +66,7 @@ impl From<WorldFault> for Detection {
                 "halts",
             ]),
             WorldFault::StartedTwice => by(&["run ledger"]),
-            WorldFault::RowDropped => by(&["run ledger", "linearizability", "lists of executions"]),
+            WorldFault::RowDropped => by(&["retention", "run ledger", "lists of executions"]),
             WorldFault::StaleReads => by(&["linearizability", "lists of executions"]),
             WorldFault::NoFaults => Self {
                 found_by: FoundBy::Gates(&["coverage"]),
@@ -203,6 +203,9 @@ impl From<Fault> for Detection {
                 by(&["pauses"]).plan_with("scenarios/rules_through_outages", 11..=12)
             }
             Fault::PauseStaysADeadline => by(&["spins"]).seen_in(CRONCLAVE),
+            Fault::PausedJobCannotChange => by(&["run ledger"])
+                .plan("corpus/paused-job-edited-after-its-zone")
+                .seen_in(CRONCLAVE),
             Fault::PauseStaysAhead => {
                 by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
             }

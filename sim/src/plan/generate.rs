@@ -123,6 +123,7 @@ pub fn generate(seed: u64) -> Plan {
     draft.pass_leadership(seed);
     draft.limit_history(seed);
     draft.administer(seed);
+    draft.apply_folder(seed);
     draft.reset_sessions(seed);
     draft.heal();
     draft.end_in_silence(seed);

@@ -7,7 +7,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Draft, FOUNDED, WATCHED};
-use crate::plan::{Action, Step, Target};
+use crate::plan::{Action, Rollout, Step, Target};
+
+/// The longest plan that gets a folder of jobs.
+const FOLDER_PLAN_MAX: Duration = Duration::from_secs(300);
 
 impl Draft {
     /// Each limit of the execution history is so low in one seed in four that it is reached.
@@ -46,6 +49,15 @@ impl Draft {
             at + Duration::from_millis(rng.random_range(2_000..=8_000)),
             Action::Heal(vec![agent]),
         );
+    }
+
+    /// In one seed in five, a folder of jobs is changed in batches. Its jobs are due every few
+    /// seconds, which would take too long in a plan of hours.
+    pub(super) fn apply_folder(&mut self, seed: u64) {
+        let rng = &mut StdRng::seed_from_u64(seed ^ 0x666f_6c64_6572_2e2e);
+        if rng.random_ratio(1, 5) && self.at < FOLDER_PLAN_MAX {
+            self.push(FOUNDED, Action::Apply(Rollout::Random(rng.random_range(10..=50))));
+        }
     }
 
     /// The other nodes notice every other kill at once.

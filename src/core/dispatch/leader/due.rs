@@ -109,6 +109,7 @@ impl Leader {
             return None;
         }
         let asked = job.next.filter(|next| *next <= job.cursor);
+        let asked = asked.filter(|_| !is_settled || is_planted(Fault::PausedJobCannotChange));
         if let Some(claimed) = under_way.map(|(_, last)| *last).or(asked) {
             // The proposed claims are in the log before the change. They are complete if nothing
             // was due since.
@@ -119,6 +120,11 @@ impl Leader {
             return None;
         }
         let mut job = job.clone();
+        if job.next.is_some_and(|next| next <= job.cursor) {
+            // Its next time is not calculated yet, and during a pause no step would do that.
+            self.claim_newest(now, state, &job, nodes, &mut claims);
+            job.next = claims.last().and_then(|claim| claim.next);
+        }
         while let Some(span) = self.claim_newest(now, state, &job, nodes, &mut claims) {
             let next = claims.last().and_then(|claim| claim.next);
             (job.cursor, job.next) = (span.last, next);

@@ -223,6 +223,37 @@ fn of_several_pauses_each_holds_for_what_was_due_in_it() {
 }
 
 #[test]
+fn a_paused_job_can_be_changed_after_its_zone_or_calendar() {
+    let calendar = |days: &[&str]| {
+        let days = days.iter().map(|text| text.parse().unwrap()).collect();
+        let days = Some(Arc::new(Calendar { days }));
+        Command::Rule(ClusterRule::Calendar { name: "feast".to_owned(), days })
+    };
+    let name = JobName::new("job").unwrap();
+    for scope in [Scope::Cluster, Scope::Label("db".to_owned()), Scope::Job(name)] {
+        for change in [Command::Settings { timezone: "Asia/Tokyo".into() }, calendar(&["01-06"])] {
+            let mut bench = Bench::new(&[("alpha", &[])]);
+            bench.apply(calendar(&[]));
+            bench.put("*/10 * * * * *", &[]);
+            bench.rule_job(|spec, rules| {
+                spec.metadata.insert("db".to_owned(), String::new());
+                rules.calendars = vec!["feast".to_owned()];
+            });
+            let (scope, reason) = (scope.clone(), String::new());
+            bench.apply(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: true }));
+            bench.apply(change);
+            bench.pass(Duration::from_secs(35));
+            let (job, nodes) = (bench.job().clone(), bench.nodes.clone());
+            let claims = bench.leader.claim_before_change(bench.now, &bench.state, &job, &nodes);
+            let claims = claims.expect("the change does not wait for the end of the pause");
+            assert_eq!(all_told(&claims[1..]), [("skip", 3, 1_030)]);
+            bench.apply(Command::Claim(claims));
+            assert_eq!(bench.job().next, Some(Wall::from_secs(1_040)));
+        }
+    }
+}
+
+#[test]
 fn a_job_is_not_due_on_its_days_of_rest() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     let days = ["1970-01-02..1970-01-04", "01-06"].map(|text| text.parse().unwrap());
