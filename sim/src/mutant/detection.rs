@@ -296,6 +296,7 @@ impl From<OpenraftFault> for Detection {
             }
             OpenraftFault::JointCountsNewHalf => {
                 by(&["committed on quorum", "election", "leader completeness"])
+                    .plan_with("scenarios/joint_quorum_with_a_slow_disk", 1..=10)
                     .seen_in("raft-rs #416")
             }
             OpenraftFault::LeaderCountsUnflushed => {
@@ -310,10 +311,13 @@ impl From<OpenraftFault> for Detection {
                 .seen_in("openraft d60f1e85"),
             OpenraftFault::SnapshotKeepsConflict => {
                 by(&["committed entries immutable", "log matching", "halts"])
+                    .plan("scenarios/snapshot_over_a_conflicting_log")
                     .seen_in("openraft 674e78aa, hashicorp/raft #697")
             }
             OpenraftFault::VoteCountedTwice => by(&["election"]),
-            OpenraftFault::VoteWithoutLogCheck => by(&["leader completeness"]),
+            OpenraftFault::VoteWithoutLogCheck => {
+                by(&["leader completeness"]).plan("scenarios/doubt_beside_a_laggard")
+            }
         }
     }
 }
