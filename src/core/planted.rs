@@ -172,6 +172,8 @@ faults! {
         ReadBeforeFirstCommit = "read-before-first-commit",
         /// A write that one leader has rejected counts as not done, although an earlier one got it.
         RefusalHidesEarlierAttempt = "refusal-hides-earlier-attempt",
+        /// A delivery result is proposed although the deletion of its rule is already in the log.
+        ResultBehindADeletion = "result-behind-a-deletion",
         /// The delivery result for a deleted notification rule counts for a new rule of its name.
         ResultForADeletedRule = "result-for-a-deleted-rule",
         /// An agent forgets a result when it has reported it, not when the cluster has stored it.

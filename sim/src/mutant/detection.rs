@@ -221,6 +221,9 @@ impl From<Fault> for Detection {
             Fault::RefusalHidesEarlierAttempt => {
                 by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
             }
+            Fault::ResultBehindADeletion => by(&["notices"])
+                .plan("corpus/result-behind-the-deletion-of-its-rule")
+                .seen_in(CRONCLAVE),
             Fault::ResultForADeletedRule => {
                 by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
             }

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`clock`] | the cluster's clock |
 //! | [`writes`] | the commands for the writes of clients |
+//! | [`pending_changes`] | changes that are in the log and not yet applied |
 //! | [`proposals`] | open proposals, and the nodes that wait for their results |
 //! | [`runs`] | due runs, orders and results |
 //! | [`voter_changes`], [`removals`] | changes of the Raft configuration |
@@ -24,6 +25,7 @@ mod handover;
 mod idle_time;
 mod introduction;
 mod levels;
+mod pending_changes;
 mod proposals;
 mod removals;
 mod runs;
@@ -44,10 +46,10 @@ use rand::rngs::StdRng;
 use self::clock::ClusterClock;
 use self::handover::ClockOff;
 use self::introduction::Introduced;
+use self::pending_changes::PendingChanges;
 use self::proposals::Proposals;
 use self::runs::Nodes;
 use self::voter_changes::VoterChanges;
-use self::writes::Retimed;
 use super::clients::Ready;
 use super::config::NodeConfig;
 use super::io::{Event, Output};
@@ -169,7 +171,7 @@ struct Leading {
     clock_off: ClockOff,
     voter_changes: VoterChanges,
     introduced: Introduced,
-    retimed: Retimed,
+    pending: PendingChanges,
     /// Delivery results of notifications that are not yet in the log.
     told: Vec<Command>,
 }
@@ -312,7 +314,7 @@ impl Lead {
                 clock_off: ClockOff::default(),
                 voter_changes: VoterChanges::new(now, &self.config),
                 introduced: Introduced::default(),
-                retimed: Retimed::default(),
+                pending: PendingChanges::default(),
                 told: Vec::new(),
             });
             self.effects.push_back(LeadEffect::ReadIndex(READ_FRESH));

@@ -162,7 +162,7 @@ impl Lead {
 
     fn on_settled(&mut self, id: CommandId) {
         if let Some(leading) = &mut self.leading {
-            leading.retimed.on_settled(id);
+            leading.pending.on_settled(id);
         }
     }
 

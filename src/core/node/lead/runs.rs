@@ -61,22 +61,34 @@ fn list(peers: &Peers) -> Vec<NodeView> {
 }
 
 impl Lead {
-    /// Claims the runs that are due, assigns the open ones to nodes, and sends orders and
-    /// notifications. `wall` is the cluster's clock.
-    pub(super) fn dispatch(&mut self, context: &Context<'_>, wall: Wall) {
+    /// Proposes the delivery results of notifications. A result waits while its rule is being
+    /// deleted: behind the deletion it could count for a new rule of the same name.
+    fn propose_delivery_results(&mut self, context: &Context<'_>, wall: Wall) {
         let told = self.leading.as_mut().map(|leading| std::mem::take(&mut leading.told));
         for command in told.into_iter().flatten() {
             if let Command::Told { rule, upto, .. } = &command
-                && let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading
-                && !leader.on_told(context.state, rule, *upto)
+                && let Some(Leading { stage: Fresh::Yes(leader), pending, told, .. }) =
+                    &mut self.leading
             {
-                continue;
+                if pending.deletes_rule(rule) && !is_planted(Fault::ResultBehindADeletion) {
+                    told.push(command);
+                    continue;
+                }
+                if !leader.on_told(context.state, rule, *upto) {
+                    continue;
+                }
             }
             self.propose_own(wall, command, Own::Told);
         }
+    }
+
+    /// Claims the runs that are due, assigns the open ones to nodes, and sends orders and
+    /// notifications. `wall` is the cluster's clock.
+    pub(super) fn dispatch(&mut self, context: &Context<'_>, wall: Wall) {
+        self.propose_delivery_results(context, wall);
         let state = context.state;
         let nodes = self.nodes.of(context.peers);
-        let Some(Leading { stage: Fresh::Yes(leader), wake, dispatch_at, retimed, .. }) =
+        let Some(Leading { stage: Fresh::Yes(leader), wake, dispatch_at, pending, .. }) =
             &mut self.leading
         else {
             return;
@@ -87,7 +99,7 @@ impl Lead {
         if !step.placements.is_empty() {
             let row_of = |placement: &Placement| state.open_execution(placement.execution);
             step.placements.retain(|placement| {
-                row_of(placement).is_some_and(|row| !retimed.is_changing(&row.job))
+                row_of(placement).is_some_and(|row| !pending.is_changing(&row.job))
             });
             if step.placements.is_empty() {
                 leader.on_placed();

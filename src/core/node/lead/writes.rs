@@ -9,7 +9,7 @@
 //! - An execution that waited gets its nodes by the definition that its job has at that time. While
 //!   a change of the job is in the log and not applied, the execution continues to wait.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,64 +34,12 @@ use crate::schedule::parse_zone;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Stamped, Timing};
-use crate::state::command_properties::ChangedTimes;
 use crate::time::{Now, Wall};
 
 /// How long a manual run waits for a node that has just joined. Shorter than
 /// [`REQUEST_TIMEOUT`](crate::node::request::REQUEST_TIMEOUT), so that the client learns what is
 /// missing.
 const NODE_WAIT: Duration = Duration::from_secs(2);
-
-/// Changes that this leader has proposed and that are not applied yet: those of jobs, with the
-/// first of the new scheduled times, and those of the time zone or the calendars of the cluster.
-#[derive(Debug, Default)]
-pub(super) struct Retimed {
-    zones: BTreeSet<CommandId>,
-    jobs: BTreeMap<CommandId, Vec<JobName>>,
-    firsts: BTreeMap<(JobName, CommandId), Option<Wall>>,
-}
-
-impl Retimed {
-    fn on_proposed(&mut self, id: CommandId, command: &Command) {
-        if let Command::Batch(edits) = command {
-            for (edit, timing) in edits {
-                self.on_proposed(id, &Command::defining(&edit.after.definition, *timing));
-            }
-        }
-        match command.changed_times() {
-            Some(ChangedTimes::OfJob { job, first }) => {
-                self.jobs.entry(id).or_default().push(job.clone());
-                self.firsts.insert((job.clone(), id), first);
-            }
-            Some(ChangedTimes::OfCluster) => drop(self.zones.insert(id)),
-            None => {}
-        }
-    }
-
-    /// The change was applied, or the log did not accept it.
-    pub(super) fn on_settled(&mut self, id: CommandId) {
-        self.zones.remove(&id);
-        for name in self.jobs.remove(&id).unwrap_or_default() {
-            self.firsts.remove(&(name, id));
-        }
-    }
-
-    /// Returns whether a pending change gives the job a scheduled time up to `at`. Nobody can claim
-    /// that time yet.
-    fn is_due(&self, job: &JobName, at: Wall) -> bool {
-        self.of_job(job).any(|first| first.is_some_and(|first| first <= at))
-    }
-
-    /// Returns whether a change of the job's definition is pending.
-    pub(super) fn is_changing(&self, job: &JobName) -> bool {
-        self.of_job(job).next().is_some()
-    }
-
-    fn of_job(&self, job: &JobName) -> impl Iterator<Item = Option<Wall>> {
-        let from = self.firsts.range((job.clone(), CommandId::default())..);
-        from.take_while(move |((name, _), _)| name == job).map(|(_, first)| *first)
-    }
-}
 
 impl Lead {
     /// Handles a write of a client of `from`, which may be this node.
@@ -163,7 +111,7 @@ impl Lead {
         check_level(state, &command)?;
         self.claim_overdue(context, stamp, id, write)?;
         if let Some(leading) = &mut self.leading {
-            leading.retimed.on_proposed(id, &command);
+            leading.pending.on_proposed(id, &command);
         }
         let payload = encode(&Stamped { stamp, id: Some(id), command, by });
         self.effects.push_back(LeadEffect::Propose { id, payload });
@@ -189,7 +137,7 @@ impl Lead {
     /// Returns whether the log may contain a change of the cluster's time zone that `state` does
     /// not have yet. When a cluster is founded, its time zone is set before its id.
     fn is_zone_changing(&self, state: &State) -> bool {
-        let is_proposed = |leading: &Leading| !leading.retimed.zones.is_empty();
+        let is_proposed = |leading: &Leading| leading.pending.changes_zone();
         state.cluster().is_none() || self.leading.as_ref().is_some_and(is_proposed)
     }
 
@@ -208,12 +156,12 @@ impl Lead {
         }
         let at = Now { mono: context.now.mono + self.skipped, wall: stamp };
         let nodes = self.nodes.of(context.peers);
-        let Some(Leading { stage: Fresh::Yes(leader), claims: may_claim, retimed, .. }) =
+        let Some(Leading { stage: Fresh::Yes(leader), claims: may_claim, pending, .. }) =
             &mut self.leading
         else {
             return Err(Refusal::NotLeader);
         };
-        if changed.iter().any(|(name, _)| retimed.is_due(name, stamp)) {
+        if changed.iter().any(|(name, _)| pending.is_due(name, stamp)) {
             return Err(Refusal::NotYet);
         }
         let may_claim = *may_claim;
