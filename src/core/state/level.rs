@@ -15,8 +15,9 @@
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
 //! support a later level, the leader raises it with a log entry.
 //!
-//! **To add a command**, see [`command`](super::command). The first command that is added after a
-//! release begins a new level: raise [`Level::KNOWN`] and add a line to the table.
+//! **To add a command**, see [`command`](super::command). The first command, job option or
+//! executor that is added after a release begins a new level: raise [`Level::KNOWN`] and add a line
+//! to the table. Later ones share that level until the next release.
 //!
 //! [job options]: crate::jobs::options
 //! [tokens and roles]: crate::jobs::access
@@ -28,8 +29,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::executors::{Executor, Named};
+use crate::executors::{Executor, Named, Service};
 use crate::jobs::job::{Concurrency, JobSpec};
+use crate::jobs::options::Rules;
 use crate::schedule::Schedule;
 
 /// Version of everything that servers write into the log and into snapshots.
@@ -91,37 +93,60 @@ impl Level {
 impl Level {
     /// Returns the level that a cluster must have before this job can be saved.
     pub(super) fn of_job(spec: &JobSpec) -> Self {
-        if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
-            return Self::EACH_RUN;
-        }
+        // No `..` here: a new option must not reach servers that would ignore it.
+        let Rules {
+            parents: _,
+            run_on: _,
+            retry,
+            misfire: _,
+            calendars: _,
+            expect: _,
+            keeps: _,
+            processors,
+            node_wait,
+            managed_by,
+        } = spec.rules();
         let is_old = matches!(spec.concurrency, Concurrency::Allow | Concurrency::Forbid);
-        let is_newest =
-            spec.executor != Executor::Shell.name() || !spec.rules().processors.is_empty();
-        let rules = spec.rules();
-        let has_options =
-            rules.node_wait.is_some() || rules.retry.never_lost || !rules.managed_by.is_empty();
-        if has_options || needs_new_runner(spec) {
+        let has_options = node_wait.is_some() || retry.never_lost || !managed_by.is_empty();
+        let level = if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
+            Self::EACH_RUN
+        } else if has_options || needs_new_runner(spec) {
             Self::LOST
-        } else if is_newest || spec.names_secrets() {
+        } else if !processors.is_empty() || spec.names_secrets() {
             Self::EXECUTORS
         } else if is_old && spec.rules.is_none() && !Schedule::is_newer(&spec.schedule, &spec.name)
         {
             Self::FIRST
         } else {
             Self::RULES
+        };
+        level.max(Self::of_executor(Executor::of(&spec.executor)))
+    }
+
+    /// Returns the first level with this executor.
+    fn of_executor(executor: Executor) -> Self {
+        use Service::{Grpc, Kafka, Nats, PubSub, RabbitMq};
+        match executor {
+            Executor::Shell => Self::FIRST,
+            Executor::Http
+            | Executor::Exec
+            | Executor::Docker
+            | Executor::Ecs
+            | Executor::Kubernetes
+            | Executor::Message(Grpc | Kafka | Nats | PubSub | RabbitMq) => Self::EXECUTORS,
+            Executor::Plugin => Self::LOST,
         }
     }
 }
 
-/// Returns whether a server from before [`Level::LOST`] would run a job wrongly: it has no plugins,
-/// ignores `allowed_exitcodes`, and leaves out a processor with an unknown setting.
+/// Returns whether a server from before [`Level::LOST`] would run a job wrongly: it ignores
+/// `allowed_exitcodes`, and leaves out a processor with an unknown setting.
 fn needs_new_runner(spec: &JobSpec) -> bool {
     let executor = Executor::of(&spec.executor);
     let is_old = |Named { name, config }: &Named| {
         Named::keys_of(name).is_some_and(|keys| config.iter().all(|(key, _)| keys.contains(&key)))
     };
-    executor == Executor::Plugin
-        || (executor == Executor::Shell && spec.executor_config.contains_key("allowed_exitcodes"))
+    (executor == Executor::Shell && spec.executor_config.contains_key("allowed_exitcodes"))
         || !spec.rules().processors.iter().all(is_old)
 }
 

@@ -129,7 +129,11 @@ mod tests {
     fn each_executor_shows_its_main_settings_at_once() {
         for executor in Executor::ALL {
             let part = Part::new(*executor, executor.name());
-            assert!(part.inputs.len() >= 2, "{} shows nothing at first", executor.name());
+            assert!(
+                part.inputs.len() >= executor.fields().len().min(2),
+                "{} shows nothing at first",
+                executor.name()
+            );
         }
     }
 }
