@@ -276,3 +276,14 @@ fn the_examples_for_pipelines_plan_with_a_viewer_and_apply_with_an_admin() {
         it.run(&step(0, "viewer"), 0, &["up to date"]);
     }
 }
+
+#[test]
+fn a_change_beyond_one_log_entry_is_saved_in_parts() {
+    let repository = Repository::new();
+    let more = format!("metadata: {{note: {}}}\n", "x".repeat(1_000));
+    let jobs: Vec<String> = (0..4_500).map(|number| job(&format!("j{number}"), &more)).collect();
+    repository.write("cron/jobs.yaml", &jobs.join("---\n"));
+    repository.run("cronclave apply cron", 0, &["parts"]);
+    repository.run("cronclave apply cron --dry-run", 0, &[]);
+    repository.run("cronclave job show j4499", 0, &["j4499"]);
+}
