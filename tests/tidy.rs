@@ -33,7 +33,7 @@ const LAYERS: [(&str, Option<&[&str]>); 21] = [
     ("history", Some(&["collections", "codec", "jobs"])),
     ("state", Some(&["collections", "schedule", "executors", "jobs", "history"])),
     ("consensus", Some(&["quorum", "schedule", "codec"])),
-    ("membership", Some(&["quorum", "schedule", "codec"])),
+    ("membership", Some(&["quorum", "schedule", "values", "codec"])),
     (
         "dispatch",
         Some(&["collections", "schedule", "codec", "executors", "jobs", "history", "state"]),

@@ -158,12 +158,8 @@ pub(crate) fn build(
 }
 
 fn profile(of: &Of<'_>) -> Result<Profile, ExitError> {
-    match of.text("profile").to_ascii_lowercase().as_str() {
-        "lan" => Ok(Profile::Lan),
-        "wan" => Ok(Profile::Wan),
-        "local" => Ok(Profile::Local),
-        _ => Err(of.wrong_text("profile", "one of lan, wan, local")),
-    }
+    let profile = of.text("profile").to_ascii_lowercase().parse::<Profile>();
+    profile.map_err(|expected| of.wrong_text("profile", expected))
 }
 
 fn open_to_all(http_addr: SocketAddr) -> String {

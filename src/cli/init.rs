@@ -57,7 +57,7 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
         Kind::Server => Role::Server,
         Kind::Agent => Role::Agent,
     };
-    let token = JoinToken::new(&authority, place.addrs, role, valid_for);
+    let token = JoinToken::issue(&authority, place.addrs, role, valid_for);
     say(&format!("{token}\n"));
     let flags = if role == Role::Server { " --server" } else { "" };
     complain(&format!(

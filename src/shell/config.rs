@@ -24,6 +24,8 @@ use crate::history::retention::Limits;
 use crate::id::NodeName;
 use crate::jobs::notifications::Notify;
 use crate::membership::Profile;
+#[doc(hidden)]
+pub use crate::membership::Profile as GossipProfile;
 use crate::node::policy::ZoneOrigin;
 use crate::shell::discovery::Finder;
 use crate::shell::exec::secret_stores::SecretStores;
@@ -32,6 +34,8 @@ use crate::shell::exit::ExitError;
 use crate::shell::notify::MailConfig;
 use crate::shell::oidc::ProviderConfig;
 use crate::shell::setting_values::UnknownValue;
+#[doc(hidden)]
+pub use crate::shell::setting_values::{MASK, UnknownValue as NotAWord};
 use crate::shell::telemetry::TelemetryConfig;
 use crate::shell::trust::{SecondKey, TrustConfig};
 

@@ -65,6 +65,8 @@ use self::leftover_processes::Leftovers;
 pub(crate) use self::lookup_program::LookupProgram;
 use self::message::Brokers;
 pub use self::orphans::reap as reap_orphans;
+#[doc(hidden)]
+pub use self::output_files::OutputFiles as Kept;
 pub use self::output_files::{KeepLimits, OutputFiles};
 use self::outputs::Outputs;
 pub use self::plugin::PluginDirs;

@@ -265,7 +265,7 @@ impl HttpAuth {
     ///
     /// # Errors
     /// If the caller is rejected.
-    pub fn admit(
+    pub fn check(
         &self,
         token: Option<&str>,
         origin: Origin,
@@ -280,7 +280,7 @@ impl HttpAuth {
     ///
     /// # Errors
     /// If the caller would be rejected at `now`.
-    pub fn admit_again(&self, caller: &Caller, now: Wall) -> Result<Caller, AuthError> {
+    pub fn check_again(&self, caller: &Caller, now: Wall) -> Result<Caller, AuthError> {
         self.look_at(caller.shown, now)
     }
 
@@ -416,7 +416,7 @@ mod tests {
     }
 
     fn rank(auth: &HttpAuth, token: Option<&str>, origin: Origin) -> Result<Rank, AuthError> {
-        auth.admit(token, origin, at(100), Rank::Viewer).map(|caller| caller.role.rank)
+        auth.check(token, origin, at(100), Rank::Viewer).map(|caller| caller.role.rank)
     }
 
     #[test]
@@ -460,7 +460,7 @@ mod tests {
         access.tokens.insert("a".to_owned(), token("secret", "viewer", Some(at(9_000))));
         auth.learn(&access);
         let used = |secs| {
-            auth.admit(Some("secret"), ELSEWHERE, at(secs), Rank::Viewer)
+            auth.check(Some("secret"), ELSEWHERE, at(secs), Rank::Viewer)
                 .map(|caller| caller.is_news)
         };
         assert_eq!(
@@ -476,14 +476,14 @@ mod tests {
         let changes = auth.changes().unwrap();
         auth.learn(&Access::default());
         assert!(changes.has_changed().unwrap());
-        let without = auth.admit(None, ELSEWHERE, at(1), Rank::Viewer).unwrap();
-        assert!(auth.admit_again(&without, at(1)).is_ok());
+        let without = auth.check(None, ELSEWHERE, at(1), Rank::Viewer).unwrap();
+        assert!(auth.check_again(&without, at(1)).is_ok());
         let mut access = Access { is_closed: true, ..Access::default() };
         access.tokens.insert("a".to_owned(), token("secret", "viewer", Some(at(100))));
         auth.learn(&access);
-        let again = |caller: &Caller, secs| auth.admit_again(caller, at(secs)).map(|it| it.role);
+        let again = |caller: &Caller, secs| auth.check_again(caller, at(secs)).map(|it| it.role);
         assert_eq!(again(&without, 1).unwrap_err(), AuthError::NoToken, "the cluster has closed");
-        let caller = auth.admit(Some("secret"), ELSEWHERE, at(1), Rank::Viewer).unwrap();
+        let caller = auth.check(Some("secret"), ELSEWHERE, at(1), Rank::Viewer).unwrap();
         assert_eq!(auth.expires(&caller), Some(at(100)));
         assert!(again(&caller, 99).is_ok());
         assert_eq!(again(&caller, 100).unwrap_err(), AuthError::BadToken);

@@ -46,6 +46,7 @@
 //! | [`process_limits`] | resource limits and thread priority of this process |
 //! | [`stderr`] | writes log lines without waiting for their reader |
 //! | [`exit`] | errors that end the process, with their exit codes |
+//! | `released` | names of earlier releases, for programs that use the library |
 
 #[cfg(feature = "aws")]
 pub mod aws;
@@ -72,6 +73,7 @@ pub mod notify;
 pub mod oidc;
 mod outbound;
 pub mod process_limits;
+mod released;
 mod run;
 mod run_event_batches;
 pub mod setting_values;
@@ -84,6 +86,8 @@ pub(crate) mod wording;
 pub mod yaml;
 
 pub(crate) use outbound::USER_AGENT;
+#[doc(hidden)]
+pub use released::{archive, definition, door, feed, finder, limits, saved_text, world};
 pub use run::run;
 
 pub use crate::codec::text_encoding;

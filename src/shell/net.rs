@@ -40,7 +40,8 @@ use self::session::{CLOSE_TIMEOUT, Greeted, Session};
 use crate::codec::frame::Lane;
 use crate::id::SessionId;
 use crate::jobs::access::Access;
-use crate::node::io::{CONNECT_TIMEOUT, DialId, Identity, KEEP_ALIVE, SILENCE_MAX};
+pub use crate::node::io::DialId;
+use crate::node::io::{CONNECT_TIMEOUT, Identity, KEEP_ALIVE, SILENCE_MAX};
 use crate::shell::counters::REFUSALS;
 use crate::shell::trust::Trust;
 

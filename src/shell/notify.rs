@@ -94,7 +94,7 @@ impl Notifier {
     ///
     /// # Errors
     /// If TLS cannot be set up on this machine.
-    pub fn new(
+    pub fn of_server(
         server: NodeName,
         mail: Option<MailConfig>,
         vault: Option<Vault>,

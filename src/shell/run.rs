@@ -217,7 +217,7 @@ fn report_to_others(config: &AgentConfig, observed: Observed, workers: &Handle) 
     }
     tasks.spawn_on(systemd::report(observed.clone()), workers);
     if !statsd.is_empty() {
-        let sent = statsd::push(observed.clone(), statsd.clone(), *has_dkron_names);
+        let sent = statsd::report(observed.clone(), statsd.clone(), *has_dkron_names);
         tasks.spawn_on(sent, workers);
     }
     if let Some(endpoint) = traces.clone().filter(|_| config.server) {
@@ -303,7 +303,7 @@ fn notifier(
     workers: &Handle,
 ) -> Result<Notifier, ExitError> {
     let (name, mail) = (config.node_name.clone(), config.services.mail.clone());
-    let notifier = Notifier::new(name, mail, vault, node, answers, workers.clone());
+    let notifier = Notifier::of_server(name, mail, vault, node, answers, workers.clone());
     let more = config.integrations().clone();
     Ok(notifier.map_err(ExitError::Environment)?.with(more.page_url, more.secret_stores))
 }

@@ -16,6 +16,8 @@ use std::time::Duration;
 use chrono::Utc;
 use tokio::time::timeout;
 
+#[doc(hidden)]
+pub use self::metrics::Metrics as Figures;
 pub use self::metrics::{Kind, Metrics, Scope, Sources, Value};
 use crate::node::problems::{Known, Problem, find};
 use crate::node::request::{Consistency, Member, NodeStatus, Reply, Request};
@@ -52,6 +54,24 @@ pub struct Observed {
     pub counters: Arc<Counters>,
     /// Its certificates and disk space, which can run out.
     pub resources: Arc<LimitedResources>,
+}
+
+impl Observed {
+    /// Returns a node whose events and resources are unknown.
+    fn bare(node: Client, counters: Arc<Counters>) -> Self {
+        Self { node, feed: Feed::default(), counters, resources: Arc::default() }
+    }
+}
+
+/// The name that [`systemd`] had in version 0.3.0.
+#[doc(hidden)]
+pub mod service {
+    use super::{Arc, Client, Observed, systemd};
+
+    /// Like [`systemd::report`], without the problems of certificates and of the history.
+    pub async fn report(node: Client) {
+        systemd::report(Observed::bare(node, Arc::default())).await;
+    }
 }
 
 /// Returns the status of the node, or `None` if it does not answer.

@@ -216,8 +216,7 @@ impl Trust {
     pub async fn open(
         config: &TrustConfig,
         data_dir: &Path,
-        name: &NodeName,
-        role: Role,
+        (name, role): (&NodeName, Role),
     ) -> Result<Self, TrustError> {
         Self::open_with(config, None, data_dir, name, role).await
     }

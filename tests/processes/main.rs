@@ -14,6 +14,8 @@ mod golden;
 mod integrations;
 mod kills;
 mod leftovers;
+#[path = "../released/library.rs"]
+mod library;
 mod lives;
 mod load;
 mod nodes;

@@ -182,6 +182,29 @@ impl Service {
     pub fn name(self) -> &'static str {
         Executor::Message(self).name()
     }
+
+    /// Returns the service of the executor with this name.
+    pub fn of(executor: &str) -> Option<Self> {
+        if let Executor::Message(service) = Executor::of(executor) { Some(service) } else { None }
+    }
+
+    /// Returns the setting that has the message itself.
+    pub const fn message_key(self) -> &'static str {
+        match self {
+            Self::Kafka | Self::Nats => "message",
+            Self::RabbitMq => "message.body",
+            Self::PubSub => "data",
+            Self::Grpc => "body",
+        }
+    }
+
+    /// Checks the settings of a job that is to be saved.
+    ///
+    /// # Errors
+    /// See [`Executor::check`].
+    pub fn check(self, config: &Config) -> Result<(), SettingsError> {
+        Executor::Message(self).check(config)
+    }
 }
 
 /// Returns the names of the settings that are objects. They are stored as JSON text, and a job may

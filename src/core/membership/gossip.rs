@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::{decode, encode};
 use crate::id::{Boot, ClusterId, NodeId};
 use crate::time::Wall;
+use crate::values::UnknownValue;
 
 /// Maximum length of a datagram: it fits into an Ethernet frame, with room for tunnels and for
 /// encryption.
@@ -252,6 +253,19 @@ pub enum Profile {
     Wan,
     /// Within one machine.
     Local,
+}
+
+impl std::str::FromStr for Profile {
+    type Err = UnknownValue;
+
+    fn from_str(text: &str) -> Result<Self, UnknownValue> {
+        match text {
+            "lan" => Ok(Self::Lan),
+            "wan" => Ok(Self::Wan),
+            "local" => Ok(Self::Local),
+            _ => Err(UnknownValue("lan, wan, local")),
+        }
+    }
 }
 
 struct Timings {

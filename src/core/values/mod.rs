@@ -175,3 +175,8 @@ pub fn as_texts(value: &mut Value) {
         Value::Null | Value::String(_) => {}
     }
 }
+
+/// Error for a text that is none of the values that a setting takes. It displays the valid ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("one of {0}")]
+pub struct UnknownValue(pub &'static str);

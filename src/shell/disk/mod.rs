@@ -58,6 +58,8 @@ pub use self::rescue::{RecoverPlan, RepairPlan, recover_by_peers_file, show};
 pub use self::reserve::Reserve;
 pub use self::snapshot_files::{Blocks, PutBlock, SnapshotFiles};
 pub use self::snapshots::{History, SnapshotEvent, Snapshots, SnapshotsStopped};
+#[doc(hidden)]
+pub use crate::shell::exit::ExitClass;
 
 #[cfg(test)]
 mod snapshot_tests;

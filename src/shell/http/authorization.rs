@@ -83,7 +83,7 @@ impl<B: Backend> Api<B> {
         let known = self.needs.iter().find(|((of, by), _)| *of == path && *by == method);
         let needs = known.map_or(Some(by_default), |(_, needs)| *needs);
         let (token, origin) = (token(&parts.headers), origin(parts));
-        let admitted = self.config.auth.admit(token, origin, now(), needs.unwrap_or_default());
+        let admitted = self.config.auth.check(token, origin, now(), needs.unwrap_or_default());
         let Some(needs) = needs else {
             return Ok(admitted.unwrap_or_else(|_| Caller::nobody()));
         };

@@ -94,7 +94,7 @@ use self::shared_reads::Reads;
 use crate::history::query::{Page as Rows, Select};
 use crate::id::{JobName, NodeName};
 use crate::node::request::{Consistency, Reply, Request, RequestError, View, Write};
-use crate::shell::client::Backend;
+pub use crate::shell::client::Backend;
 use crate::shell::counters::Counters;
 use crate::shell::dkron_metrics::{DKRON, timer_of};
 use crate::shell::event_feed::Feed;

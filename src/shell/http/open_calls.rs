@@ -135,7 +135,7 @@ pub(super) async fn lost_access(auth: &HttpAuth, caller: &Caller) -> AuthError {
     loop {
         changes.mark_unchanged();
         let now = now();
-        match auth.admit_again(caller, now) {
+        match auth.check_again(caller, now) {
             Ok(again) if includes(&again.role, &caller.role) => {}
             Ok(_) => return AuthError::OtherRole,
             Err(error) => return error,
@@ -172,7 +172,7 @@ impl<B: Backend> Asked<B> {
             () = open.ended() => {}
             _ = lost_access(&self.api.config.auth, &self.caller) => {}
         }
-        self.caller = self.api.config.auth.admit_again(&self.caller, now())?;
+        self.caller = self.api.config.auth.check_again(&self.caller, now())?;
         Ok(())
     }
 }

@@ -228,7 +228,7 @@ pub(super) async fn create<B: Backend>(asked: Asked<B>, body: Body) -> Result<Re
     // Waits until this server accepts the token, so that the caller can use it at once.
     let until = Instant::now() + KNOWN_WITHIN;
     let auth = &asked.api.config.auth;
-    let is_known = || auth.admit(Some(&secret), Origin::default(), now(), Rank::Viewer).is_ok();
+    let is_known = || auth.check(Some(&secret), Origin::default(), now(), Rank::Viewer).is_ok();
     while !is_known() && Instant::now() < until {
         sleep(Duration::from_millis(5)).await;
     }

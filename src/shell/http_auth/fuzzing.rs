@@ -71,7 +71,7 @@ fn change(number: i64, [kind, name, value, _]: [u8; 4]) -> AccessChange {
 /// Compares the answer to a caller from another machine with the replicated state.
 fn check(auth: &HttpAuth, access: &Access, secret: i64, now: Wall) {
     let admit = |token: Option<&str>| {
-        let caller = auth.admit(token, Origin::default(), now, Rank::Viewer).ok()?;
+        let caller = auth.check(token, Origin::default(), now, Rank::Viewer).ok()?;
         Some((caller.name, Role::clone(&caller.role)))
     };
     let anybody = (!access.is_closed).then(|| (String::new(), Role::whole(Rank::Admin)));

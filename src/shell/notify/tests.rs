@@ -164,7 +164,8 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
     let secrets = BTreeMap::from([("token".to_owned(), vault.close("token", "hunter2"))]);
     let (server, runtime) = (NodeName::new("s1").unwrap(), Handle::current());
     let notifier =
-        Notifier::new(server, None, Some(vault), Client::new(calls), answers, runtime).unwrap();
+        Notifier::of_server(server, None, Some(vault), Client::new(calls), answers, runtime)
+            .unwrap();
     let telling = |path: &str| {
         let of =
             [("url", format!("{url}{path}?t=${{secret:token}}")), ("body", "{{.Title}}".into())];

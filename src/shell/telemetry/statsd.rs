@@ -16,7 +16,8 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::metrics::{Kind, Labels, Metric, Metrics, Scope, Sources, Value};
 use super::{Observed, members, status};
 use crate::node::request::{Consistency, Reply, Request};
-use crate::shell::client::Backend;
+use crate::shell::client::{Backend, Client};
+use crate::shell::counters::Counters;
 use crate::time::Wall;
 
 /// Time between two reports.
@@ -99,8 +100,17 @@ fn real(value: Value) -> f64 {
     }
 }
 
+/// Like [`report`], without the metrics of certificates and of the history.
+pub async fn push(
+    node: Client,
+    counters: Arc<Counters>,
+    (targets, has_dkron_names): (Vec<Target>, bool),
+) {
+    report(Observed::bare(node, counters), targets, has_dkron_names).await;
+}
+
 /// Sends the metrics of a node to all targets, for ever.
-pub async fn push(observed: Observed, targets: Vec<Target>, has_dkron_names: bool) {
+pub async fn report(observed: Observed, targets: Vec<Target>, has_dkron_names: bool) {
     let Observed { node, counters, resources, .. } = observed;
     let (mut before, targets) = (Before::default(), Arc::new(targets));
     let mut clock = interval(INTERVAL);

@@ -40,7 +40,7 @@ mod tests {
         ) {
             let other = Authority::of_key(b"another").unwrap();
             let addrs = ServerAddrs { peers: "a:1".to_owned(), gossip: "a:2".to_owned() };
-            let token = JoinToken::new(&other, addrs, Role::Server, Duration::from_secs(60));
+            let token = JoinToken::issue(&other, addrs, Role::Server, Duration::from_secs(60));
             let mut bytes = codec::encode(&Ask::of(&token, &name)).to_vec();
             fuzz_stranger(&bytes);
             fuzz_stranger(token.to_string().as_bytes());

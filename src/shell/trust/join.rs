@@ -93,7 +93,12 @@ pub struct TokenError;
 
 impl JoinToken {
     /// Creates a token for nodes with this role, valid for this time.
-    pub fn new(authority: &Authority, addrs: ServerAddrs, role: Role, valid_for: Duration) -> Self {
+    pub fn issue(
+        authority: &Authority,
+        addrs: ServerAddrs,
+        role: Role,
+        valid_for: Duration,
+    ) -> Self {
         let secs = i64::try_from(valid_for.as_secs()).unwrap_or(i64::MAX);
         let expires = Utc::now().timestamp().saturating_add(secs);
         let grant = Grant { role, expires, number: rand::random() };

@@ -19,7 +19,7 @@ fn by_key(key: &[u8], stance: Stance) -> TrustConfig {
 }
 
 async fn open(config: &TrustConfig, dir: &TempDir, node: &str, role: Role) -> Trust {
-    Trust::open(config, dir.path(), &name(node), role).await.unwrap()
+    Trust::open(config, dir.path(), (&name(node), role)).await.unwrap()
 }
 
 async fn keyed(key: &[u8], stance: Stance, node: &str, role: Role) -> Trust {
@@ -133,7 +133,7 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
     let peers = doorman(alpha().await).await;
     let token = |role, secs| {
         let addrs = ServerAddrs { peers: peers.clone(), gossip: "127.0.0.1:1".to_owned() };
-        JoinToken::new(&authority, addrs, role, Duration::from_secs(secs))
+        JoinToken::issue(&authority, addrs, role, Duration::from_secs(secs))
     };
     let with = |token: JoinToken| TrustConfig { join_token: Some(token), ..TrustConfig::default() };
     let (worker, beta) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -168,7 +168,7 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
 
     let refused = async |token: JoinToken, role| {
         let dir = tempfile::tempdir().unwrap();
-        let opened = Trust::open(&with(token), dir.path(), &name("x"), role).await;
+        let opened = Trust::open(&with(token), dir.path(), (&name("x"), role)).await;
         opened.unwrap_err().to_string()
     };
     assert!(refused(token(Role::Agent, 0), Role::Agent).await.contains("has expired"));
@@ -178,7 +178,7 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
     assert_eq!(joined_at(beta.path(), Role::Agent), None, "a server does not become an agent");
     let other = Authority::of_key(b"another").unwrap();
     let addrs = ServerAddrs { peers: peers.clone(), gossip: String::new() };
-    let foreign = JoinToken::new(&other, addrs, Role::Agent, Duration::from_secs(60));
+    let foreign = JoinToken::issue(&other, addrs, Role::Agent, Duration::from_secs(60));
     assert!(refused(foreign, Role::Agent).await.contains("another cluster"));
     let mut forged = token(Role::Agent, 60).to_string();
     forged.truncate(forged.len() - 4);
@@ -242,7 +242,7 @@ async fn with_names_a_certificate_of_the_operator_is_for_one_node() {
     files("alpha", Role::Server, Names::Own);
     alpha.reload().unwrap();
     for (node, role) in [("other", Role::Agent), ("worker", Role::Server)] {
-        let error = Trust::open(&worker, dir.path(), &name(node), role).await.unwrap_err();
+        let error = Trust::open(&worker, dir.path(), (&name(node), role)).await.unwrap_err();
         assert!(error.to_string().contains("is for the agent worker, but this node is"), "{error}");
     }
     let unnamed = files("worker", Role::Agent, Names::None);

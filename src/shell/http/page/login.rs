@@ -85,7 +85,7 @@ pub(super) async fn sign_in<B: Backend>(
     let Form(entry) = form.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let token = entry.token.trim();
     let is_text = token.bytes().all(|byte| byte.is_ascii_graphic() && byte != b';');
-    let admitted = api.config.auth.admit(Some(token), Origin::default(), now(), Rank::Viewer);
+    let admitted = api.config.auth.check(Some(token), Origin::default(), now(), Rank::Viewer);
     match admitted.map_err(|error| error.to_string()) {
         Ok(_) if is_text => {
             let cookie = cookie(token, STAY_SECS, &headers);

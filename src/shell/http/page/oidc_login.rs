@@ -164,7 +164,7 @@ async fn grant<B: Backend>(api: &Api<B>, person: Person) -> Result<String, NotSi
     }
     let until = Instant::now() + ANSWER_TIMEOUT;
     let auth = &api.config.auth;
-    let is_known = || auth.admit(Some(&secret), Origin::default(), now(), Rank::Viewer).is_ok();
+    let is_known = || auth.check(Some(&secret), Origin::default(), now(), Rank::Viewer).is_ok();
     while !is_known() && Instant::now() < until {
         sleep(Duration::from_millis(10)).await;
     }
@@ -174,7 +174,7 @@ async fn grant<B: Backend>(api: &Api<B>, person: Person) -> Result<String, NotSi
 /// Revokes the token of a user who signs out, if they got it through the provider. A token that was
 /// created for them by name stays valid, because it may be in use elsewhere.
 pub(super) async fn end_session<B: Backend>(api: &Api<B>, token: &str) {
-    let caller = api.config.auth.admit(Some(token), Origin::default(), now(), Rank::Viewer);
+    let caller = api.config.auth.check(Some(token), Origin::default(), now(), Rank::Viewer);
     let Ok(caller) = caller else { return };
     let reply = api.backend.request(Request::Read(Consistency::Stale)).await;
     let Reply::View(view) = reply else { return };

@@ -78,7 +78,8 @@ async fn a_batch_is_repeated_without_the_messages_that_were_delivered() {
     let (url, got) = serve().await;
     let ((calls, _), (answers, mut heard)) = (mpsc::channel(1), mpsc::channel(4));
     let (server, node) = (NodeName::new("s1").unwrap(), Client::new(calls));
-    let notifier = Notifier::new(server, None, None, node, answers, Handle::current()).unwrap();
+    let notifier =
+        Notifier::of_server(server, None, None, node, answers, Handle::current()).unwrap();
     let rule = Arc::new(Notify {
         on: Vec::new(),
         jobs: Vec::new(),
