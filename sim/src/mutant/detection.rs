@@ -213,7 +213,7 @@ impl From<Fault> for Detection {
                 by(&["job counters"]).plan("scenarios/pauses_with_an_end")
             }
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 2..=2)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 14..=14)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")
