@@ -76,7 +76,8 @@ impl Sim {
     /// A server sends a notification. This takes a moment, and some are rejected. A server that
     /// dies meanwhile does not learn the result.
     pub(super) fn tell_outside(&mut self, (host, life): (usize, u64), telling: Telling) {
-        let is_taken = !self.draws.run.chance(DEAF_PPM);
+        // Like all faults, refusals stop at the end of the plan.
+        let is_taken = !self.draws.run.chance(DEAF_PPM) || self.now >= self.end;
         if is_taken {
             self.see(&Observation::Taken { notices: &telling.notices });
         }
