@@ -43,12 +43,15 @@ from_conda() {
 }
 # version DIRECTORY PACKAGE: prints the version of a package of Python.
 version() { echo "services: $(basename "$1/$2"-[0-9]*.dist-info .dist-info)"; }
+# Below the ports of outgoing connections: a download could take one of those before its server starts.
 ports=$(python3 - << 'PY'
-import socket
-held = [socket.socket() for _ in range(18)]
-for one in held:
-    one.bind(("127.0.0.1", 0))
-print(*(one.getsockname()[1] for one in held))
+import contextlib, random, socket
+free: list[int] = []
+for port in random.sample(range(20_000, 32_000), 100):
+    with contextlib.suppress(OSError), socket.socket() as one:
+        one.bind(("127.0.0.1", port))
+        free.append(port)
+print(*free[:18])
 PY
 )
 port() { echo "$ports" | cut -d ' ' -f "$1"; }
@@ -269,7 +272,7 @@ for port in ${CRONCLAVE_TEST_NATS##*:} ${CRONCLAVE_TEST_NATS_TLS##*:} ${CRONCLAV
     ${CRONCLAVE_TEST_GRPC##*:} ${CRONCLAVE_TEST_OTLP##*:} ${CRONCLAVE_TEST_MAIL##*:} ${CRONCLAVE_TEST_AWS##*:} \
     ${CRONCLAVE_TEST_ECS##*:} ${CRONCLAVE_TEST_VAULT##*:} ${CRONCLAVE_TEST_OTLP_HTTP##*:} \
     ${CRONCLAVE_TEST_MAIL_PLAIN##*:}; do
-    python3 - "$port" << 'PY' || { tail -n 20 "$work"/*.log; exit 1; }
+    python3 - "$port" << 'PY' || { tail -n 20 "$work"/*.log; env | grep "^CRONCLAVE_TEST_.*:$port$"; exit 1; }
 import socket, sys, time
 end = time.monotonic() + 120
 while True:
