@@ -56,8 +56,9 @@ pub mod job {
 
 /// Jobs as clients send them.
 pub mod json {
-    pub use super::valid::EXECUTOR;
     pub use cronclave_core::jobs::json::*;
+
+    pub use super::valid::EXECUTOR;
 }
 
 /// Late scheduled times, now in [`late_times`].
@@ -125,8 +126,7 @@ pub mod secret {
 
 /// The settings of executors, now in [`executors`](crate::executors).
 pub mod settings {
-    pub use cronclave_core::executors::command_words as words;
-    pub use cronclave_core::executors::*;
+    pub use cronclave_core::executors::{command_words as words, *};
 
     /// The settings that were objects in version 0.4. [`object_settings`] returns all.
     pub const STRUCTURED: [&str; 2] = ["taskdefBody", "pod"];

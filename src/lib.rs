@@ -190,12 +190,12 @@
 //! ```
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
-#[cfg(feature = "server")]
-pub mod cli;
 pub mod jobs;
 #[cfg(feature = "server")]
 pub mod shell;
 
+#[cfg(feature = "server")]
+pub use cronclave_cli as cli;
 #[doc(hidden)]
 pub use cronclave_core::fuzzing;
 pub use cronclave_core::{

@@ -70,7 +70,7 @@ const PURE: [&str; 16] = [
 ];
 
 /// Folders whose modules do not import each other in a loop.
-const WITHOUT_LOOPS: [&str; 17] = [
+const WITHOUT_LOOPS: [&str; 21] = [
     "src/cli",
     "src/core/collections",
     "src/core/consensus",
@@ -83,11 +83,15 @@ const WITHOUT_LOOPS: [&str; 17] = [
     "src/core/node",
     "src/core/state",
     "src/shell",
+    "src/shell/common",
     "src/shell/disk",
     "src/shell/exec",
     "src/shell/http",
     "src/shell/net",
-    "src/shell/trust",
+    "src/shell/net/peers",
+    "src/shell/net/trust",
+    "src/shell/providers",
+    "src/shell/telemetry",
 ];
 
 /// The line that a pure module begins with, after its documentation.

@@ -5,12 +5,12 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, rows, table, text};
-use crate::cli::complain;
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, rows, table, text};
+use crate::complain;
 
 /// Longest answer that is read from the terminal, in bytes.
 const ANSWER_LEN_MAX: u64 = 100;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition::yaml;
+use cronclave_core::schedule::format_go_duration;
 use serde_json::Value;
 
-use crate::cli::cluster_client::{Asking, Format, plain, rows, table, text};
-use crate::cli::complain;
-use crate::schedule::format_go_duration;
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition::yaml;
+use crate::cluster_client::{Asking, Format, plain, rows, table, text};
+use crate::complain;
 
 /// The commands that show what a cluster does.
 #[derive(Clone, Debug, Subcommand)]

@@ -7,22 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use cronclave_common::exit::ExitError;
+use cronclave_config::{AgentConfig, GOSSIP_PORT, HTTP_PORT, Mode, PEER_PORT, Reload, Reloaded};
+use cronclave_core::node::policy::ZoneOrigin;
+use cronclave_core::values;
 
-use crate::cli::addr;
-use crate::cli::agent_config::{self, Place, Surroundings};
-use crate::cli::config_file;
-use crate::cli::logging::{self, LogHandle};
-use crate::cli::machine_timezone;
-use crate::cli::print_config;
-use crate::cli::say;
-use crate::cli::setting_keys::{KEYS, Key, Kind, Standing};
-use crate::cli::setting_sources::{Raw, Sources, split_list};
-use crate::node::policy::ZoneOrigin;
-use crate::shell::config::{
-    AgentConfig, GOSSIP_PORT, HTTP_PORT, Mode, PEER_PORT, Reload, Reloaded,
-};
-use crate::shell::exit::ExitError;
-use crate::values;
+use crate::agent_config::{Place, Surroundings};
+use crate::logging::LogHandle;
+use crate::setting_keys::{KEYS, Key, Kind, Standing};
+use crate::setting_sources::{Raw, Sources, split_list};
+use crate::{addr, agent_config, config_file, logging, machine_timezone, print_config, say};
 
 /// Environment variables with the path of the configuration file; the first one that is set counts.
 const CONFIG_VARIABLES: [&str; 2] = ["CRONCLAVE_CONFIG", "DKRON_CONFIG"];
@@ -304,8 +298,9 @@ fn free_port(wanted: u16, taken: &[u16]) -> io::Result<u16> {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_config::LogLevel;
+
     use super::*;
-    use crate::shell::config::LogLevel;
 
     #[test]
     fn a_taken_port_is_not_offered_again() {

@@ -12,31 +12,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono_tz::{TZ_VARIANTS, Tz};
-
-use crate::cli::addr::{self, Interface};
-pub use crate::cli::agent_config::joins::JOIN_COUNT_MAX;
-use crate::cli::agent_config::joins::Joins;
-use crate::cli::setting_keys::{self, KEYS, Key, Shown, Standing};
-use crate::cli::setting_sources::{Found, Origin, Raw, Settings, split_list};
-use crate::codec::log::LogLimits;
-use crate::consensus::LogBounds;
-use crate::executors::Executor;
-use crate::executors::redact::without_password;
-use crate::history::retention::Limits;
-use crate::id::NodeName;
-use crate::membership::Profile;
-use crate::node::config::NODE_TAGS;
-use crate::node::policy::ZoneOrigin;
-use crate::schedule::{ScheduleError, parse_zone};
-use crate::shell::config::{
+use cronclave_common::exit::ExitError;
+use cronclave_config::{
     AgentConfig, GOSSIP_PORT, HTTP_PORT, Integrations, LogLevel, Mode, Reload, Services,
     TAGS_LEN_MAX,
 };
-use crate::shell::discovery;
-use crate::shell::exec::{Allowed, KeepLimits, PluginDirs};
-use crate::shell::exit::ExitError;
-use crate::shell::trust::{SecondKey, ServerAddrs};
-use crate::values::{self, ValueError};
+use cronclave_core::codec::log::LogLimits;
+use cronclave_core::consensus::LogBounds;
+use cronclave_core::executors::Executor;
+use cronclave_core::executors::redact::without_password;
+use cronclave_core::history::retention::Limits;
+use cronclave_core::id::NodeName;
+use cronclave_core::membership::Profile;
+use cronclave_core::node::config::NODE_TAGS;
+use cronclave_core::node::policy::ZoneOrigin;
+use cronclave_core::schedule::{ScheduleError, parse_zone};
+use cronclave_core::values;
+use cronclave_core::values::ValueError;
+use cronclave_exec::{Allowed, KeepLimits, PluginDirs};
+use cronclave_net::trust::{SecondKey, ServerAddrs};
+use cronclave_providers::discovery;
+
+use crate::addr::Interface;
+pub use crate::agent_config::joins::JOIN_COUNT_MAX;
+use crate::agent_config::joins::Joins;
+use crate::setting_keys::{KEYS, Key, Shown, Standing};
+use crate::setting_sources::{Found, Origin, Raw, Settings, split_list};
+use crate::{addr, setting_keys};
 
 /// Maximum number of servers that can found a cluster together. More than 7 only slow down writes.
 pub const BOOTSTRAP_EXPECT_MAX: u32 = 31;

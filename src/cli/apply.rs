@@ -22,19 +22,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition::bare;
+use cronclave_common::wording::counted;
+use cronclave_core::jobs::definitions::Kind;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use self::files::Files;
 use self::plan_text::{list, number_of};
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Answer, Asking, Format, text};
-use crate::cli::job_definitions::{check_owner, is_same, store, stored};
-use crate::cli::terminal::{Goal, Progress};
-use crate::cli::{complain, say};
-use crate::jobs::definitions::Kind;
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition::bare;
-use crate::shell::wording::counted;
+use crate::cluster_client::{ANSWER_TIMEOUT, Answer, Asking, Format, text};
+use crate::job_definitions::{check_owner, is_same, store, stored};
+use crate::terminal::{Goal, Progress};
+use crate::{complain, say};
 
 /// Time limit for planning or saving many jobs.
 const TIMEOUT: Duration = Duration::from_secs(600);

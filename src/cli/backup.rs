@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::counted;
 use hyper::body::{Body, Frame};
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::cli::cluster_client::{Asking, plain, table, text};
-use crate::cli::job_definitions::warn;
-use crate::cli::terminal::{Goal, Progress};
-use crate::shell::exit::ExitError;
-use crate::shell::wording::counted;
+use crate::cluster_client::{Asking, plain, table, text};
+use crate::job_definitions::warn;
+use crate::terminal::{Goal, Progress};
 
 /// Time limit for the restore of a whole file.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -70,7 +70,7 @@ pub(crate) fn backup(args: &BackupArgs, asking: &Asking) -> Result<(), ExitError
         });
         let missing = tail.check(received)?;
         if !missing.is_empty() {
-            crate::cli::complain(&lacks(&missing));
+            crate::complain(&lacks(&missing));
         }
         return Ok(());
     }
@@ -89,7 +89,7 @@ pub(crate) fn backup(args: &BackupArgs, asking: &Asking) -> Result<(), ExitError
     let missing = tail.check(received)?;
     file.as_file().sync_all().map_err(fail)?;
     file.persist(&args.file).map_err(|error| fail(error.error))?;
-    crate::cli::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
+    crate::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
     Ok(())
 }
 

@@ -2,16 +2,16 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::{counted, servers_answer};
+use cronclave_core::node::problems::runbook;
+use cronclave_core::quorum;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
-use crate::cli::job_problems::{JobProblems, in_seconds};
-use crate::cli::terminal::{Tone, paint};
-use crate::node::problems::runbook;
-use crate::quorum;
-use crate::shell::exit::ExitError;
-use crate::shell::wording::{counted, servers_answer};
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
+use crate::job_problems::{JobProblems, in_seconds};
+use crate::terminal::{Tone, paint};
 
 /// Lists all members.
 pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use comfy_table::{ContentArrangement, Table, presets};
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition::yaml;
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::Value;
 
-use crate::cli::http_client::{Client, failure, local_url, send, wait_for};
-use crate::cli::server_choice::Candidates;
-use crate::cli::terminal::{Tone, has_colours, paint};
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition::yaml;
+use crate::http_client::{Client, failure, local_url, send, wait_for};
+use crate::server_choice::Candidates;
+use crate::terminal::{Tone, has_colours, paint};
 
 /// Default time within which a server has to answer.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -273,7 +273,7 @@ impl Asking {
             return Ok(Answer::read(response).await.map_err(|error| Unanswered::new(addr, &error)));
         }
         if let Some(warning) = header(&response, "x-cronclave-warning") {
-            crate::cli::complain(&format!("warning: {warning}\n"));
+            crate::complain(&format!("warning: {warning}\n"));
         }
         let broken = |_| ExitError::Environment(format!("the answer of {addr} has broken off"));
         while let Some(chunk) = response.chunk().await.map_err(broken)? {
@@ -307,7 +307,7 @@ impl Asking {
 
     /// Prints `value` as JSON or YAML if one of these is chosen, else `text`.
     pub(super) fn show(&self, value: &Value, text: impl FnOnce() -> String) {
-        crate::cli::say(&match self.format() {
+        crate::say(&match self.format() {
             Format::Table => text(),
             Format::Json => format!("{value:#}\n"),
             Format::Yaml => yaml(value),

@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::yaml;
+use cronclave_common::yaml::Fault;
+use cronclave_core::codec::text_encoding;
 use serde_json::{Map, Value};
-
-use crate::shell::exit::ExitError;
-use crate::shell::text_encoding;
-use crate::shell::yaml::{self, Fault};
 
 /// Maximum length of a configuration file, in bytes.
 const FILE_LEN_MAX: u64 = 1 << 20;

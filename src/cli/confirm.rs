@@ -2,9 +2,10 @@
 
 use std::io::{self, BufRead, IsTerminal};
 
-use crate::cli::say;
-use crate::id::NodeName;
-use crate::shell::exit::ExitError;
+use cronclave_common::exit::ExitError;
+use cronclave_core::id::NodeName;
+
+use crate::say;
 
 /// Maximum length of the answer, in bytes.
 const ANSWER_LEN_MAX: u64 = 1_000;

@@ -13,15 +13,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use cronclave_common::exit::ExitError;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, MissedTickBehavior, interval};
-
-use crate::cli::say;
-use crate::shell::exit::ExitError;
 
 use self::nodes::{Directory, Nodes};
 use self::screen::{Lines, table};
 use self::watch::{View, Watch};
+use crate::say;
 
 mod nodes;
 mod screen;

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use cronclave_common::job_definition::{bare, yaml};
+use cronclave_common::yaml::parse as parse_yaml;
+use cronclave_core::codec::text_encoding;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::json::{SpecError, parse_job};
+use cronclave_core::jobs::valid::check_schedule;
+use cronclave_core::jobs::view::JobView;
 use serde_json::{Value, json};
 
 use super::import::read_with_each_importer;
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::{SpecError, parse_job};
-use crate::jobs::valid::check_schedule;
-use crate::jobs::view::JobView;
-use crate::shell::job_definition::{bare, yaml};
-use crate::shell::text_encoding;
-use crate::shell::yaml::parse as parse_yaml;
 
 /// Reads `bytes` as each kind of file that can be imported. A server has to accept every job that
 /// comes of it, and no job may replace another.

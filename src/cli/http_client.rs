@@ -1,21 +1,20 @@
 //! The HTTP client of all commands that send requests to a server.
 
 use std::error::Error;
-use std::fs;
 use std::future::Future;
-use std::io;
 use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
+use std::{fs, io};
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::http_auth::URL_FILE;
+use cronclave_config::HTTP_PORT;
+use cronclave_net::tls;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 
-use crate::cli::addr::is_loopback_host;
-use crate::cli::{agent, local_token};
-use crate::shell::config::HTTP_PORT;
-use crate::shell::exit::ExitError;
-use crate::shell::http_auth::URL_FILE;
-use crate::shell::tls;
+use crate::addr::is_loopback_host;
+use crate::{agent, local_token};
 
 /// Time limit for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -128,7 +127,8 @@ fn make() -> Result<reqwest::Client, ExitError> {
     let tls = tls::client(more.as_deref().map(Path::new));
     let tls = tls.map_err(|cause| ExitError::Environment(format!("{CA_VARIABLE}: {cause}")))?;
     let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0);
-    let client = client.tls_backend_preconfigured(tls).user_agent(crate::shell::USER_AGENT);
+    let client =
+        client.tls_backend_preconfigured(tls).user_agent(cronclave_net::outbound::USER_AGENT);
     client
         .connect_timeout(CONNECT_TIMEOUT)
         .build()

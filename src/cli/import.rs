@@ -8,6 +8,11 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::counted;
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::redact::without_password;
+use cronclave_core::jobs::options::MANAGER_LEN_MAX;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -16,14 +21,9 @@ use self::files::{LIST_LEN_MAX, TEXT_LEN_MAX};
 use self::found::{Found, Machine};
 use self::kubernetes::Way;
 use self::plan::{Fate, Plan, Source};
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, Format, plain, table, text};
-use crate::cli::job_definitions::{check_owner, store, stored};
-use crate::cli::{complain, machine_timezone, say};
-use crate::executors::plugins::Plugins;
-use crate::executors::redact::without_password;
-use crate::jobs::options::MANAGER_LEN_MAX;
-use crate::shell::exit::ExitError;
-use crate::shell::wording::counted;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, Format, plain, table, text};
+use crate::job_definitions::{check_owner, store, stored};
+use crate::{complain, machine_timezone, say};
 
 mod crontab;
 mod decode;

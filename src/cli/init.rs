@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use cronclave_common::exit::ExitError;
+use cronclave_core::values;
+use cronclave_net::trust;
+use cronclave_net::trust::{Authority, JoinToken, Role};
 
-use crate::cli::agent::{self, AgentArgs};
-use crate::cli::{complain, say};
-use crate::shell::exit::ExitError;
-use crate::shell::trust::{self, Authority, JoinToken, Role};
-use crate::values;
+use crate::agent::AgentArgs;
+use crate::{agent, complain, say};
 
 /// Longest time for which a join token can be valid.
 const VALID_MAX: Duration = Duration::from_secs(366 * 86_400);

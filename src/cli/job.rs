@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition;
+use cronclave_core::values;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-use crate::cli::apply;
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, rows, table, text};
-use crate::cli::terminal::{Goal, Progress, Tone, paint};
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition;
-use crate::values;
+use crate::apply;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, rows, table, text};
+use crate::terminal::{Goal, Progress, Tone, paint};
 
 mod edit;
 mod executions;

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition::bare;
+use cronclave_common::wording::counted;
+use cronclave_core::executors::plugins::{Plugins, TAG};
+use cronclave_core::jobs::json::{normalize, parse_job_with_plugins};
+use cronclave_core::jobs::options::MANAGER_LEN_MAX;
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::cli::cluster_client::{Asking, plain, text};
-use crate::cli::terminal::{Goal, Progress};
-use crate::executors::plugins::{Plugins, TAG};
-use crate::jobs::json::{normalize, parse_job_with_plugins};
-use crate::jobs::options::MANAGER_LEN_MAX;
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition::bare;
-use crate::shell::wording::counted;
+use crate::cluster_client::{Asking, plain, text};
+use crate::terminal::{Goal, Progress};
 
 /// Time limit for saving many jobs.
 const STORE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -92,7 +92,7 @@ pub(super) fn warn(jobs: &[Value]) {
     for job in jobs {
         for warning in job["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             let line = plain(&format!("{}: {warning}", text(job, "job")));
-            crate::cli::complain(&format!("warning: {line}\n"));
+            crate::complain(&format!("warning: {line}\n"));
         }
     }
 }

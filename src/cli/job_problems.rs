@@ -2,13 +2,13 @@
 
 use std::fmt;
 
+use cronclave_common::exit::ExitError;
+use cronclave_core::node::problems::runbook;
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain, text};
-use crate::cli::terminal::{Tone, paint};
-use crate::node::problems::runbook;
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, text};
+use crate::terminal::{Tone, paint};
 
 /// Maximum number of problems in the text for people.
 const SHOWN_MAX: usize = 10;

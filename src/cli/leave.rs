@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use cronclave_common::exit::ExitError;
 use reqwest::Method;
 
-use crate::cli::http_client::{Client, local_url, wait_for};
-use crate::cli::say;
-use crate::shell::exit::ExitError;
+use crate::http_client::{Client, local_url, wait_for};
+use crate::say;
 
 /// Time limit for a server to hand over leadership and leave.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);

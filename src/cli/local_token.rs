@@ -8,11 +8,11 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use cronclave_common::http_auth::LOCAL_FILE;
 use procfs::net::{TcpNetEntry, TcpState, tcp, tcp6};
 use procfs::process::{FDTarget, all_processes};
 
-use crate::cli::addr;
-use crate::shell::http_auth::LOCAL_FILE;
+use crate::addr;
 
 /// A file in the data directory that a running server keeps open.
 const LOCK_FILE: &str = "lock";

@@ -5,15 +5,15 @@ use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 
+use cronclave_common::stderr;
+use cronclave_common::stderr::{LAST_LINES_MAX, Stderr};
+use cronclave_config::{LogFormat, LogLevel};
 use tracing::Subscriber;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, fmt, reload};
-
-use crate::shell::config::{LogFormat, LogLevel};
-use crate::shell::stderr::{self, LAST_LINES_MAX, Stderr};
 
 /// Crates whose log lines do not help operators. Below the level `trace` only their errors are
 /// logged, because they warn at every heartbeat about a peer that is down.
@@ -88,8 +88,9 @@ fn targets(level: LogLevel) -> Targets {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tracing::Level;
+
+    use super::*;
 
     #[test]
     fn the_engines_are_quiet_unless_details_are_asked_for() {

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
+use cronclave_common::exit::ExitError;
 
-use crate::cli::{Cli, say};
-use crate::shell::exit::ExitError;
+use crate::{Cli, say};
 
 /// The arguments of `cronclave completions`.
 #[derive(Clone, Debug, Args)]

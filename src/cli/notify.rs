@@ -1,11 +1,11 @@
 //! `cronclave notify`: rules that send notifications about runs.
 
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
 
 /// The subcommands of `cronclave notify`.
 #[derive(Clone, Debug, Subcommand)]

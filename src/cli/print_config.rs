@@ -2,9 +2,10 @@
 
 use std::fmt::Write as _;
 
-use crate::cli::setting_keys::{KEYS, Standing};
-use crate::cli::setting_sources::{Origin, Settings};
-use crate::shell::config::AgentConfig;
+use cronclave_config::AgentConfig;
+
+use crate::setting_keys::{KEYS, Standing};
+use crate::setting_sources::{Origin, Settings};
 
 /// Values that are longer than this do not widen their column.
 const VALUE_WIDTH_MAX: usize = 48;

@@ -7,16 +7,17 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
+use cronclave_config::HTTP_PORT;
+use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
+use cronclave_core::node::rescue::{NodeSurvey, Position};
+use cronclave_disk as disk;
+use cronclave_disk::{Offline, RecoverPlan, ToolError};
 use reqwest::Method;
 use serde_json::json;
 
-use crate::cli::cluster_client::{self, table, text};
-use crate::cli::{confirm, leave, say};
-use crate::id::{ClusterId, LogIndex, NodeId, NodeName};
-use crate::node::rescue::{NodeSurvey, Position};
-use crate::shell::config::HTTP_PORT;
-use crate::shell::disk::{self, Offline, RecoverPlan, ToolError};
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{table, text};
+use crate::{cluster_client, confirm, leave, say};
 
 /// Time limit for the election of a server after a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -247,7 +248,7 @@ fn text_of(name: &NodeName, id: NodeId, cluster: Option<ClusterId>, survey: &Nod
     text
 }
 
-fn name_in(raft: &crate::node::rescue::Survey, id: NodeId) -> String {
+fn name_in(raft: &cronclave_core::node::rescue::Survey, id: NodeId) -> String {
     let known = raft.members.get(&id).map(|peer| peer.name.clone());
     known.filter(|name| !name.is_empty()).unwrap_or_else(|| id.to_string())
 }

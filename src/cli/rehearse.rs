@@ -7,8 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use clap::Args;
-
-use crate::shell::exit::ExitError;
+use cronclave_common::exit::ExitError;
 
 const PROGRAM: &str = "cronclave-rehearse";
 

@@ -6,13 +6,13 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::counted;
+use cronclave_core::codec::text_encoding;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cli::cluster_client::{Asking, rows, table, text};
-use crate::shell::exit::ExitError;
-use crate::shell::text_encoding;
-use crate::shell::wording::counted;
+use crate::cluster_client::{Asking, rows, table, text};
 
 /// Maximum length of a file with days, in bytes: a full calendar with a comment on each line.
 const FILE_LEN_MAX: u64 = 1 << 20;

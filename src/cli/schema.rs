@@ -5,20 +5,22 @@
 
 use chrono_tz::TZ_VARIANTS;
 use clap::{Args, ValueEnum};
+use cronclave_common::cluster_file::ClusterFile;
+use cronclave_common::job_definition::KEPT;
+use cronclave_core::executors::{Executor, Field, FieldKind};
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
+use cronclave_core::jobs::json::DURATIONS;
+use cronclave_core::jobs::options::{CatchUp, Keeps, RetryOn, RunOn};
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::values;
+use cronclave_core::values::ValueError;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-use crate::cli::say;
-use crate::cli::setting_keys::{KEYS, Key, Kind};
-use crate::executors::{Executor, Field, FieldKind};
-use crate::jobs::job::Concurrency::{self, Allow, Forbid, Queue, Replace};
-use crate::jobs::json::DURATIONS;
-use crate::jobs::options::{CatchUp, Keeps, RetryOn, RunOn};
-use crate::jobs::view::JobView;
-use crate::shell::cluster_file::ClusterFile;
-use crate::shell::job_definition::KEPT;
-use crate::values::{self, ValueError};
+use crate::say;
+use crate::setting_keys::{KEYS, Key, Kind};
 
 /// The version of JSON Schema that all common editors support.
 const DRAFT: &str = "http://json-schema.org/draft-07/schema#";
@@ -226,9 +228,10 @@ fn choice(words: impl IntoIterator<Item = &'static str>) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_common::yaml;
+    use cronclave_core::jobs::json::{FIELDS, parse_job};
+
     use super::*;
-    use crate::jobs::json::{FIELDS, parse_job};
-    use crate::shell::yaml;
 
     #[test]
     fn the_schema_of_jobs_takes_what_is_written_or_shown_and_finds_mistakes() {

@@ -4,16 +4,16 @@ use std::io::{IsTerminal, Read, stdin};
 use std::time::Duration;
 
 use clap::Subcommand;
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::counted;
+use cronclave_core::codec::text_encoding;
 use reqwest::Method;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
-use crate::cli::complain;
-use crate::cli::terminal::{Goal, Progress};
-use crate::shell::exit::ExitError;
-use crate::shell::text_encoding;
-use crate::shell::wording::counted;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
+use crate::complain;
+use crate::terminal::{Goal, Progress};
 
 /// Time limit for encrypting all secrets again, each with a write of its own.
 const REKEY_TIMEOUT: Duration = Duration::from_secs(3_600);

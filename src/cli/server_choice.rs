@@ -6,13 +6,13 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use cronclave_common::exit::ExitError;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use reqwest::Method;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::cli::http_client::{Client, failure, wait_for};
-use crate::shell::exit::ExitError;
+use crate::http_client::{Client, failure, wait_for};
 
 /// Head start of each server over the next one, so that the first is preferred.
 const STAGGER: Duration = Duration::from_millis(100);

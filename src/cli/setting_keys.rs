@@ -517,7 +517,7 @@ mod tests {
             let text = format!("{}. {}", key.help, key.more()).replace('|', "\\|");
             writeln!(table, "| `{}` | {default} | {text} |", key.name).unwrap();
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/settings.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
         let manual = std::fs::read_to_string(path).unwrap();
         let (before, old) = manual.split_at(manual.find("| setting |").unwrap());
         if std::env::var_os("CRONCLAVE_WRITE_DOCS").is_some() {

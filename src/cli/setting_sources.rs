@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::setting_values::MASK;
+use cronclave_core::executors::redact::without_password;
+use cronclave_core::values::text_of;
+use cronclave_providers::discovery;
 use serde_json::Value;
 
-use crate::cli::config_file;
-use crate::cli::setting_keys::{self, KEYS, Key, Kind, Shown};
-use crate::executors::redact::without_password;
-use crate::shell::discovery;
-use crate::shell::exit::ExitError;
-use crate::shell::setting_values::MASK;
-use crate::values::text_of;
+use crate::setting_keys::{KEYS, Key, Kind, Shown};
+use crate::{config_file, setting_keys};
 
 /// The prefixes of environment variables, in order of priority.
 const ENV_PREFIXES: [&str; 2] = ["CRONCLAVE_", "DKRON_"];

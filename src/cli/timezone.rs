@@ -1,11 +1,11 @@
 //! `cronclave timezone`: shows or changes the default time zone of the cluster.
 
 use clap::Args;
+use cronclave_common::exit::ExitError;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking};
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking};
 
 /// The arguments of `cronclave timezone`.
 #[derive(Clone, Debug, Args)]

@@ -5,6 +5,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use cronclave_common::client::Call;
+use cronclave_common::counters::Counters;
+use cronclave_common::event_feed::Feed;
+use cronclave_common::http_auth::HttpAuth;
+use cronclave_disk::history::{Archive, ArchiveEvent, ArchiveStopped, Room};
+use cronclave_disk::{Completion, Disk, DiskEvent, SnapshotEvent, Snapshots};
+use cronclave_exec::{ExecEvent, Executor};
+use cronclave_net::peers::{Net, NetEvent};
+use cronclave_notify::Notifier;
+use cronclave_providers::discovery::Finder;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::consensus::Settled;
@@ -12,16 +22,6 @@ use crate::driver::World;
 use crate::id::{ClusterId, LogIndex, RequestId};
 use crate::node::io::{Event, Input, Output};
 use crate::node::request::Reply;
-use crate::shell::client::Call;
-use crate::shell::counters::Counters;
-use crate::shell::discovery::Finder;
-use crate::shell::disk::history::{Archive, ArchiveEvent, ArchiveStopped, Room};
-use crate::shell::disk::{Completion, Disk, DiskEvent, SnapshotEvent, Snapshots};
-use crate::shell::event_feed::Feed;
-use crate::shell::exec::{ExecEvent, Executor};
-use crate::shell::http_auth::HttpAuth;
-use crate::shell::net::{Net, NetEvent};
-use crate::shell::notify::Notifier;
 use crate::shell::run_event_batches::RunEventBatches;
 use crate::time::{Mono, Now, Wall};
 

@@ -9,6 +9,33 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cronclave_common::client::{Client, QUEUE_LEN_MAX};
+use cronclave_common::dkron_metrics::DKRON;
+use cronclave_common::event_feed::Feed;
+use cronclave_common::exit::ExitError;
+use cronclave_common::http_auth::HttpAuth;
+use cronclave_common::process_limits;
+use cronclave_common::process_limits::{First, Inherited};
+use cronclave_config::{AgentConfig, Mode};
+use cronclave_disk::{
+    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
+};
+use cronclave_exec as exec;
+use cronclave_exec::{Engine, ExecEvent, Executor, OutputFiles, PluginDirs, Secrets, Terms};
+use cronclave_http::HttpConfig;
+use cronclave_net::peers::{Net, NetLimits};
+use cronclave_net::tls;
+use cronclave_net::tls::HttpCert;
+use cronclave_net::trust::{Role, Trust, Vault};
+use cronclave_notify::Notifier;
+#[cfg(feature = "aws")]
+use cronclave_providers::aws::AwsConfig;
+use cronclave_providers::kube::Kube;
+use cronclave_providers::oidc::Provider;
+use cronclave_telemetry::limited_resources::{HistorySize, LimitedResources};
+#[cfg(feature = "grpc")]
+use cronclave_telemetry::traces;
+use cronclave_telemetry::{Observed, TelemetryConfig, statsd, systemd};
 use rand::RngExt;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -26,33 +53,7 @@ use crate::node::io::Input;
 use crate::node::policy::Policy;
 use crate::node::rescue::Position;
 use crate::node::{BootError, Node};
-#[cfg(feature = "aws")]
-use crate::shell::aws::AwsConfig;
-use crate::shell::client::{Client, QUEUE_LEN_MAX};
-use crate::shell::config::{AgentConfig, Mode};
-use crate::shell::disk::{
-    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
-};
-use crate::shell::dkron_metrics::DKRON;
-use crate::shell::event_feed::Feed;
-use crate::shell::exec::{
-    self, Engine, ExecEvent, Executor, OutputFiles, PluginDirs, Secrets, Terms,
-};
-use crate::shell::exit::ExitError;
-use crate::shell::http::HttpConfig;
-use crate::shell::http_auth::HttpAuth;
-use crate::shell::kube::Kube;
-use crate::shell::limited_resources::{HistorySize, LimitedResources};
-use crate::shell::net::{Net, NetLimits};
 use crate::shell::node_io::{End, InputChannels, ServerStorage, TokioWorld};
-use crate::shell::notify::Notifier;
-use crate::shell::oidc::Provider;
-use crate::shell::process_limits::{self, First, Inherited};
-#[cfg(feature = "grpc")]
-use crate::shell::telemetry::traces;
-use crate::shell::telemetry::{Observed, TelemetryConfig, statsd, systemd};
-use crate::shell::tls::{self, HttpCert};
-use crate::shell::trust::{Role, Trust, Vault};
 use crate::time::Now;
 
 /// Number of threads that answer HTTP and watch processes, beside the thread that owns the node.

@@ -289,7 +289,7 @@ cd "$root"
 failed=0
 export SSL_CERT_FILE="$tls/trusted.pem"
 # shellcheck disable=SC2086
-"${CARGO:-cargo}" test --locked "$@" --lib shell:: -- --ignored $skips || failed=1
+"${CARGO:-cargo}" test --locked "$@" --lib -- --ignored $skips || failed=1
 # shellcheck disable=SC2086
 "${CARGO:-cargo}" test --locked "$@" --test processes -- --ignored $skips
 exit "$failed"

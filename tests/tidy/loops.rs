@@ -1,8 +1,8 @@
 //! Loops among the modules of a folder: [`find`].
 //!
 //! A module is a file of the folder, with the folder of the same name. What the folder's own file
-//! (`mod.rs`, or the file beside the folder) imports is followed, so an import of `super::State`
-//! counts as one of the module that defines `State`. Code for tests is left out.
+//! (`mod.rs`, `lib.rs`, or the file beside the folder) imports is followed, so an import of
+//! `super::State` counts as one of the module that defines `State`. Code for tests is left out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -44,10 +44,14 @@ type Arrows<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a Import>>;
 /// Returns a text for each loop: the modules, and the imports that close it. `files` are paths in
 /// the repository with their texts.
 pub(super) fn find(folder: &str, files: &[(&str, &str)]) -> Vec<String> {
-    let root = module_of(folder);
+    let crates: Vec<&str> = files.iter().filter_map(|(it, _)| it.strip_suffix("lib.rs")).collect();
+    let crate_of = |path: &str| crates.iter().filter(|dir| path.starts_with(**dir)).max().copied();
+    let inside = format!("{folder}/");
+    let home = crate_of(&inside).expect("the folder belongs to a crate");
+    let root = module_of(&inside[home.len()..]);
     let mut read = BTreeMap::new();
-    for (path, text) in files {
-        let module = module_of(path.strip_suffix(".rs").unwrap_or(path));
+    for (path, text) in files.iter().filter(|(path, _)| crate_of(path) == Some(home)) {
+        let module = module_of(&path[home.len()..]);
         if module.starts_with(&root) {
             read.insert(module.clone(), read_file(path, text, &module));
         }
@@ -90,12 +94,10 @@ pub(super) fn find(folder: &str, files: &[(&str, &str)]) -> Vec<String> {
     found
 }
 
-/// Returns the module of a file or folder, as a path from the root of its crate.
+/// Returns the module of a file or folder, whose path begins at the folder of its crate.
 fn module_of(path: &str) -> Path {
-    let inside = path.strip_prefix("src/").unwrap_or(path);
-    let inside = inside.strip_prefix("core/").unwrap_or(inside);
-    let inside = inside.strip_suffix("/mod").unwrap_or(inside);
-    inside.split('/').map(str::to_owned).collect()
+    let names = path.strip_suffix(".rs").unwrap_or(path).split('/');
+    names.filter(|name| !["", "lib", "mod"].contains(name)).map(str::to_owned).collect()
 }
 
 /// Returns the module of the folder `root` to which a path leads. `own` is the folder's own file.
@@ -361,7 +363,7 @@ mod tests {
 
     /// A folder in which `a` and `b` import each other through the folder's own file, and `c`
     /// imports both.
-    const FILES: [(&str, &str); 7] = [
+    const FILES: [(&str, &str); 8] = [
         ("src/core/made/mod.rs", "mod a;\nmod b;\nmod c;\npub use self::{a::First, b::*};\n"),
         (
             "src/core/made/a.rs",
@@ -375,6 +377,7 @@ mod tests {
         ("src/core/made/d.rs", "// use super::e;\nconst A: &str = \"use super::e;\";\n"),
         ("src/core/made/e.rs", "use super::d;\n#[cfg(test)]\nmod checks;\n"),
         ("src/core/made/e/checks.rs", "use super::super::c;\n"),
+        ("src/core/lib.rs", "mod made;\n"),
     ];
 
     #[test]
@@ -383,6 +386,21 @@ mod tests {
         let text = "src/core/made: a -> b -> a\n    src/core/made/a.rs:4: made::Second\n    \
                     src/core/made/b.rs:2: made::First";
         assert_eq!(found, [text]);
+    }
+
+    #[test]
+    fn a_loop_is_found_in_the_folder_of_a_crate_within_another_one() {
+        let files = [
+            ("src/lib.rs", "mod a;\nmod b;\n"),
+            ("src/a.rs", "use crate::b;\n"),
+            ("src/inner/lib.rs", "mod a;\nmod b;\npub use self::a::First;\n"),
+            ("src/inner/a.rs", "use crate::b;\npub struct First;\n"),
+            ("src/inner/b.rs", "use crate::First;\n"),
+        ];
+        let found = find("src/inner", &files);
+        let [text] = &found[..] else { panic!("one loop: {found:?}") };
+        assert!(text.starts_with("src/inner: a -> b -> a\n"), "{text}");
+        assert_eq!(find("src", &files), [] as [&str; 0]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cli::agent_config::{Of, Surroundings};
+use crate::agent_config::{Of, Surroundings};
 
 /// A file that exists in every data directory that a node has used.
 const NODE_FILE: &str = "node.json";

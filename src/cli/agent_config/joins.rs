@@ -5,13 +5,15 @@ use std::iter;
 use std::net::IpAddr;
 use std::path::Path;
 
-use crate::cli::addr;
-use crate::cli::agent_config::{Of, Surroundings, expand};
-use crate::cli::setting_sources::without_secrets;
-use crate::shell::config::{GOSSIP_PORT, HTTP_PORT, PEER_PORT};
-use crate::shell::discovery::{self, Finder};
-use crate::shell::exit::ExitError;
-use crate::shell::trust::{JoinToken, Role, joined_at};
+use cronclave_common::exit::ExitError;
+use cronclave_config::{GOSSIP_PORT, HTTP_PORT, PEER_PORT};
+use cronclave_net::trust::{JoinToken, Role, joined_at};
+use cronclave_providers::discovery;
+use cronclave_providers::discovery::Finder;
+
+use crate::addr;
+use crate::agent_config::{Of, Surroundings, expand};
+use crate::setting_sources::without_secrets;
 
 /// Maximum number of addresses to join.
 pub const JOIN_COUNT_MAX: usize = 256;

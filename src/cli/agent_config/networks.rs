@@ -6,9 +6,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::cli::addr::{self, Interface};
-use crate::cli::agent_config::{Of, Surroundings};
-use crate::shell::config::GOSSIP_PORT;
+use cronclave_config::GOSSIP_PORT;
+
+use crate::addr;
+use crate::addr::Interface;
+use crate::agent_config::{Of, Surroundings};
 
 /// Moves the address from which the `targets` (`host:port`) are reached to the front, if the
 /// advertised address is chosen automatically. Warns if there are several private addresses and the

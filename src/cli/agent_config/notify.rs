@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cli::agent_config::Of;
-use crate::jobs::notifications::{Notify, Occasion};
-use crate::shell::notify::{MailConfig, check, check_template};
+use cronclave_core::jobs::notifications::{Notify, Occasion};
+use cronclave_notify::{MailConfig, check, check_template};
+
+use crate::agent_config::Of;
 
 /// Reads the settings of the mail server, if there is one. As in Dkron, wrong settings do not keep
 /// a node from starting: they cause a warning, and no mail is sent.

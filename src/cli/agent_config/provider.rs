@@ -1,8 +1,9 @@
 //! The settings of the OpenID Connect provider for signing in to the web UI.
 
-use crate::cli::agent_config::Of;
-use crate::shell::exit::ExitError;
-use crate::shell::oidc::ProviderConfig;
+use cronclave_common::exit::ExitError;
+use cronclave_providers::oidc::ProviderConfig;
+
+use crate::agent_config::Of;
 
 /// URL of a web UI, for error messages.
 pub(super) const PAGE_EXAMPLE: &str = "https://cron.example.com/";

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use crate::cli::agent_config::Of;
+use cronclave_common::exit::ExitError;
 #[cfg(feature = "aws")]
-use crate::shell::aws::AwsConfig;
-use crate::shell::exec::LookupProgram;
+use cronclave_providers::aws::AwsConfig;
+use cronclave_providers::lookup_program::LookupProgram;
 #[cfg(feature = "aws")]
-use crate::shell::exec::secret_stores::aws::AwsStore;
-use crate::shell::exec::secret_stores::vault::{Auth, Credential, VaultConfig, VaultStore};
-use crate::shell::exec::secret_stores::{SecretStores, Store};
-use crate::shell::exit::ExitError;
+use cronclave_providers::secret_stores::aws::AwsStore;
+use cronclave_providers::secret_stores::vault::{Auth, Credential, VaultConfig, VaultStore};
+use cronclave_providers::secret_stores::{SecretStores, Store};
+
+use crate::agent_config::Of;
 
 /// File with the token of a pod's service account.
 const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";

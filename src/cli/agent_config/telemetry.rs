@@ -1,10 +1,11 @@
 //! The settings for telemetry: Prometheus, StatsD and OpenTelemetry.
 
-use crate::cli::addr;
-use crate::cli::agent_config::{Of, Surroundings, address};
-use crate::shell::exit::ExitError;
-use crate::shell::telemetry::TelemetryConfig;
-use crate::shell::telemetry::statsd::{Dialect, Target};
+use cronclave_common::exit::ExitError;
+use cronclave_telemetry::TelemetryConfig;
+use cronclave_telemetry::statsd::{Dialect, Target};
+
+use crate::addr;
+use crate::agent_config::{Of, Surroundings, address};
 
 /// Default port of StatsD.
 const STATSD_PORT: u16 = 8125;

@@ -1,11 +1,11 @@
-use super::*;
+use cronclave_config::{LogFormat, Reloaded};
+use cronclave_core::membership::Profile;
+use cronclave_core::membership::autopilot::GRACE_DEFAULT;
+use cronclave_telemetry::statsd::Dialect;
 
-use crate::cli::print_config;
-use crate::cli::setting_sources::Sources;
-use crate::membership::Profile;
-use crate::membership::autopilot::GRACE_DEFAULT;
-use crate::shell::config::{LogFormat, Reloaded};
-use crate::shell::telemetry::statsd::Dialect;
+use super::*;
+use crate::print_config;
+use crate::setting_sources::Sources;
 
 /// The facts of a machine without a network, for tests of settings.
 struct Bench {

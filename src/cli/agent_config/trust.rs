@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use crate::cli::agent_config::Of;
-use crate::shell::exit::ExitError;
-use crate::shell::trust::{Names, TrustConfig, TrustFiles, parse_key};
+use cronclave_common::exit::ExitError;
+use cronclave_net::trust::{Names, TrustConfig, TrustFiles, parse_key};
+
+use crate::agent_config::Of;
 
 /// Reads `encrypt`, `encrypt-mode`, `tls-*` and `join-token`.
 pub(super) fn read(of: &Of<'_>) -> Result<TrustConfig, ExitError> {

@@ -4,11 +4,13 @@
 //! something else than the cluster has. New jobs get a file each, and new settings share one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use clap::Args;
+use cronclave_common::cluster_file::{HIDDEN, LISTS, SINGLE, entry_name};
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::counted;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -16,12 +18,9 @@ use super::TIMEOUT;
 use super::files::{EntryKey, File, Files, Place, ending, key_of};
 use super::plan_text::list;
 use super::yaml_edit::edited;
-use crate::cli::cluster_client::{Asking, plain};
-use crate::cli::complain;
-use crate::cli::job_definitions::check_owner;
-use crate::shell::cluster_file::{HIDDEN, LISTS, SINGLE, entry_name};
-use crate::shell::exit::ExitError;
-use crate::shell::wording::counted;
+use crate::cluster_client::{Asking, plain};
+use crate::complain;
+use crate::job_definitions::check_owner;
 
 /// Maximum length of a new file's name without its extension, in bytes. File systems allow 255.
 const STEM_LEN_MAX: usize = 200;

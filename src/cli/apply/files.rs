@@ -6,14 +6,15 @@ use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use cronclave_common::cluster_file::{LISTS, SINGLE, entry_name};
+use cronclave_common::exit::ExitError;
+use cronclave_common::yaml;
+use cronclave_core::codec::text_encoding;
 use serde_json::{Value, json};
 use toml::de::DeTable;
 
 use super::yaml_outline::Outline;
-use crate::cli::config_file;
-use crate::shell::cluster_file::{LISTS, SINGLE, entry_name};
-use crate::shell::exit::ExitError;
-use crate::shell::{text_encoding, yaml};
+use crate::config_file;
 
 /// Maximum length of one file, in bytes.
 const FILE_LEN_MAX: u64 = 256 << 20;

@@ -2,13 +2,13 @@
 
 use std::fmt::Display;
 
+use cronclave_common::job_definition::yaml;
+use cronclave_common::wording::counted;
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
-use crate::cli::cluster_client::{plain, text};
-use crate::cli::terminal::{Tone, paint};
-use crate::shell::job_definition::yaml;
-use crate::shell::wording::counted;
+use crate::cluster_client::{plain, text};
+use crate::terminal::{Tone, paint};
 
 /// Maximum number of lines about runs, collisions, errors and warnings, each.
 const LINES_MAX: usize = 50;

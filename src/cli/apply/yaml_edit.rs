@@ -3,12 +3,12 @@
 
 use std::ops::Range;
 
+use cronclave_common::yaml;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 use super::yaml_outline::{Node, Outline};
-use crate::shell::yaml;
 
 /// The keys that identify an entry of a list.
 const NAMES: [&str; 4] = ["name", "label", "job", "cluster"];

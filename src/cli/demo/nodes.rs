@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use cronclave_common::exit::ExitError;
+use cronclave_config::{GOSSIP_PORT, HTTP_PORT, PEER_PORT};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use rand::RngExt;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
-
-use crate::shell::config::{GOSSIP_PORT, HTTP_PORT, PEER_PORT};
-use crate::shell::exit::ExitError;
 
 /// The servers of the demo.
 pub(super) const SERVERS: [&str; 3] = ["s1", "s2", "s3"];

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use cronclave_common::exit::ExitError;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::nodes::{Nodes, SERVERS};
-use crate::cli::http_client;
-use crate::shell::exit::ExitError;
+use crate::http_client;
 
 /// The name of the demo's job.
 const JOB: &str = "demo";

@@ -1,8 +1,7 @@
 //! Converts the bytes of a source to text, or to documents of JSON or YAML.
 
+use cronclave_core::codec::text_encoding;
 use serde_json::Value;
-
-use crate::shell::text_encoding;
 
 /// Returns the text of a file, with `\n` after each line.
 ///
@@ -43,7 +42,7 @@ pub(super) fn documents(bytes: &[u8]) -> Result<Vec<Value>, String> {
         serde_json::Deserializer::from_str(&text).into_iter().collect();
     json.or_else(|json_error| {
         // Kubernetes reads `defaultMode: 0644` as an octal number.
-        let budget = crate::shell::yaml::options(&text).budget;
+        let budget = cronclave_common::yaml::options(&text).budget;
         let options = serde_saphyr::options! { legacy_octal_numbers: true, budget: budget };
         serde_saphyr::from_multiple_with_options(&text, options).map_err(|error| {
             if text.trim_start().starts_with(['[', '{']) {

@@ -1,12 +1,12 @@
 //! Converts the answer of Dkron's `GET /v1/jobs` to jobs that run here as they ran there.
 
 use chrono::DateTime;
+use cronclave_core::executors::{Executor, ShellSettings};
 use serde_json::{Value, json};
 
 use super::decode;
 use super::found::Found;
-use crate::cli::cluster_client::text;
-use crate::executors::{Executor, ShellSettings};
+use crate::cluster_client::text;
 
 /// Reads a list of jobs. With `adds_shell`, commands with shell operators get a shell.
 ///
@@ -114,8 +114,9 @@ fn end_in_dkron(command: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::jobs::json::parse_job;
+
     use super::*;
-    use crate::jobs::json::parse_job;
 
     /// The settings of a job for each executor that Dkron has, from the docs of Dkron, and what the
     /// list of jobs shows of it.

@@ -4,10 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use cronclave_common::exit::ExitError;
+
 use super::systemd::Files;
-use crate::cli::cluster_client::ANSWER_TIMEOUT;
-use crate::cli::http_client::{http, wait_for};
-use crate::shell::exit::ExitError;
+use crate::cluster_client::ANSWER_TIMEOUT;
+use crate::http_client::{http, wait_for};
 
 /// Maximum length of a list of jobs or of manifests, in bytes. It is held in memory.
 pub(super) const LIST_LEN_MAX: u64 = 256 << 20;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cronclave_core::id::JobName;
 use serde_json::{Value, json};
-
-use crate::id::JobName;
 
 /// A job that was read from a source, with notes on what will be different here.
 #[derive(Debug, Default)]

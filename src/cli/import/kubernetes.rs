@@ -332,9 +332,9 @@ mod tests {
         let found =
             jobs(vec![json!({ "kind": "List", "items": [manifest()] })], Way::Processes, &[]);
         let [Found { job, notes, .. }] = found.as_slice() else { panic!("one job") };
-        let spec = crate::jobs::json::parse_job(
+        let spec = cronclave_core::jobs::json::parse_job(
             job.to_string().as_bytes(),
-            &crate::jobs::valid::check_schedule,
+            &cronclave_core::jobs::valid::check_schedule,
         )
         .unwrap();
         assert_eq!((spec.name.as_str(), spec.retries), ("db-backup", 0));
@@ -359,9 +359,9 @@ mod tests {
             notes.as_slice(),
             ["is not retried, so that it ends within activeDeadlineSeconds"]
         );
-        let spec = crate::jobs::json::parse_job(
+        let spec = cronclave_core::jobs::json::parse_job(
             job.to_string().as_bytes(),
-            &crate::jobs::valid::check_schedule,
+            &cronclave_core::jobs::valid::check_schedule,
         )
         .unwrap();
         let config = &job["executor_config"];

@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::jobs::json::parse_job_with_plugins;
+use cronclave_core::jobs::valid;
 use serde_json::{Value, json};
 
 use super::LABEL;
 use super::found::Found;
-use crate::cli::job_definitions::{is_same, owner};
-use crate::executors::plugins::Plugins;
-use crate::jobs::json::parse_job_with_plugins;
-use crate::jobs::valid;
+use crate::job_definitions::{is_same, owner};
 
 /// A source of imported jobs.
 #[derive(Clone, Debug)]
@@ -280,8 +280,9 @@ fn is_it(found: &Found, source: &Source, stored: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_common::job_definition::bare;
+
     use super::*;
-    use crate::shell::job_definition::bare;
 
     const CRONTAB: &[&str] = &["/schedule", "/executor_config/command"];
 

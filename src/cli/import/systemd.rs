@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cronclave_core::schedule::format_go_duration;
 use serde_json::json;
 
 pub(super) use self::unit::Files;
 use self::unit::{Unit, template_of};
 use super::found::{Found, Machine, slug};
-use crate::schedule::format_go_duration;
 
 mod calendar;
 mod service;

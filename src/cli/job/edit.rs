@@ -5,12 +5,13 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition;
+use cronclave_common::job_definition::yaml;
 use reqwest::Method;
 
-use crate::cli::cluster_client::{ANSWER_TIMEOUT, Asking, plain};
-use crate::cli::{config_file, say};
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition::{self, yaml};
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain};
+use crate::{config_file, say};
 
 /// Maximum length of the edited file, in bytes.
 const FILE_LEN_MAX: u64 = 4 << 20;

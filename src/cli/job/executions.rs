@@ -1,10 +1,10 @@
 //! Finds executions by the ids that users give: `12-0` for one, `run-12-0` for all of its run.
 
+use cronclave_common::exit::ExitError;
+use cronclave_core::id::ExecutionId;
 use serde_json::Value;
 
-use crate::cli::cluster_client::{Asking, text};
-use crate::id::ExecutionId;
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{Asking, text};
 
 /// Prefix that makes the id of an execution the id of its run.
 pub(super) const RUN: &str = "run-";

@@ -7,13 +7,13 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use cronclave_common::exit::ExitError;
+use cronclave_core::jobs::exit_status;
 use serde_json::Value;
 
 use super::executions::{self, PAGE_LEN, RUN, is_active};
-use crate::cli::cluster_client::{Asking, Format, plain, text};
-use crate::cli::complain;
-use crate::jobs::exit_status;
-use crate::shell::exit::ExitError;
+use crate::cluster_client::{Asking, Format, plain, text};
+use crate::complain;
 
 /// Number of outputs that are followed at a time. Further ones are printed when these have ended.
 const STREAMS_MAX: usize = 64;

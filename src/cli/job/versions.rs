@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::job_definition::yaml;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
-use crate::cli::cluster_client::{Asking, plain, table, text};
-use crate::cli::terminal::{Tone, paint};
-use crate::shell::exit::ExitError;
-use crate::shell::job_definition::yaml;
+use crate::cluster_client::{Asking, plain, table, text};
+use crate::terminal::{Tone, paint};
 
 /// Returns the changes of a job, newest first. There is at least one.
 fn fetch(asking: &Asking, job: &str) -> Result<Vec<Value>, ExitError> {

@@ -4,16 +4,16 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
+use cronclave_common::exit::ExitError;
+use cronclave_common::wording::counted;
+use cronclave_core::codec::log::Seen;
+use cronclave_core::codec::record::Record;
+use cronclave_core::node::rescue::describe;
+use cronclave_disk::history::Depth;
+use cronclave_disk::{Inspection, Listed, Place, ToolError};
 use serde_json::json;
 
-use crate::cli::say;
-use crate::codec::log::Seen;
-use crate::codec::record::Record;
-use crate::node::rescue::describe;
-use crate::shell::disk::history::Depth;
-use crate::shell::disk::{Inspection, Listed, Place, ToolError};
-use crate::shell::exit::ExitError;
-use crate::shell::wording::counted;
+use crate::say;
 
 /// The arguments of `cronclave log inspect`.
 #[derive(Clone, Debug, Args)]
@@ -196,7 +196,7 @@ fn text_of(inspection: &Inspection) -> String {
         format!("node.json {}, log {}, snapshot {}", known.node, known.log, known.snapshot),
     );
     if let Some(raft) = &inspection.raft {
-        let at = |at: Option<crate::shell::disk::At>| {
+        let at = |at: Option<cronclave_disk::At>| {
             at.map_or_else(|| "none".to_owned(), |at| format!("{} (term {})", at.index, at.term))
         };
         let term = raft.term.map_or_else(|| "none".to_owned(), |term| term.to_string());

@@ -4,8 +4,7 @@ mod inspect;
 mod repair;
 
 use clap::Subcommand;
-
-use crate::shell::exit::ExitError;
+use cronclave_common::exit::ExitError;
 
 /// The subcommands of `cronclave log`.
 #[derive(Clone, Debug, Subcommand)]

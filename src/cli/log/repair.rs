@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
+use cronclave_common::exit::ExitError;
+use cronclave_core::id::ClusterId;
+use cronclave_disk::{Offline, RepairPlan, ToolError, parse_cluster};
 
-use crate::cli::{confirm, say};
-use crate::id::ClusterId;
-use crate::shell::disk::{Offline, RepairPlan, ToolError, parse_cluster};
-use crate::shell::exit::ExitError;
+use crate::{confirm, say};
 
 /// The arguments of `cronclave log repair`.
 #[derive(Clone, Debug, Args)]

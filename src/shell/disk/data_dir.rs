@@ -7,6 +7,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::codec::log::{
+    DamageReason, LOG_FORMAT, LogDamage, LogLimits, Owner, RecoverError, Recovery, recover,
+};
+use cronclave_core::codec::record::{Recovered, Snapshot};
+use cronclave_core::codec::snapshot;
+use cronclave_core::codec::snapshot::{Origin, SnapshotDamage, SnapshotFile};
+use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
+use cronclave_core::state::level::Level;
+
 use super::atomic_renames::{self, Renames};
 use super::error::DataDirError;
 use super::files::{self, TEMPORARY};
@@ -17,13 +26,6 @@ use super::names::{
 use super::node_file::{NodeFacts, new_facts, new_node, read_node, write_facts, write_node};
 use super::snapshot_files::{self, Blocks, Damaged, SnapshotFiles};
 use super::{format_check, replaced_data};
-use crate::codec::log::{
-    DamageReason, LOG_FORMAT, LogDamage, LogLimits, Owner, RecoverError, Recovery, recover,
-};
-use crate::codec::record::{Recovered, Snapshot};
-use crate::codec::snapshot::{self, Origin, SnapshotDamage, SnapshotFile};
-use crate::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
-use crate::state::level::Level;
 
 /// Number of bytes that are written to check whether the disk is writable: more than a start needs.
 const PROBE_LEN: usize = 64 << 10;

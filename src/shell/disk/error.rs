@@ -3,10 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::codec::log::LogDamage;
-use crate::id::{ClusterId, NodeName};
-use crate::shell::exit::{ExitClass, ExitError};
-use crate::state::level::Level;
+use cronclave_common::exit::{ExitClass, ExitError};
+use cronclave_core::codec::log::LogDamage;
+use cronclave_core::id::{ClusterId, NodeName};
+use cronclave_core::state::level::Level;
 
 /// Reason why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -69,7 +69,7 @@ pub(super) fn at(path: &Path, error: io::Error) -> io::Error {
 }
 
 /// Whether a write has failed because the disk or the quota of the user is full.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 

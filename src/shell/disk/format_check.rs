@@ -8,14 +8,16 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use cronclave_core::codec::log::{LOG_FORMAT, newer_format};
+use cronclave_core::codec::snapshot;
+use cronclave_core::codec::snapshot::SnapshotDamage;
+
 use super::error::DataDirError;
 use super::files::SEGMENT;
 use super::names::{LOG_DIR, SNAPSHOT_DIR};
 use super::node_file::read_node;
 use super::snapshot_files::SNAPSHOT;
 use super::{atomic_renames, files};
-use crate::codec::log::{LOG_FORMAT, newer_format};
-use crate::codec::snapshot::{self, SnapshotDamage};
 
 /// More bytes than the header of any file with its own format has.
 const START_LEN: u64 = 256;
@@ -69,14 +71,15 @@ mod tests {
     use std::fs;
     use std::path::PathBuf;
 
+    use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
+
     use super::super::node_file::write_node;
     use super::*;
-    use crate::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
 
     /// Returns the path of a file that the first version has written. It never changes, and every
     /// later version can read it.
     fn golden(name: &str) -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1").join(name)
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden/v1").join(name)
     }
 
     #[test]

@@ -8,6 +8,14 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use cronclave_core::codec::log::{
+    DamageReason, LOG_FORMAT, Owner, Seen, SegmentEnd, SegmentNumber, SegmentSurvey, survey_segment,
+};
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::snapshot;
+use cronclave_core::id::{LogIndex, NodeId};
+use cronclave_core::node::rescue;
+use cronclave_core::node::rescue::{Position, Survey};
 use serde::Serialize;
 
 use super::error::DataDirError;
@@ -18,13 +26,6 @@ use super::names::{HISTORY_DIR, LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
 use super::snapshot_files::{self, SNAPSHOT};
 use super::{atomic_renames, files, format_check, log_files, offline};
-use crate::codec::log::{
-    DamageReason, LOG_FORMAT, Owner, Seen, SegmentEnd, SegmentNumber, SegmentSurvey, survey_segment,
-};
-use crate::codec::record::Recovered;
-use crate::codec::snapshot;
-use crate::id::{LogIndex, NodeId};
-use crate::node::rescue::{self, Position, Survey};
 
 /// Content of a data directory. The names of the fields are those of the JSON that `cronclave log
 /// inspect --json` prints, so they must not change.

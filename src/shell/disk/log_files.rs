@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use cronclave_common::counters::Counters;
+use cronclave_core::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
+use cronclave_core::codec::record::Record;
+use cronclave_core::id::ClusterId;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 
 use super::files::{self, SEGMENT, TEMPORARY, file_path, is_full};
-use crate::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
-use crate::codec::record::Record;
-use crate::id::ClusterId;
-use crate::shell::counters::Counters;
 
 /// Extension of files that were segments, or are prepared to become one. Their content is ignored.
 pub(super) const SPARE: &str = "spare";

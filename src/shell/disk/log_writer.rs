@@ -7,10 +7,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use cronclave_common::process_limits::First;
+use cronclave_core::codec::record::Record;
+use cronclave_core::id::{ClusterId, WriteId};
+
 use super::log_files::{LogFiles, WriteError};
-use crate::codec::record::Record;
-use crate::id::{ClusterId, WriteId};
-use crate::shell::process_limits::First;
 
 /// Number of groups that can wait. A node has one in flight, so more are a bug of the caller.
 const WAITING_MAX: usize = 64;

@@ -4,14 +4,14 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
+use cronclave_core::state::level::Level;
 use serde::{Deserialize, Serialize};
 
 use super::error::DataDirError;
 use super::files;
 use super::names::{LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
-use crate::codec::record::Recovered;
-use crate::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
-use crate::state::level::Level;
 
 /// Format of the whole directory. Any change of the format of a file in it increases this number,
 /// so that an older version rejects the directory before it changes anything.

@@ -9,21 +9,20 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cronclave_common::exit::ExitError;
+use cronclave_core::codec::log::{
+    LogDamage, LogLimits, LogWriter, Owner, RECORD_LEN_MAX, RecoverError, Recovery, recover,
+};
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::id::{ClusterId, NodeId, NodeName};
+use cronclave_core::node::rescue::RescueError;
+
 use super::atomic_renames::{self, Renames};
-use super::data_dir;
 use super::error::DataDirError;
-use super::files;
 use super::log_files::{self, LogFiles};
 use super::names::{LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
-use super::{format_check, snapshot_files};
-use crate::codec::log::{
-    LogDamage, LogLimits, LogWriter, Owner, RECORD_LEN_MAX, RecoverError, Recovery, recover,
-};
-use crate::codec::record::{Record, Recovered};
-use crate::id::{ClusterId, NodeId, NodeName};
-use crate::node::rescue::RescueError;
-use crate::shell::exit::ExitError;
+use super::{data_dir, files, format_check, snapshot_files};
 
 /// Directory in which a tool writes new files.
 const STAGE: &str = "stage.tmp";

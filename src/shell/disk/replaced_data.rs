@@ -4,8 +4,9 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use cronclave_core::id::{Boot, Incarnation};
+
 use super::files;
-use crate::id::{Boot, Incarnation};
 
 /// Number of directories that are kept, so that a disk that is set back repeatedly does not fill
 /// up.

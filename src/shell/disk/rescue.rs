@@ -7,6 +7,10 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
+use cronclave_core::node::rescue;
+use cronclave_core::node::rescue::{NodeSurvey, RescueError};
 use serde::Deserialize;
 
 use super::error::DataDirError;
@@ -16,9 +20,6 @@ use super::inspect::{Held, Inspection, Place, inspect_history};
 use super::names::{HISTORY_DIR, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
 use super::offline::{Offline, Stage, ToolError};
-use crate::codec::record::{Record, Recovered};
-use crate::id::{ClusterId, LogIndex, NodeId, NodeName};
-use crate::node::rescue::{self, NodeSurvey, RescueError};
 
 /// Dkron's file for a recovery, relative to the data directory.
 const PEERS_FILE: &str = "raft/peers.json";

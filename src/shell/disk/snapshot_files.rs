@@ -15,15 +15,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-
-use super::files::{TEMPORARY, at, create_file, file_path, list, remove_if_there, sync_dir};
-use crate::codec::record::Snapshot;
-use crate::codec::snapshot::{
+use cronclave_core::codec::record::Snapshot;
+use cronclave_core::codec::snapshot::{
     BLOCK_PREFIX_LEN, Decoder, Encoder, HEADER_LEN, Header, Origin, SnapshotDamage, SnapshotFile,
     block_len,
 };
-use crate::consensus::SnapshotSource;
-use crate::id::{ClusterId, LogIndex};
+use cronclave_core::consensus::SnapshotSource;
+use cronclave_core::id::{ClusterId, LogIndex};
+
+use super::files::{TEMPORARY, at, create_file, file_path, list, remove_if_there, sync_dir};
 
 /// Extension of snapshots.
 pub(super) const SNAPSHOT: &str = "snap";

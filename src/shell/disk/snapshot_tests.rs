@@ -1,19 +1,18 @@
 //! Tests of the snapshot thread with real files.
 
-use std::fs;
-use std::io;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::{fs, io};
 
 use bytes::Bytes;
+use cronclave_core::codec::log::DamageReason;
+use cronclave_core::codec::record::{Record, Snapshot};
+use cronclave_core::codec::snapshot::SnapshotFile;
+use cronclave_core::consensus::{Restore, SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
+use cronclave_core::id::{ClusterId, LogIndex, NodeName};
 use tempfile::TempDir;
 
 use super::*;
-use crate::codec::log::DamageReason;
-use crate::codec::record::{Record, Snapshot};
-use crate::codec::snapshot::SnapshotFile;
-use crate::consensus::{Restore, SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
-use crate::id::{ClusterId, LogIndex, NodeName};
 
 const META: Bytes = Bytes::from_static(b"meta");
 
@@ -251,7 +250,7 @@ fn a_damaged_snapshot_is_left_aside_and_missed_where_the_log_needs_it() {
     let disk = Disk::start(files, Box::new(move |done| sender.send(done).unwrap())).unwrap();
     let purge = Record::Purge { upto: LogIndex(9), body: Bytes::new() };
     let reset = Record::Reset { next: LogIndex(10) };
-    disk.submit(crate::id::WriteId(1), vec![purge, reset]).unwrap();
+    disk.submit(cronclave_core::id::WriteId(1), vec![purge, reset]).unwrap();
     let DiskEvent::Written(written) = done.recv().unwrap() else { panic!("there is space") };
     written.result.unwrap();
     disk.stop();

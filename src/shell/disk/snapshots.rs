@@ -18,11 +18,12 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
+use cronclave_core::codec::snapshot::SnapshotFile;
+use cronclave_core::consensus::{SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
+use cronclave_core::id::{ClusterId, LogIndex};
+
 use super::files::is_full;
 use super::snapshot_files::{Blocks, Place, PutBlock, SnapshotFiles};
-use crate::codec::snapshot::SnapshotFile;
-use crate::consensus::{SnapshotDone, SnapshotSource, SnapshotTask, TaskId};
-use crate::id::{ClusterId, LogIndex};
 
 /// Number of tasks that can wait. A node has a few for each follower, so more are a bug of the
 /// caller.

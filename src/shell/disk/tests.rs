@@ -1,19 +1,18 @@
-use std::fs;
-use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
+use std::{fs, io};
 
 use bytes::Bytes;
+use cronclave_common::exit::ExitClass;
+use cronclave_core::codec::log::LogLimits;
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::id::{Boot, ClusterId, LogIndex, NodeName, Term, WriteId};
+use cronclave_core::state::level::Level;
 use tempfile::TempDir;
 
 use super::snapshot_tests::Fixture;
 use super::*;
-use crate::codec::log::LogLimits;
-use crate::codec::record::{Record, Recovered};
-use crate::id::{Boot, ClusterId, LogIndex, NodeName, Term, WriteId};
-use crate::shell::exit::ExitClass;
-use crate::state::level::Level;
 
 fn name(text: &str) -> NodeName {
     NodeName::new(text).unwrap()

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
+use cronclave_core::executors::{Executor, Quoted, ShellSettings};
+use cronclave_core::jobs::wildcard::matches;
 use nix::unistd::{Uid, User};
-
-use crate::executors::{Executor, Quoted, ShellSettings};
-use crate::jobs::wildcard::matches;
 
 /// Restrictions for jobs on a node. An empty list allows everything.
 #[derive(Clone, Debug, Default)]

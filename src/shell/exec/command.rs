@@ -5,18 +5,21 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 
+use cronclave_common::child_environment::hide_settings;
+use cronclave_common::orphans;
+use cronclave_common::orphans::Awaited;
+use cronclave_common::process_limits::Inherited;
+use cronclave_core::executors::{
+    Account, Executor, ProgramSettings, Quoted, SettingsError, ShellSettings, secret_refs,
+};
 use nix::errno::Errno;
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 use rustix::process::Pid;
 use tokio::process::{Child, Command};
 
-use super::environment::{self, AGENT, hide_settings};
-use super::orphans::{self, Awaited};
+use super::environment::AGENT;
 use super::secrets::{Known, VARIABLE};
-use super::{Allowed, Task, program_protocol, supplementary_groups};
-use crate::executors::secret_refs;
-use crate::executors::{Account, Executor, ProgramSettings, Quoted, SettingsError, ShellSettings};
-use crate::shell::process_limits::Inherited;
+use super::{Allowed, Task, environment, program_protocol, supplementary_groups};
 
 /// The command of an execution.
 #[derive(Clone, Debug)]

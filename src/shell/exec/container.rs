@@ -17,6 +17,10 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
+use cronclave_core::dispatch::agent::lost;
+use cronclave_core::executors::{ContainerSettings, Pull};
+use cronclave_core::jobs::execution::RunResult;
+use cronclave_net::outbound::{CONNECT_TIMEOUT, tell};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
@@ -30,10 +34,6 @@ use super::outputs::Outputs;
 use super::process::KILL_GRACE;
 use super::server_calls::{SILENCE_MAX, Written, exited, filled, may_go_on, stop};
 use super::{Task, failed};
-use crate::dispatch::agent::lost;
-use crate::executors::{ContainerSettings, Pull};
-use crate::jobs::execution::RunResult;
-use crate::shell::outbound::{CONNECT_TIMEOUT, tell};
 
 mod engine;
 

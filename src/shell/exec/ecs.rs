@@ -12,6 +12,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::dispatch::agent::lost;
+use cronclave_core::executors::{Definition, TaskSettings};
+use cronclave_core::jobs::execution::RunResult;
+use cronclave_providers::aws::{Aws, AwsConfig};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -21,10 +25,6 @@ use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
 use super::server_calls::{SILENCE_MAX, Written, exited, filled, mark, may_go_on, stop};
 use super::{Task, failed};
-use crate::dispatch::agent::lost;
-use crate::executors::{Definition, TaskSettings};
-use crate::jobs::execution::RunResult;
-use crate::shell::aws::{Aws, AwsConfig};
 
 /// Time between the first two queries of a task's state. It grows to [`LOOK_EVERY_MAX`].
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -446,8 +446,9 @@ fn result(task: &Value, container: &str) -> RunResult {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::jobs::execution::Outcome;
+
     use super::*;
-    use crate::jobs::execution::Outcome;
 
     #[test]
     fn the_end_of_one_container_counts() {

@@ -11,10 +11,9 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cronclave_core::id::ExecutionId;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
-
-use crate::id::ExecutionId;
 
 /// The process, container, pod or task of an execution.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,8 +129,9 @@ impl Notes {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::id::LogIndex;
+
     use super::*;
-    use crate::id::LogIndex;
 
     #[test]
     fn a_note_is_there_until_the_execution_is_over() {

@@ -3,16 +3,16 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use cronclave_core::executors::HttpSettings;
+use cronclave_core::jobs::execution::RunResult;
+use cronclave_net::outbound::{Clients, tell, with_body};
+use cronclave_net::tls::ClientFiles;
 use reqwest::{Client, Method, Response, StatusCode};
 use tokio::sync::oneshot;
 
 use super::outputs::Outputs;
 use super::server_calls::{Written, within};
 use super::{Task, failed};
-use crate::executors::HttpSettings;
-use crate::jobs::execution::RunResult;
-use crate::shell::outbound::{Clients, tell, with_body};
-use crate::shell::tls::ClientFiles;
 
 /// Size of the part of an answer, from its beginning, in which a pattern is searched.
 const SEARCHED_LEN_MAX: usize = 1 << 20;

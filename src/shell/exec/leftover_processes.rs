@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::id::ExecutionId;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -28,7 +29,6 @@ use super::cgroups;
 use super::environment::{AGENT, EXECUTION};
 use super::execution_notes::Leader;
 use super::process::KILL_GRACE;
-use crate::id::ExecutionId;
 
 /// Time between the first scans of the process table. It grows to [`LOOK_EVERY_MAX`].
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -231,8 +231,9 @@ fn system() -> String {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::id::LogIndex;
+
     use super::*;
-    use crate::id::LogIndex;
 
     const RUN: ExecutionId = ExecutionId { claim: LogIndex(7), slot: 0 };
     const OTHER: ExecutionId = ExecutionId { claim: LogIndex(8), slot: 0 };

@@ -16,8 +16,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-
-use crate::id::ExecutionId;
+use cronclave_core::id::ExecutionId;
 
 /// Number of bytes that outputs leave free on the disk: several segments of the log.
 const FREE_MIN: u64 = 256 << 20;
@@ -232,8 +231,9 @@ fn found_in(dir: &Path) -> Vec<(ExecutionId, u64, SystemTime)> {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::id::LogIndex;
+
     use super::*;
-    use crate::id::LogIndex;
 
     const AGE: Duration = Duration::from_secs(60);
 

@@ -3,9 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-
-use crate::dispatch::output::Stage;
-use crate::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_core::dispatch::output::Stage;
+use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
 
 /// The last [`OUTPUT_LEN_MAX`] bytes of a stream.
 #[derive(Clone, Debug)]

@@ -17,6 +17,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave_core::dispatch::output::{
+    Answer, PART_LEN_MAX, Part, Patience, Position, Question, Stage, WAIT_MAX,
+};
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_core::jobs::options::Keeps;
+use cronclave_net::outbound::Clients;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -26,13 +33,6 @@ use super::mask::Mask;
 use super::output_files::{Found, OutputFiles};
 use super::output_tail::{Tail, Text};
 use super::sinks::Sinks;
-use crate::dispatch::output::{
-    Answer, PART_LEN_MAX, Part, Patience, Position, Question, Stage, WAIT_MAX,
-};
-use crate::id::ExecutionId;
-use crate::jobs::execution::OUTPUT_LEN_MAX;
-use crate::jobs::options::Keeps;
-use crate::shell::outbound::Clients;
 
 /// How long the end of an output that somebody reads stays in memory after the execution has ended.
 const LINGER: Duration = Duration::from_secs(60);

@@ -12,6 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use cronclave_common::counters::RUNS;
+use cronclave_core::executors::plugins::PluginKind;
+use cronclave_core::executors::{Named, secret_refs};
+use cronclave_core::jobs::execution::{OUTPUT_LEN_MAX, Outcome, RunResult};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -22,10 +26,6 @@ use self::host::{Failure, Running};
 use super::output_tail::{Tail, Text};
 use super::outputs::Outputs;
 use super::{Task, failed, succeeded};
-use crate::executors::plugins::PluginKind;
-use crate::executors::{Named, secret_refs};
-use crate::jobs::execution::{OUTPUT_LEN_MAX, Outcome, RunResult};
-use crate::shell::counters::RUNS;
 
 mod dirs;
 mod gob;

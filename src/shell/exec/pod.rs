@@ -11,6 +11,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::executors::PodSettings;
+use cronclave_core::jobs::execution::RunResult;
+use cronclave_core::schedule::format_go_duration;
+use cronclave_net::outbound::tell;
+use cronclave_net::url::escape;
+use cronclave_providers::kube::{Kube, KubeError};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -22,12 +28,6 @@ use super::outputs::Outputs;
 use super::pod_log::PodLog;
 use super::server_calls::{SILENCE_MAX, Written, exited, mark, may_go_on, stop};
 use super::{Task, failed};
-use crate::executors::PodSettings;
-use crate::jobs::execution::RunResult;
-use crate::schedule::format_go_duration;
-use crate::shell::kube::{Kube, KubeError};
-use crate::shell::outbound::tell;
-use crate::shell::url::escape;
 
 /// Time between the first two queries of a pod's state. It grows to [`LOOK_EVERY_MAX`].
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -440,10 +440,10 @@ fn all(list: &Value) -> impl Iterator<Item = &Value> {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::jobs::execution::Outcome;
     use serde_json::json;
 
     use super::*;
-    use crate::jobs::execution::Outcome;
 
     fn of(status: Value) -> Stand {
         Stand::of(&json!({ "status": status }), "job")

@@ -22,6 +22,13 @@ use std::sync::{Arc, Mutex};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use cronclave_common::dkron_metrics::DKRON;
+use cronclave_common::orphans::Awaited;
+use cronclave_common::process_limits::Inherited;
+use cronclave_core::executors::{Executor, ShellSettings};
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::jobs::exit_status;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpgid};
@@ -37,16 +44,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::cgroups::{Cgroups, Limits, RunCgroup, descendants};
 use super::command::{ShellCommand, StartError, Started};
 use super::execution_notes::{Leader, Notes, Workload};
-use super::orphans::Awaited;
 use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
 use super::{Allowed, Task, cancelled, failed, succeeded};
-use crate::executors::{Executor, ShellSettings};
-use crate::id::ExecutionId;
-use crate::jobs::execution::{Outcome, RunResult};
-use crate::jobs::exit_status;
-use crate::shell::dkron_metrics::DKRON;
-use crate::shell::process_limits::Inherited;
 
 /// How long the output of an ended process may stay open before it is abandoned.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::executors::secret_refs;
+use cronclave_core::jobs::execution::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 
 use super::secrets::Known;
-use crate::dispatch::launch::LaunchSpec;
-use crate::executors::secret_refs;
-use crate::jobs::execution::{Outcome, RunResult};
 
 /// Longer lines are output as they are.
 const LINE_LEN_MAX: usize = 1 << 20;
@@ -120,7 +120,7 @@ impl ProgramOutput {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shell::exec::failed;
+    use crate::failed;
 
     #[test]
     fn lines_are_output_or_a_result() {

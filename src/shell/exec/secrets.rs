@@ -2,19 +2,18 @@
 //!
 //! A secret is looked up in the directory `secrets-dir` of the node, then in the environment of the
 //! agent, then among those that the cluster has stored for the job, which come with the order to
-//! run it, and at last in the [stores](super::secret_stores) outside of the cluster.
+//! run it, and at last in the [stores](cronclave_providers::secret_stores) outside of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::fs;
-use std::io;
 use std::path::PathBuf;
+use std::{fmt, fs, io};
+
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::executors::secret_refs;
+use cronclave_net::trust::Vault;
+use cronclave_providers::secret_stores::{SecretStores, without_line_end};
 
 use super::mask::Mask;
-use super::secret_stores::{SecretStores, without_line_end};
-use crate::dispatch::launch::LaunchSpec;
-use crate::executors::secret_refs;
-use crate::shell::trust::Vault;
 
 /// Prefix of variables with secrets.
 pub(super) const VARIABLE: &str = "CRONCLAVE_SECRET_";

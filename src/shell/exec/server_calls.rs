@@ -5,17 +5,16 @@ use std::future::{Future, pending};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::executors::{SettingsError, secret_refs};
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::RunResult;
+use cronclave_core::schedule::format_go_duration;
 use ring::digest::{SHA256, digest};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::outputs::{Live, Outputs};
 use super::{Task, cancelled, failed, succeeded};
-use crate::executors::SettingsError;
-use crate::executors::secret_refs;
-use crate::id::ExecutionId;
-use crate::jobs::execution::RunResult;
-use crate::schedule::format_go_duration;
 
 /// How long Docker, Kubernetes or AWS may give no answer before their execution is given up.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(300);

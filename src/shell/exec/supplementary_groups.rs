@@ -7,6 +7,8 @@
 
 use std::{io, panic, thread};
 
+use cronclave_common::orphans;
+use cronclave_common::orphans::Awaited;
 use rustix::io::Errno;
 use rustix::process::{Gid, getegid};
 use rustix::thread::{
@@ -14,8 +16,6 @@ use rustix::thread::{
 };
 use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
-
-use super::orphans::{self, Awaited};
 
 /// Starts `command`, which has its user and its primary `group` set, as a member of `groups`.
 pub(super) fn start(

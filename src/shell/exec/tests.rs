@@ -1,15 +1,15 @@
 use std::time::Duration;
 
+use cronclave_core::dispatch::trace::TraceId;
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::execution::OUTPUT_LEN_MAX;
+use cronclave_core::jobs::options::Keeps;
+use cronclave_core::time::Wall;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use tokio::time::Instant;
 
 use super::*;
-use crate::dispatch::trace::TraceId;
-use crate::id::{JobName, LogIndex};
-use crate::jobs::execution::OUTPUT_LEN_MAX;
-use crate::jobs::options::Keeps;
-use crate::time::Wall;
 
 mod container;
 #[cfg(feature = "aws")]

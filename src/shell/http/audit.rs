@@ -5,6 +5,14 @@ use std::sync::Arc;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_common::job_definition::bare;
+use cronclave_core::history::audit_entry::{Deed, Versions};
+use cronclave_core::history::query::{Select, Subject};
+use cronclave_core::history::store::DEEDS_PAGE_MAX;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::node::request::{Reply, Request};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,15 +20,7 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::job_in_path::named;
 use super::query::invalid;
-use super::{Asked, Backend, mismatch};
-use crate::history::audit_entry::{Deed, Versions};
-use crate::history::query::{Select, Subject};
-use crate::history::store::DEEDS_PAGE_MAX;
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::job::JobSpec;
-use crate::jobs::view::JobView;
-use crate::node::request::{Reply, Request};
-use crate::shell::job_definition::bare;
+use super::{Asked, mismatch};
 
 /// Default number of entries in an answer.
 const LIMIT: u64 = 100;
@@ -81,7 +81,7 @@ impl<'a> From<&'a Deed> for DeedView<'a> {
     }
 }
 
-impl<B: Backend> Asked<B> {
+impl Asked {
     /// Returns entries of the audit log before the entry `before`, newest first: those of `job`, or
     /// all.
     pub(super) async fn deeds(
@@ -147,19 +147,19 @@ impl<B: Backend> Asked<B> {
 }
 
 /// `GET /v1/audit`: the audit log.
-pub(super) async fn all<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn all(asked: Asked) -> Result<Response, ApiError> {
     let deeds = asked.audit(LIMIT).await?;
     let views: Vec<DeedView<'_>> = deeds.iter().map(|deed| DeedView::from(&**deed)).collect();
     Ok(asked.answer_read(&views))
 }
 
 /// `GET /v1/jobs/:job/versions`: the changes to the definition of a job.
-pub(super) async fn versions<B: Backend>(
+pub(super) async fn versions(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     let now = view.state.job(&name).map(|job| Arc::clone(&job.spec));
     let versions = asked.versions(&name, now).await?;
     let views = versions.iter().map(|(deed, after)| {

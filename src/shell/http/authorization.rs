@@ -12,18 +12,18 @@ use axum::extract::MatchedPath;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use chrono::Utc;
+use cronclave_common::http_auth::{Caller, Origin};
+use cronclave_core::history::audit_entry::Author;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::{AccessChange, Rank, Role};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::time::Wall;
 
 use super::error::ApiError;
 use super::{Api, Backend};
-use crate::history::audit_entry::Author;
-use crate::id::JobName;
-use crate::jobs::access::{AccessChange, Rank, Role};
-use crate::jobs::pause_scope::Scope;
-use crate::node::request::{Consistency, Reply, Request, RequestError, Write};
-use crate::shell::http_auth::{Caller, Origin};
-use crate::state::State;
-use crate::state::command::ClusterRule;
-use crate::time::Wall;
 
 /// The cookie with the token of a user who has signed in to the web UI.
 pub(super) const COOKIE: &str = "cronclave";
@@ -73,7 +73,7 @@ fn origin(parts: &Parts) -> Origin {
     }
 }
 
-impl<B: Backend> Api<B> {
+impl Api {
     /// Authenticates the caller, and checks that they are allowed to make this call.
     pub(super) fn admit(&self, parts: &Parts) -> Result<Caller, ApiError> {
         let path = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
@@ -163,7 +163,7 @@ fn is_hidden(state: &State, role: &Role, job: &JobName) -> bool {
 /// Returns the jobs that a write affects, and the definition that it saves.
 fn concerned(
     write: &Write,
-) -> Result<(Vec<&JobName>, Option<&crate::jobs::job::JobSpec>), RequestError> {
+) -> Result<(Vec<&JobName>, Option<&cronclave_core::jobs::job::JobSpec>), RequestError> {
     let others = || {
         let text = "the role of the caller covers only some jobs, but this call affects others too";
         Err(RequestError::NotAllowed(text.to_owned()))

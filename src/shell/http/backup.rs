@@ -22,6 +22,16 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cronclave_common::wording::counted;
+use cronclave_core::codec::backup::{End, FORMAT, Header};
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::history::query::{Page, Select, Subject};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::access::{Rank, Token};
+use cronclave_core::jobs::notifications::Notify;
+use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
+use cronclave_core::node::request::{Consistency, MemberStatus, RaftRole, Reply, Request, View};
+use cronclave_core::schedule::format_go_duration;
 use futures_util::stream;
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -33,16 +43,6 @@ use super::error::ApiError;
 use super::rules::{PauseView, days};
 use super::tokens::RoleView;
 use super::{ANSWER_TIMEOUT, Asked, Backend, NO_ANSWER};
-use crate::codec::backup::{End, FORMAT, Header};
-use crate::collections::string_map::StringMap;
-use crate::history::query::{Page, Select, Subject};
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::{Rank, Token};
-use crate::jobs::notifications::Notify;
-use crate::jobs::view::{ExecutionView, JobView, MisfireView};
-use crate::node::request::{Consistency, MemberStatus, RaftRole, Reply, Request, View};
-use crate::schedule::format_go_duration;
-use crate::shell::wording::counted;
 
 /// Length of the pieces in which the file is sent, in bytes.
 const CHUNK_LEN: usize = 64 << 10;
@@ -168,8 +168,8 @@ impl<'a> Line<'a> {
 }
 
 /// `GET /v1/backup`: returns the file. `?history` adds ended executions and the audit log.
-pub(super) async fn backup<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn backup(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let name = format!("cronclave-{}.jsonl", view.applied.map_or(0, |index| index.0));
     let disposition = HeaderValue::from_str(&format!("attachment; filename={name}"));
     let (chunks, sent) = mpsc::channel(CHUNKS_MAX);
@@ -225,7 +225,7 @@ impl Writer {
     }
 }
 
-async fn write<B: Backend>(asked: &Asked<B>, view: &View, mut to: Writer) -> Result<(), Stop> {
+async fn write(asked: &Asked, view: &View, mut to: Writer) -> Result<(), Stop> {
     let Err(Stop::Failed(reason)) = write_all(asked, view, &mut to).await else { return Ok(()) };
     tracing::warn!("a backup is incomplete: {reason}");
     to.line(&Line::Error(reason.clone())).await?;
@@ -233,7 +233,7 @@ async fn write<B: Backend>(asked: &Asked<B>, view: &View, mut to: Writer) -> Res
     to.chunks.send(Err(io::Error::other(reason))).await.map_err(|_| Stop::Gone)
 }
 
-async fn write_all<B: Backend>(asked: &Asked<B>, view: &View, to: &mut Writer) -> Result<(), Stop> {
+async fn write_all(asked: &Asked, view: &View, to: &mut Writer) -> Result<(), Stop> {
     let (state, role) = (&view.state, &asked.caller.role);
     let has_history = asked.params.flag("history");
     let is_admin = role.rank >= Rank::Admin && !role.is_narrow();
@@ -288,8 +288,8 @@ async fn write_all<B: Backend>(asked: &Asked<B>, view: &View, to: &mut Writer) -
 }
 
 /// Writes the members that have not left the cluster.
-async fn write_nodes<B: Backend>(asked: &Asked<B>, to: &mut Writer) -> Result<(), Stop> {
-    let members = fetch_members(asked, Asked::<B>::deadline()).await;
+async fn write_nodes(asked: &Asked, to: &mut Writer) -> Result<(), Stop> {
+    let members = fetch_members(asked, Asked::deadline()).await;
     let members = members.map_err(|error| Stop::Failed(error.to_string()))?;
     for member in members.iter().filter(|member| member.status != MemberStatus::Left) {
         to.line(&Line::Node {
@@ -322,8 +322,8 @@ async fn write_access(view: &View, to: &mut Writer) -> Result<(), Stop> {
 }
 
 /// Writes the ended executions of the jobs in `view`. Returns a text about missing ones.
-async fn write_executions<B: Backend>(
-    asked: &Asked<B>,
+async fn write_executions(
+    asked: &Asked,
     view: &View,
     to: &mut Writer,
 ) -> Result<Option<String>, Stop> {
@@ -339,7 +339,7 @@ async fn write_executions<B: Backend>(
             }
         }
     }
-    let now = asked.view(Asked::<B>::deadline()).await;
+    let now = asked.view(Asked::deadline()).await;
     let now = now.map_err(|error| Stop::Failed(error.to_string()))?;
     let is_there =
         |name: &JobName, created| now.state.job(name).is_some_and(|job| job.created == created);
@@ -349,7 +349,7 @@ async fn write_executions<B: Backend>(
 }
 
 /// Writes the audit log, newest entry first.
-async fn write_audit<B: Backend>(asked: &Asked<B>, to: &mut Writer) -> Result<(), Stop> {
+async fn write_audit(asked: &Asked, to: &mut Writer) -> Result<(), Stop> {
     let mut before: Option<ExecutionId> = None;
     loop {
         let select = Select::Deeds { of: Subject::Anything, before, limit: DEEDS_AT_ONCE };
@@ -364,7 +364,7 @@ async fn write_audit<B: Backend>(asked: &Asked<B>, to: &mut Writer) -> Result<()
 
 /// Reads a page of the history from this server, which has applied everything that the view shows.
 /// The caller has to enforce a role for some jobs only.
-async fn page<B: Backend>(asked: &Asked<B>, job: &JobName, select: Select) -> Result<Page, Stop> {
+async fn page(asked: &Asked, job: &JobName, select: Select) -> Result<Page, Stop> {
     let mut pause = PAUSE;
     let mut reason = String::new();
     for _ in 0..TRIES {

@@ -8,14 +8,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use cronclave_common::counters::REFUSALS;
+use cronclave_common::http_auth::AuthError;
+use cronclave_core::id::JobName;
+use cronclave_core::node::request::RequestError;
+use cronclave_core::state::command_result::{Applied, Reject};
 use schemars::JsonSchema;
 use serde::Serialize;
-
-use crate::id::JobName;
-use crate::node::request::RequestError;
-use crate::shell::counters::REFUSALS;
-use crate::shell::http_auth::AuthError;
-use crate::state::command_result::{Applied, Reject};
 
 /// Value of `Retry-After` for the status 503 and 429: about two elections at default timings.
 const RETRY_AFTER_SECS: &str = "1";

@@ -7,21 +7,21 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event as Sent, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use cronclave_common::event_feed::{FeedEvent, Listener};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::view::ExecutionView;
+use cronclave_core::node::io::Event;
+use cronclave_core::node::request::{Consistency, Reply, Request};
 use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::sync::broadcast::error::RecvError;
 
+use super::Asked;
 use super::changes::{about, concerns};
 use super::error::ApiError;
 use super::open_calls::UNBUFFERED;
 use super::query::Params;
-use super::{Asked, Backend};
-use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::view::ExecutionView;
-use crate::node::io::Event;
-use crate::node::request::{Consistency, Reply, Request};
-use crate::shell::event_feed::{FeedEvent, Listener};
 
 /// Interval of comments on a quiet stream, so that proxies keep it open.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -30,10 +30,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// event, if this server still has the events since then. Otherwise an event `gap` comes first.
 ///
 /// `?only=` selects events by name, and `?job=` by job.
-pub(super) async fn stream<B: Backend>(
-    headers: HeaderMap,
-    asked: Asked<B>,
-) -> Result<Response, ApiError> {
+pub(super) async fn stream(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&asked.params)?;
     let open = asked.api.open.begin(true)?;
     let life = asked.api.config.life;
@@ -79,21 +76,16 @@ impl Wanted {
 
 /// Whether the caller is allowed to see an event. Events of a job require a role that includes the
 /// job.
-async fn is_for<B: Backend>(asked: &Asked<B>, event: &Event) -> bool {
+async fn is_for(asked: &Asked, event: &Event) -> bool {
     let Some(job) = about(event).filter(|_| asked.caller.role.is_narrow()) else { return true };
     let request = Request::Read(Consistency::Stale);
-    match asked.ask(Asked::<B>::deadline(), request).await {
+    match asked.ask(Asked::deadline(), request).await {
         Ok(Reply::View(view)) => view.state.job(job).is_some(),
         Ok(_) | Err(_) => false,
     }
 }
 
-async fn next<B: Backend>(
-    life: u64,
-    listener: &mut Listener,
-    wanted: &Wanted,
-    asked: &Asked<B>,
-) -> Option<Sent> {
+async fn next(life: u64, listener: &mut Listener, wanted: &Wanted, asked: &Asked) -> Option<Sent> {
     loop {
         let told = match listener.missed.pop_front() {
             Some(told) => told,

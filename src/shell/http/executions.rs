@@ -7,19 +7,19 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_common::dkron_metrics::DKRON;
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::view::{ExecutionView, JobView};
+use cronclave_core::node::request::Write;
+use cronclave_core::state::command_result::{Applied, Reject};
 use tokio::task::spawn_blocking;
 
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::named;
 use super::query::{self, Params, invalid};
-use super::{Asked, Backend, with_total};
-use crate::history::query::{Order, Select, Sort};
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::view::{ExecutionView, JobView};
-use crate::node::request::Write;
-use crate::shell::dkron_metrics::DKRON;
-use crate::state::command_result::{Applied, Reject};
+use super::{Asked, with_total};
 
 /// Maximum number of executions in one answer. `X-Total-Count` has the number of all.
 const ROWS_MAX: usize = 1_000;
@@ -28,16 +28,16 @@ const ROWS_MAX: usize = 1_000;
 pub(super) const SORTS: &[&str] = &["id", "due", "started_at", "finished_at", "attempt"];
 
 /// `GET /v1/jobs/:job/executions`: the executions of a job, newest first by default.
-pub(super) async fn list<B: Backend>(
+pub(super) async fn list(
     path: Result<Path<String>, PathRejection>,
-    mut asked: Asked<B>,
+    mut asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let select = part(&asked.params)?;
     asked.change(Some(&name)).await?;
     // Read first, so that the executions are at least as new as the reported index.
     asked.look().await?;
-    let page = asked.executions(Asked::<B>::deadline(), &name, select).await?;
+    let page = asked.executions(Asked::deadline(), &name, select).await?;
     // Long outputs take time to write, so this does not run on a thread that handles the node's
     // messages.
     let work = spawn_blocking(move || {
@@ -49,16 +49,16 @@ pub(super) async fn list<B: Backend>(
 }
 
 /// `GET /v1/jobs/:job/executions/:execution`: an execution with its whole output.
-pub(super) async fn one<B: Backend>(
+pub(super) async fn one(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
     // An invalid id becomes the default id, which no execution has. So the answer is 404 as for any
     // unknown id.
     let id = execution.parse().unwrap_or_default();
-    let page = asked.executions(Asked::<B>::deadline(), &name, Select::One(id)).await?;
+    let page = asked.executions(Asked::deadline(), &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
     let row = page.rows.first().ok_or_else(missing)?;
     Ok(asked.answer_read(&ExecutionView::from(&**row)))
@@ -66,12 +66,12 @@ pub(super) async fn one<B: Backend>(
 
 /// `DELETE /v1/jobs/:job/executions`: deletes the execution history of a job and resets its
 /// counters. The status of the job stays, and running executions continue. Returns the job.
-pub(super) async fn forget<B: Backend>(
+pub(super) async fn forget(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     let applied = asked.write(until, Write::ForgetRuns(name.clone())).await?;
     if applied == Applied::Repeated
         && let Ok(view) = asked.view(until).await
@@ -85,14 +85,14 @@ pub(super) async fn forget<B: Backend>(
 
 /// `POST /v1/jobs/:job/executions/:execution/cancel`: stops an execution, or keeps it from
 /// starting. The answer does not wait for its end.
-pub(super) async fn cancel<B: Backend>(
+pub(super) async fn cancel(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
     let id: ExecutionId = execution.parse().unwrap_or_default();
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     let page = asked.executions(until, &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
     let row = page.rows.first().ok_or_else(missing)?;
@@ -118,10 +118,10 @@ pub(super) async fn cancel<B: Backend>(
 }
 
 /// `GET /v1/busy`: the running executions of the whole cluster, longest first.
-pub(super) async fn busy<B: Backend>(mut asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn busy(mut asked: Asked) -> Result<Response, ApiError> {
     asked.change(None).await?;
     let begun = Instant::now();
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     // Dkron measures the list of running executions under this name.
     DKRON.time("agent_run", begun.elapsed());
     let mut rows: Vec<&Arc<Execution>> =

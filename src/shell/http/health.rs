@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_common::wording::counted;
+use cronclave_core::id::NodeName;
+use cronclave_core::node::problems::{Known, Problem, Severity, Voters, find};
+use cronclave_core::node::request::{Member, NodeStatus, RequestError};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::Asked;
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, no_leader, status};
 use super::error::ApiError;
-use super::{Asked, Backend};
-use crate::id::NodeName;
-use crate::node::problems::{Known, Problem, Severity, Voters, find};
-use crate::node::request::{Member, NodeStatus, RequestError};
-use crate::shell::wording::counted;
 
 /// How long a check of liveness waits for the state of the node. Probes usually allow a second.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -79,7 +79,7 @@ struct Part {
 /// `GET /health`: returns 200 while the process is alive. With `?ready` it returns 503 if no leader
 /// is known, and while the node is stopping, although it answers calls until its executions have
 /// ended. `?verbose` adds the state of each part.
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let mut health = Health {
         status: "healthy",
         leader: None,
@@ -89,7 +89,7 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
     };
     let (asks_ready, asks_parts) = (asked.params.flag("ready"), asked.params.flag("verbose"));
     if asks_ready || asks_parts {
-        let until = Asked::<B>::deadline();
+        let until = Asked::deadline();
         let status = status(&asked, until).await?;
         health.leader = status.server.then_some(status.is_leader);
         if asks_ready && status.is_stopping {
@@ -124,8 +124,8 @@ pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiErr
 }
 
 /// Returns the problems that this server knows of.
-pub(super) async fn problems<B: Backend>(
-    asked: &Asked<B>,
+pub(super) async fn problems(
+    asked: &Asked,
     until: Instant,
     status: &NodeStatus,
     members: &[Member],

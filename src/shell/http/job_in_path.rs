@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::state::State;
 
 use super::error::ApiError;
-use crate::id::JobName;
-use crate::jobs::job::Job;
-use crate::state::State;
 
 /// Returns the name of the job in the path. An invalid name counts as a job that does not exist.
 pub(super) fn named(path: Result<Path<String>, PathRejection>) -> Result<JobName, ApiError> {

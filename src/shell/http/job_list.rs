@@ -11,6 +11,14 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
+use cronclave_core::dispatch::leader::fits;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::job::{Job, JobSpec};
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::state::State;
+use cronclave_net::url::escape;
 use futures_util::stream;
 use serde::{Serialize, Serializer};
 use tokio::sync::mpsc;
@@ -18,15 +26,7 @@ use tokio::task::spawn_blocking;
 
 use super::error::ApiError;
 use super::query::{Order, Page, Params, invalid};
-use super::{Asked, Backend, X_NEXT, with_total};
-use crate::dispatch::leader::fits;
-use crate::id::JobName;
-use crate::jobs::execution::Outcome;
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::view::JobView;
-use crate::shell::url::escape;
-use crate::state::State;
+use super::{Asked, X_NEXT, with_total};
 
 /// A list with more jobs than this is serialized while it is sent.
 const WHOLE_MAX: usize = 2_000;
@@ -42,10 +42,10 @@ const PIECE: usize = 200;
 const PIECES_MAX: usize = 4;
 
 /// `GET /v1/jobs`: returns one page of the jobs that match the filters, sorted.
-pub(super) async fn list<B: Backend>(mut asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn list(mut asked: Asked) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&asked.params)?;
     asked.change(None).await?;
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     if wanted.effort(&view.state) <= BRIEF_MAX {
         return Ok(answer(&asked, &wanted, &view.state));
     }
@@ -54,7 +54,7 @@ pub(super) async fn list<B: Backend>(mut asked: Asked<B>) -> Result<Response, Ap
     Ok(work.await.expect("a list is only ever read"))
 }
 
-fn answer<B: Backend>(asked: &Asked<B>, wanted: &Wanted, state: &State) -> Response {
+fn answer(asked: &Asked, wanted: &Wanted, state: &State) -> Response {
     let (jobs, total, next) = match &wanted.cursor {
         Some(cursor) => {
             let (jobs, has_more) = wanted.follow(state, cursor);

@@ -1,8 +1,8 @@
 //! Warnings about fields and settings of a job that have no effect: [`of`].
 
-use crate::executors::{Executor, Named, Quoted};
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::FIELDS;
+use cronclave_core::executors::{Executor, Named, Quoted};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::json::FIELDS;
 
 /// Minimum similarity of an unknown name to a known one, from 0 to 1, for the known one to be
 /// suggested.

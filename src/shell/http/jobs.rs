@@ -9,6 +9,19 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use cronclave_common::dkron_metrics::DKRON;
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::{Executor, Named};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::{Job, JobSpec};
+use cronclave_core::jobs::json::SpecError;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::jobs::{json, valid};
+use cronclave_core::node::request::{RequestError, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::workflows::ParentError;
+use cronclave_net::url::escape;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -16,32 +29,19 @@ use serde_json::Value;
 use super::cluster::fetch_plugins;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
-use super::{Asked, Backend, X_WARNING, job_warnings, runs};
-use crate::executors::plugins::Plugins;
-use crate::executors::{Executor, Named};
-use crate::id::JobName;
-use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::json::{self, SpecError};
-use crate::jobs::valid;
-use crate::jobs::view::JobView;
-use crate::node::request::{RequestError, Write};
-use crate::shell::dkron_metrics::DKRON;
-use crate::shell::url::escape;
-use crate::state::State;
-use crate::state::command_result::{Applied, Reject};
-use crate::state::workflows::ParentError;
+use super::{Asked, X_WARNING, job_warnings, runs};
 
 /// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
-pub(super) async fn create<B: Backend>(asked: Asked<B>, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn create(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let body = asked.payload(body).await?;
     let (spec, warnings) = parse(&body, None)?;
     put(asked, spec, warnings).await
 }
 
 /// `PUT` and `PATCH /v1/jobs/:job`: creates or replaces the job of this name.
-pub(super) async fn replace<B: Backend>(
+pub(super) async fn replace(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = asked.payload(body).await?;
@@ -52,26 +52,26 @@ pub(super) async fn replace<B: Backend>(
 }
 
 /// `GET /v1/jobs/:job`: a single job.
-pub(super) async fn one<B: Backend>(
+pub(super) async fn one(
     path: Result<Path<String>, PathRejection>,
-    mut asked: Asked<B>,
+    mut asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     asked.change(Some(&name)).await?;
     let begun = Instant::now();
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     DKRON.time("get_job", begun.elapsed());
     let job = find(&view.state, &name)?;
     Ok(asked.answer_read(&JobView::within(job, &view.state)))
 }
 
 /// `DELETE /v1/jobs/:job`: deletes a job and returns it.
-pub(super) async fn delete<B: Backend>(
+pub(super) async fn delete(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     let write = match asked.params.flag("cascade") {
         true => Write::DeleteTree(name.clone()),
         false => Write::DeleteJob(name.clone()),
@@ -95,12 +95,12 @@ pub(super) async fn delete<B: Backend>(
 }
 
 /// `POST /v1/jobs/:job/toggle`: disables or enables a job and returns it.
-pub(super) async fn toggle<B: Backend>(
+pub(super) async fn toggle(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     let applied = asked.write(until, Write::ToggleJob(name.clone())).await?;
     let Applied::Toggled(job) = applied else { return Err(refused(&name, &applied)) };
     Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
@@ -167,12 +167,8 @@ pub(super) struct Stored<'a> {
 }
 
 /// Saves `spec`, runs the job if the call asks for it, and returns the saved job.
-async fn put<B: Backend>(
-    asked: Asked<B>,
-    spec: JobSpec,
-    mut warnings: Vec<String>,
-) -> Result<Response, ApiError> {
-    let until = Asked::<B>::deadline();
+async fn put(asked: Asked, spec: JobSpec, mut warnings: Vec<String>) -> Result<Response, ApiError> {
+    let until = Asked::deadline();
     let has_plugin = Executor::of(&spec.executor) == Executor::Plugin
         || spec.rules().processors.iter().any(Named::is_plugin);
     if has_plugin {

@@ -14,6 +14,8 @@ use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::{HeaderValue, Version, header};
 use axum::serve::Listener;
+use cronclave_common::process_limits::connections_max;
+use futures_util::future::BoxFuture;
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::{Service, service_fn};
@@ -27,7 +29,6 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::Remote;
-use crate::shell::process_limits::connections_max;
 
 /// If all connections are in use, a new client waits this long before idle connections are closed.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);
@@ -68,8 +69,18 @@ pub async fn serve_with(
     shutdown: impl Future<Output = ()> + Send + 'static,
     tls: Option<TlsAcceptor>,
 ) -> io::Result<()> {
-    serve_at_most(connections_max(), listener, router, shutdown, tls).await;
+    serve_boxed(listener, router, Box::pin(shutdown), tls).await;
     Ok(())
+}
+
+/// Takes and returns boxes, so that the server is compiled in this crate and not in the caller's.
+fn serve_boxed(
+    listener: TcpListener,
+    router: Router,
+    shutdown: BoxFuture<'static, ()>,
+    tls: Option<TlsAcceptor>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(serve_at_most(connections_max(), listener, router, shutdown, tls))
 }
 
 /// Like [`serve_with`], with at most `max` connections at a time.

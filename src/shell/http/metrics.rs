@@ -2,15 +2,15 @@
 
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use cronclave_common::dkron_metrics::DKRON;
+use cronclave_core::id::JobName;
+use cronclave_telemetry::{Metrics, Sources};
 use tokio::task::spawn_blocking;
 
+use super::Asked;
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
-use super::{Asked, Backend};
-use crate::id::JobName;
-use crate::shell::dkron_metrics::DKRON;
-use crate::shell::telemetry::{Metrics, Sources};
 
 /// The content type of OpenMetrics.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -18,11 +18,8 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 /// The content type of Prometheus's own text format.
 const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(super) async fn show<B: Backend>(
-    headers: HeaderMap,
-    asked: Asked<B>,
-) -> Result<Response, ApiError> {
-    let until = Asked::<B>::deadline();
+pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
+    let until = Asked::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
     // A stale read, because metrics are needed most while there is no leader.

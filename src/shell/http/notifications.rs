@@ -9,23 +9,23 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::dispatch::leader::Telling;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
+use cronclave_core::schedule::format_go_duration;
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::outlet::Outlet;
+use cronclave_core::values;
+use cronclave_notify as notify;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Asked;
 use super::authorization::now;
 use super::cluster::Done;
 use super::error::ApiError;
 use super::rules::set;
 use super::tokens::{Gone, all_checked, checked, read};
-use super::{Asked, Backend};
-use crate::dispatch::leader::Telling;
-use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::notifications::{Notice, Notify, Occasion};
-use crate::schedule::format_go_duration;
-use crate::shell::notify;
-use crate::state::command::ClusterRule;
-use crate::state::outlet::Outlet;
-use crate::values;
 
 /// The default events of a rule.
 const USUAL: [Occasion; 4] =
@@ -118,16 +118,16 @@ impl<'a> NotifyView<'a> {
 }
 
 /// `GET /v1/notifications`: lists the rules.
-pub(super) async fn list<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let rules = view.state.outlets().map(|(name, outlet)| NotifyView::new(name, outlet));
     Ok(asked.answer_read(&rules.collect::<Vec<_>>()))
 }
 
 /// `PUT /v1/notifications/:name`: creates or changes a rule.
-pub(super) async fn put<B: Backend>(
+pub(super) async fn put(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
@@ -137,9 +137,9 @@ pub(super) async fn put<B: Backend>(
 }
 
 /// `DELETE /v1/notifications/:name`: deletes a rule and its waiting notifications.
-pub(super) async fn delete<B: Backend>(
+pub(super) async fn delete(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let deleted = set(&asked, ClusterRule::Notify { name: name.clone(), rule: None }).await;
@@ -149,13 +149,13 @@ pub(super) async fn delete<B: Backend>(
 
 /// `POST /v1/notifications/:name/test`: sends a message about an invented run, at once and from
 /// this server. With `?unsaved` it uses the rule in the body.
-pub(super) async fn test<B: Backend>(
+pub(super) async fn test(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     let rule = if !asked.params.flag("unsaved") {
         let missing = || ApiError::NotFound(format!("notification rule {name:?} does not exist"));
         Arc::clone(&view.state.outlet(&name).ok_or_else(missing)?.rule)

@@ -13,16 +13,16 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::http::header;
 use axum::response::Response;
+use cronclave_common::http_auth::{AuthError, Caller, HttpAuth, includes};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::Asked;
 use super::authorization::now;
 use super::error::ApiError;
-use super::{Asked, Backend};
-use crate::shell::http_auth::{AuthError, Caller, HttpAuth, includes};
 
 /// A stream that has sent no data for this long can be ended in favour of a new one.
 const QUIET_MIN: Duration = Duration::from_secs(60);
@@ -154,7 +154,7 @@ pub(super) async fn lost_access(auth: &HttpAuth, caller: &Caller) -> AuthError {
     }
 }
 
-impl<B: Backend> Asked<B> {
+impl Asked {
     /// Waits for `change`, but not longer than `patience`. Then it authenticates the caller again,
     /// because their role may have changed.
     ///

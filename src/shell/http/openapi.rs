@@ -4,14 +4,14 @@ use axum::handler::Handler;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter};
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::jobs::view::JobView;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::error::ErrorBody;
-use super::{Api, Asked, Backend};
-use crate::jobs::access::Rank;
-use crate::jobs::view::JobView;
+use super::{Api, Asked};
 
 /// The place of the schemas in the document.
 const SCHEMAS: &str = "/components/schemas";
@@ -24,11 +24,11 @@ fn schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Value {
 }
 
 /// An API call with its handler and description.
-pub(super) struct Call<B> {
+pub(super) struct Call {
     pub(super) path: &'static str,
     /// Another path for the same call. The document leaves it out.
     pub(super) alias: Option<&'static str>,
-    pub(super) route: MethodRouter<Api<B>>,
+    pub(super) route: MethodRouter<Api>,
     pub(super) method: Method,
     /// The minimum role of the caller; `None` if no authentication is needed.
     pub(super) needs: Option<Rank>,
@@ -60,11 +60,11 @@ pub(super) enum Shape {
     Lines,
 }
 
-impl<B: Backend> Call<B> {
+impl Call {
     pub(super) fn new(
         method: Method,
         path: &'static str,
-        route: MethodRouter<Api<B>>,
+        route: MethodRouter<Api>,
         about: &'static str,
     ) -> Self {
         let (alias, query, body, answers) = (None, Vec::new(), None, Vec::new());
@@ -83,7 +83,7 @@ impl<B: Backend> Call<B> {
     }
 
     /// Accepts another method too, with the handler `it`.
-    pub(super) fn also<H: Handler<T, Api<B>>, T: 'static>(self, method: Method, it: H) -> Self {
+    pub(super) fn also<H: Handler<T, Api>, T: 'static>(self, method: Method, it: H) -> Self {
         let filter = MethodFilter::try_from(method).expect("a method of HTTP");
         Self { route: self.route.on(filter, it), ..self }
     }
@@ -322,11 +322,11 @@ impl Param {
 }
 
 /// `GET /v1/openapi.json`: the OpenAPI document.
-pub(super) async fn document<B: Backend>(asked: Asked<B>) -> Response {
+pub(super) async fn document(asked: Asked) -> Response {
     asked.answer(StatusCode::OK, &openapi((asked.api.calls)(), asked.api.config.version))
 }
 
-fn openapi<B: Backend>(calls: Vec<Call<B>>, version: &str) -> Value {
+fn openapi(calls: Vec<Call>, version: &str) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = SCHEMAS.into());
     let mut generator = settings.for_serialize().into_generator();
     let mut paths = Map::new();

@@ -18,6 +18,10 @@ use axum::extract::rejection::PathRejection;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
+use cronclave_core::dispatch::output::Position;
+use cronclave_core::history::query::Select;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::Execution;
 use futures_util::stream;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -25,24 +29,19 @@ use tokio::time::{Instant, sleep};
 use self::reader::{Piece, Reader, Scope};
 use self::text::Decoder;
 use super::error::ApiError;
-use super::open_calls::LAST_WORDS;
-use super::open_calls::UNBUFFERED;
+use super::open_calls::{LAST_WORDS, UNBUFFERED};
 use super::query::{Params, invalid};
-use super::{Asked, Backend, X_WARNING};
-use crate::dispatch::output::Position;
-use crate::history::query::Select;
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::execution::Execution;
+use super::{Asked, X_WARNING};
 
 /// Interval of comments on a quiet event stream, so that proxies keep it open.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Returns the output of an execution. `?follow` continues until the execution has ended. `?from=`
 /// is `start`, `end` or a position in bytes.
-pub(super) async fn output<B: Backend>(
+pub(super) async fn output(
     path: Result<Path<(String, String)>, PathRejection>,
     headers: HeaderMap,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
@@ -83,12 +82,8 @@ fn position(params: &Params) -> Result<Position, ApiError> {
 }
 
 /// Returns the execution. A running one is found even if its job has been deleted.
-async fn find<B: Backend>(
-    asked: &Asked<B>,
-    job: &JobName,
-    execution: &str,
-) -> Result<Arc<Execution>, ApiError> {
-    let until: Instant = Asked::<B>::deadline();
+async fn find(asked: &Asked, job: &JobName, execution: &str) -> Result<Arc<Execution>, ApiError> {
+    let until: Instant = Asked::deadline();
     // An invalid id becomes the default id, which no execution has.
     let id: ExecutionId = execution.parse().unwrap_or_default();
     let view = asked.view(until).await?;
@@ -101,14 +96,14 @@ async fn find<B: Backend>(
 }
 
 /// The output as plain text.
-struct Plain<B> {
-    reader: Reader<B>,
+struct Plain {
+    reader: Reader,
     decoder: Decoder,
     /// The reason why the answer is aborted.
     broken: Option<String>,
 }
 
-fn plain<B: Backend>(reader: Reader<B>) -> Response {
+fn plain(reader: Reader) -> Response {
     let plain = Plain { reader, decoder: Decoder::default(), broken: None };
     let texts = stream::unfold(plain, |mut plain| async move {
         let text = plain.next().await?;
@@ -118,7 +113,7 @@ fn plain<B: Backend>(reader: Reader<B>) -> Response {
     (UNBUFFERED, content_type, Body::from_stream(texts)).into_response()
 }
 
-impl<B: Backend> Plain<B> {
+impl Plain {
     async fn next(&mut self) -> Option<Result<String, io::Error>> {
         if let Some(reason) = self.broken.take() {
             sleep(LAST_WORDS).await;
@@ -144,7 +139,7 @@ impl<B: Backend> Plain<B> {
 /// Returns the output as events: `output` with the `text`, `gap` with the number of missing
 /// `bytes`, and at the end either `end` with the `outcome`, or `broken` with the reason as `text`.
 /// The id of an event is the position at which the next one begins.
-fn events<B: Backend>(reader: Reader<B>) -> Response {
+fn events(reader: Reader) -> Response {
     let state = (reader, Decoder::default(), None);
     let events = stream::unfold(state, |(mut reader, mut decoder, waiting)| async move {
         let piece = match waiting {

@@ -23,6 +23,24 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_common::{wording, yaml};
+use cronclave_core::codec::text_encoding;
+use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::dispatch::plan::owners::belongs_in_files;
+use cronclave_core::dispatch::plan::runs::Durations;
+use cronclave_core::dispatch::plan::{collisions, runs};
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::definitions::{Edit, Kind};
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::node::request::{
+    Consistency, MemberStatus, Reply, Request, RequestError, Write,
+};
+use cronclave_core::state::State;
+use cronclave_core::state::command::{Command, Timing};
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::level::Level;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -39,22 +57,7 @@ pub(super) use self::request::PlanBody;
 use super::cluster::{fetch_members, fetch_plugins};
 use super::error::ApiError;
 use super::query::invalid;
-use super::{Asked, Backend, NO_ANSWER, read_body};
-use crate::dispatch::plan::edits::Plan;
-use crate::dispatch::plan::owners::belongs_in_files;
-use crate::dispatch::plan::runs::Durations;
-use crate::dispatch::plan::{collisions, runs};
-use crate::history::query::{Order, Select, Sort};
-use crate::id::JobName;
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::definitions::{Edit, Kind};
-use crate::jobs::execution::Outcome;
-use crate::node::request::{Consistency, MemberStatus, Reply, Request, RequestError, Write};
-use crate::shell::{text_encoding, wording, yaml};
-use crate::state::State;
-use crate::state::command::{Command, Timing};
-use crate::state::command_result::{Applied, Reject};
-use crate::state::level::Level;
+use super::{Asked, NO_ANSWER, read_body};
 
 /// Maximum length of a body, in bytes: enough for 100,000 jobs as `GET /v1/jobs` returns them.
 const BODY_LEN_MAX: usize = 128 << 20;
@@ -109,7 +112,7 @@ impl Slot {
 }
 
 /// `POST /v1/plan`: returns what an apply of the body would do.
-pub(super) async fn plan<B: Backend>(asked: Asked<B>, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn plan(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let days = asked.params.number("days")?.unwrap_or(DAYS);
     if days > DAYS_MAX {
         return Err(invalid("days", &days.to_string(), &format!("0 to {DAYS_MAX}")));
@@ -155,7 +158,7 @@ pub(super) async fn plan<B: Backend>(asked: Asked<B>, body: Body) -> Result<Resp
 }
 
 /// `POST /v1/apply`: saves and deletes the jobs and settings of the body, all of them or none.
-pub(super) async fn apply<B: Backend>(asked: Asked<B>, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn apply(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
     let writer = Role::clone(&asked.caller.role);
     let (_, plan, mut report) = prepare(&asked, &slot, body, writer).await?;
@@ -197,14 +200,10 @@ fn writes(plan: &Plan) -> Result<Vec<Write>, ApiError> {
 }
 
 /// Sends the writes one after the other, and adds the result to the report.
-async fn save<B: Backend>(
-    asked: &Asked<B>,
-    writes: Vec<Write>,
-    mut report: Report,
-) -> Result<Report, ApiError> {
+async fn save(asked: &Asked, writes: Vec<Write>, mut report: Report) -> Result<Report, ApiError> {
     let parts = writes.len();
     for (done, write) in writes.into_iter().enumerate() {
-        let error = match asked.write(Asked::<B>::deadline(), write.clone()).await {
+        let error = match asked.write(Asked::deadline(), write.clone()).await {
             Ok(Applied::Saved(index)) if parts == 1 => {
                 report.change = Some(index.0.to_string());
                 continue;
@@ -231,7 +230,7 @@ async fn save<B: Backend>(
 }
 
 /// Returns whether a batch whose outcome is unknown shows in the state within [`ARRIVAL`].
-async fn arrives<B: Backend>(asked: &Asked<B>, write: &Write) -> bool {
+async fn arrives(asked: &Asked, write: &Write) -> bool {
     let Write::Batch(edits) = write else { return false };
     let has_all =
         |state: State| edits.iter().all(|it| state.item(&it.after.definition) == it.after);
@@ -244,8 +243,8 @@ async fn arrives<B: Backend>(asked: &Asked<B>, write: &Write) -> bool {
 }
 
 /// Reads the body and the cluster, and plans the changes.
-async fn prepare<B: Backend>(
-    asked: &Asked<B>,
+async fn prepare(
+    asked: &Asked,
     slot: &Slot,
     body: Body,
     writer: Role,
@@ -255,7 +254,7 @@ async fn prepare<B: Backend>(
     let bytes = timeout(PATIENCE, read_body(body, len_max)).await;
     let bytes = bytes.map_err(|_| ApiError::BodyTimeout(PATIENCE))??;
     let body = slot.run(move || parse(&bytes, is_yaml)).await?.map_err(ApiError::Payload)?;
-    let members = fetch_members(asked, Asked::<B>::deadline()).await?;
+    let members = fetch_members(asked, Asked::deadline()).await?;
     let alive = members.into_iter().filter(|member| member.status == MemberStatus::Alive);
     let context = Context {
         nodes: alive.map(|member| (member.name, member.tags)).collect(),
@@ -284,17 +283,17 @@ fn parse(bytes: &[u8], is_yaml: bool) -> Result<PlanBody, String> {
 }
 
 /// Returns the present state with all jobs, whatever the role of the caller.
-async fn whole_state<B: Backend>(asked: &Asked<B>) -> Result<State, ApiError> {
+async fn whole_state(asked: &Asked) -> Result<State, ApiError> {
     let [linearizable, _] = &asked.api.reads;
-    let view = timeout_at(Asked::<B>::deadline(), linearizable.read(&asked.api.backend)).await;
+    let view = timeout_at(Asked::deadline(), linearizable.read(&asked.api.backend)).await;
     let view = view.map_err(|_| RequestError::NoLeader(NO_ANSWER.to_owned()))??;
     Ok(view.ok_or(ApiError::Mismatch)?.state.clone())
 }
 
 /// Returns the median duration of the last successful executions of each job, and the number of
 /// jobs whose history was not read.
-async fn durations<B: Backend>(asked: &Asked<B>, jobs: Vec<JobName>) -> (Durations, usize) {
-    let (sort, order, until) = (Sort::Id, Order::Descending, Asked::<B>::deadline());
+async fn durations(asked: &Asked, jobs: Vec<JobName>) -> (Durations, usize) {
+    let (sort, order, until) = (Sort::Id, Order::Descending, Asked::deadline());
     let select = Select::Part { sort, order, skip: 0, limit: SAMPLE, output_len_max: 0 };
     let (mut usual, mut unread) = (Durations::new(), jobs.len());
     let read = |job: JobName| async move {
@@ -316,7 +315,7 @@ async fn durations<B: Backend>(asked: &Asked<B>, jobs: Vec<JobName>) -> (Duratio
 }
 
 /// `GET /v1/export`: returns the jobs and settings that the caller may read, as a file has them.
-pub(super) async fn export<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn export(asked: Asked) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
     let (state, role) = (whole_state(&asked).await?, Role::clone(&asked.caller.role));
     let owner = asked.params.value("owner").map(str::to_owned);
@@ -359,7 +358,7 @@ pub(super) struct Diff {
 }
 
 /// `GET /v1/diff`: compares the present jobs and settings with those at the time `?at=`.
-pub(super) async fn diff<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn diff(asked: Asked) -> Result<Response, ApiError> {
     let since = Undo::At(asked.params.value("at").unwrap_or_default().to_owned());
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
     let state = whole_state(&asked).await?;

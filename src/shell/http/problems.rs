@@ -2,18 +2,19 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::node::job_problems;
+use cronclave_core::node::job_problems::JobProblem;
+use cronclave_core::node::problems::{Known, Problem, find};
+use cronclave_core::node::request::{Member, NodeStatus};
+use cronclave_core::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::Asked;
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
 use super::health::ProblemView;
-use super::{Asked, Backend};
-use crate::node::job_problems::{self, JobProblem};
-use crate::node::problems::{Known, Problem, find};
-use crate::node::request::{Member, NodeStatus};
-use crate::state::State;
 
 /// Default number of problems of jobs in an answer.
 const LISTED_DEFAULT: usize = 100;
@@ -37,8 +38,8 @@ pub(super) struct Problems {
 }
 
 /// Returns the problems of the cluster, and at most `max` of the jobs in `state`.
-pub(super) fn list<B: Backend>(
-    asked: &Asked<B>,
+pub(super) fn list(
+    asked: &Asked,
     status: &NodeStatus,
     members: &[Member],
     state: Option<&State>,
@@ -123,9 +124,9 @@ impl From<JobProblem> for JobProblemView {
 }
 
 /// `GET /v1/problems`: lists the problems. It reads this server's state, so it needs no leader.
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let max = asked.params.number("limit")?.unwrap_or(LISTED_DEFAULT).min(LISTED_MAX);
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
     let view = fetch_stale(&asked, until, &status).await?;

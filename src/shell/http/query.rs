@@ -10,12 +10,12 @@ use std::time::Duration;
 use axum::extract::{FromRequestParts, Query};
 use axum::http::request::Parts;
 use chrono_tz::Tz;
+use cronclave_core::node::request::Consistency;
+use cronclave_core::schedule::format_go_duration;
+use cronclave_core::time::Wall;
+use cronclave_core::values;
 
 use super::error::ApiError;
-use crate::node::request::Consistency;
-use crate::schedule::format_go_duration;
-use crate::time::Wall;
-use crate::values;
 
 /// Maximum number of parameters in a query.
 const PARAMS_LEN_MAX: usize = 64;

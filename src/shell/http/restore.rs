@@ -10,6 +10,14 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Multipart, Request as Call};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use cronclave_core::codec::backup::{File, ReadError, Reader};
+use cronclave_core::dispatch::explain::next_after;
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::node::request::Write;
+use cronclave_core::state::State;
+use cronclave_core::state::command::Counts;
+use cronclave_core::state::command_result::Applied;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -20,15 +28,7 @@ use super::cluster::fetch_plugins;
 use super::error::{ApiError, refused};
 use super::restore_jobs::{Jobs, Rejected, SavedJob};
 use super::restore_settings::{Scene, SetAgain, Setting, read_setting, set_all};
-use super::{Api, Asked, Backend, DRAIN_LEN_MAX};
-use crate::codec::backup::{File, ReadError, Reader};
-use crate::dispatch::explain::next_after;
-use crate::executors::plugins::Plugins;
-use crate::jobs::access::Rank;
-use crate::node::request::Write;
-use crate::state::State;
-use crate::state::command::Counts;
-use crate::state::command_result::Applied;
+use super::{Api, Asked, DRAIN_LEN_MAX};
 
 /// Time limit for the next piece of a file.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -103,7 +103,7 @@ pub(super) struct Fate {
 
 /// `POST /v1/restore`: restores a file, which is the form field `file` or the whole body. Invalid
 /// jobs are left out and named. With `?strict`, nothing is saved if there is one.
-pub(super) async fn restore<B: Backend>(asked: Asked<B>, call: Call) -> Result<Response, ApiError> {
+pub(super) async fn restore(asked: Asked, call: Call) -> Result<Response, ApiError> {
     let file = file(&asked.api, call).await?;
     let is_backup = matches!(file, File::Backup(_));
     if is_backup && asked.caller.role.rank < Rank::Admin {
@@ -111,7 +111,7 @@ pub(super) async fn restore<B: Backend>(asked: Asked<B>, call: Call) -> Result<R
                     tokens; a list of jobs needs the role editor";
         return Err(ApiError::Forbidden(text.to_owned()));
     }
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     let saved = match file {
         File::Backup(backup) => {
             let vault = asked.api.config.vault.as_ref();
@@ -167,7 +167,7 @@ pub(super) async fn restore<B: Backend>(asked: Asked<B>, call: Call) -> Result<R
 }
 
 /// Reads the file from the body of a call.
-async fn file<B: Backend>(api: &Api<B>, call: Call) -> Result<File, ApiError> {
+async fn file(api: &Api, call: Call) -> Result<File, ApiError> {
     let kind = call.headers().get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     if !kind.is_some_and(|kind| kind.starts_with("multipart/form-data")) {
         let pieces = call.into_body().into_data_stream();
@@ -261,7 +261,7 @@ impl Fate {
     }
 }
 
-async fn store<B: Backend>(asked: &Asked<B>, state: &State, saved: SavedJob, is_dry: bool) -> Fate {
+async fn store(asked: &Asked, state: &State, saved: SavedJob, is_dry: bool) -> Fate {
     let SavedJob { spec, counts, cursor, warnings } = saved;
     let name = spec.name.clone();
     let result = match state.job(&name) {
@@ -273,7 +273,7 @@ async fn store<B: Backend>(asked: &Asked<B>, state: &State, saved: SavedJob, is_
     if is_dry {
         return fate;
     }
-    let job = match asked.write(Asked::<B>::deadline(), Write::PutJob(spec)).await {
+    let job = match asked.write(Asked::deadline(), Write::PutJob(spec)).await {
         Ok(Applied::Put { job, .. }) => job,
         other => {
             let error = other.map_or_else(|error| error, |it| refused(&name, &it));
@@ -283,14 +283,14 @@ async fn store<B: Backend>(asked: &Asked<B>, state: &State, saved: SavedJob, is_
     };
     if counts != Counts::default() {
         let counted = Write::Count(name.clone(), counts);
-        if let Err(error) = asked.write(Asked::<B>::deadline(), counted).await {
+        if let Err(error) = asked.write(Asked::deadline(), counted).await {
             fate.error = Some(format!("its counters were not restored: {error}"));
         }
     }
     let is_wanted = asked.params.flag("catch_up") && result == "new" && !job.spec.disabled;
     let due = cursor.filter(|_| is_wanted).and_then(|cursor| next_after(state, &job, cursor));
     if due.is_some_and(|due| due <= job.cursor) {
-        match asked.write(Asked::<B>::deadline(), Write::RunJob(name)).await {
+        match asked.write(Asked::deadline(), Write::RunJob(name)).await {
             Ok(Applied::Claimed(_) | Applied::Repeated) => fate.caught_up = true,
             Ok(other) => fate.error = Some(format!("it did not run: {other:?}")),
             Err(error) => fate.error = Some(format!("it did not run: {error}")),

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chrono::DateTime;
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::json::SpecError;
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::jobs::{json, valid};
+use cronclave_core::state::State;
+use cronclave_core::state::command::Counts;
+use cronclave_core::state::workflows::in_levels;
+use cronclave_core::time::Wall;
 use serde_json::Value;
 
 use super::job_warnings;
-use crate::executors::plugins::Plugins;
-use crate::id::JobName;
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::{self, SpecError};
-use crate::jobs::run_status::JobStatus;
-use crate::jobs::valid;
-use crate::state::State;
-use crate::state::command::Counts;
-use crate::state::workflows::in_levels;
-use crate::time::Wall;
 
 /// Number of jobs that the reason for a circular dependency names. Each of them gets this reason.
 const CIRCLE_NAMES_MAX: usize = 10;

@@ -8,23 +8,23 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cronclave_core::executors::secret_refs::is_name;
+use cronclave_core::id::NodeName;
+use cronclave_core::jobs::access::{AccessChange, Rank, Role, Token};
+use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::node::request::{RequestError, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::command_result::Applied;
+use cronclave_core::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
+use cronclave_net::trust::Vault;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::Asked;
 use super::error::ApiError;
 use super::notifications::{self, NotifyBody};
-use super::{Asked, Backend};
-use crate::executors::secret_refs::is_name;
-use crate::id::NodeName;
-use crate::jobs::access::{AccessChange, Rank, Role, Token};
-use crate::jobs::secrets::Secret;
-use crate::node::request::{RequestError, Write};
-use crate::shell::trust::Vault;
-use crate::state::State;
-use crate::state::command::ClusterRule;
-use crate::state::command_result::Applied;
-use crate::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
 
 /// A setting that was not restored and has to be set by hand.
 #[derive(Debug, JsonSchema, PartialEq, Serialize)]
@@ -76,14 +76,14 @@ impl Setting {
 
 /// Saves the settings one after the other, and records rejected ones in `set_again`. Returns the
 /// number of rejected ones.
-pub(super) async fn set_all<B: Backend>(
-    asked: &Asked<B>,
+pub(super) async fn set_all(
+    asked: &Asked,
     settings: Vec<Setting>,
     set_again: &mut Vec<SetAgain>,
 ) -> Result<usize, ApiError> {
     let before = set_again.len();
     for Setting { name, write } in settings {
-        let reason = match asked.write(Asked::<B>::deadline(), write).await {
+        let reason = match asked.write(Asked::deadline(), write).await {
             Ok(Applied::Rejected(reject)) => reject.to_string(),
             Err(ApiError::Node(RequestError::Invalid(reason))) => reason,
             Ok(_) => continue,

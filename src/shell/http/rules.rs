@@ -9,27 +9,27 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::jobs::calendars::{Calendar, DAYS_MAX, Days};
+use cronclave_core::jobs::json::parse_misfire;
+use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
+use cronclave_core::jobs::view::MisfireView;
+use cronclave_core::node::request::{RequestError, Write};
+use cronclave_core::schedule::parse_zone;
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::level::Level;
+use cronclave_core::state::limits::LABEL_LEN_MAX;
+use cronclave_core::state::pauses::Pause;
+use cronclave_core::time::Wall;
+use cronclave_core::values;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Asked;
 use super::authorization::now;
 use super::error::ApiError;
 use super::job_in_path::named;
 use super::query::{Params, invalid};
-use super::{Asked, Backend};
-use crate::jobs::calendars::{Calendar, DAYS_MAX, Days};
-use crate::jobs::json::parse_misfire;
-use crate::jobs::pause_scope::{PauseEnd, Scope};
-use crate::jobs::view::MisfireView;
-use crate::node::request::{RequestError, Write};
-use crate::schedule::parse_zone;
-use crate::state::command::ClusterRule;
-use crate::state::command_result::{Applied, Reject};
-use crate::state::level::Level;
-use crate::state::limits::LABEL_LEN_MAX;
-use crate::state::pauses::Pause;
-use crate::time::Wall;
-use crate::values;
 
 /// Maximum length of the reason for a pause, in bytes.
 pub(super) const REASON_LEN_MAX: usize = 1_024;
@@ -38,8 +38,8 @@ pub(super) const REASON_LEN_MAX: usize = 1_024;
 const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 /// Changes a rule.
-pub(super) async fn set<B: Backend>(asked: &Asked<B>, rule: ClusterRule) -> Result<(), ApiError> {
-    let applied = asked.write(Asked::<B>::deadline(), Write::Rule(rule)).await?;
+pub(super) async fn set(asked: &Asked, rule: ClusterRule) -> Result<(), ApiError> {
+    let applied = asked.write(Asked::deadline(), Write::Rule(rule)).await?;
     let Applied::Rejected(reject) = applied else { return Ok(()) };
     Err(if reject == Reject::Forgotten {
         RequestError::Unknown.into()
@@ -102,9 +102,9 @@ pub(super) struct CalendarSet {
 }
 
 /// `GET /v1/pause`: whether the cluster is paused, or the job or label that the query selects.
-pub(super) async fn paused<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn paused(asked: Asked) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     let pause = view.state.pauses().get(&scope);
     let until = pause.and_then(|pause| pause.until).map(|end| end.to_string());
     Ok(asked.answer_read(&Paused { paused: pause.is_some(), until }))
@@ -113,7 +113,7 @@ pub(super) async fn paused<B: Backend>(asked: Asked<B>) -> Result<Response, ApiE
 /// `POST /v1/pause`: starts a pause. No new runs start, and while the whole cluster is paused, jobs
 /// cannot be changed without `?edits`. `?reason=` is saved with the skipped runs. With `?for=` or
 /// `?until=` the pause ends by itself.
-pub(super) async fn pause<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn pause(asked: Asked) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     let reason = asked.params.value("reason").unwrap_or_default();
     let reason = reason[..reason.floor_char_boundary(REASON_LEN_MAX)].to_owned();
@@ -125,14 +125,14 @@ pub(super) async fn pause<B: Backend>(asked: Asked<B>) -> Result<Response, ApiEr
     set(&asked, ClusterRule::PauseUntil { scope: scope.clone(), reason, allows_edits, end })
         .await?;
     // The pause has begun, so a read that fails is no error: this server's clock gives the end.
-    let view = asked.view(Asked::<B>::deadline()).await.ok();
+    let view = asked.view(Asked::deadline()).await.ok();
     let stored = view.and_then(|view| view.state.pauses().get(&scope)?.until);
     let until = Some(stored.unwrap_or_else(|| end.time(now())).to_string());
     Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until }))
 }
 
 /// Returns the end of a pause from `?for=` or `?until=`, which is in the cluster's time zone.
-async fn pause_end<B: Backend>(asked: &Asked<B>) -> Result<Option<PauseEnd>, ApiError> {
+async fn pause_end(asked: &Asked) -> Result<Option<PauseEnd>, ApiError> {
     let (key, text) = match (asked.params.value("for"), asked.params.value("until")) {
         (None, None) => return Ok(None),
         (Some(text), None) => ("for", text),
@@ -141,7 +141,7 @@ async fn pause_end<B: Backend>(asked: &Asked<B>) -> Result<Option<PauseEnd>, Api
             return Err(ApiError::BadRequest("set either for or until, not both".to_owned()));
         }
     };
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     // A leader of an older version could not even read the request.
     if view.state.level() < Level::TIMED_PAUSES {
         let text = "nothing was paused: a pause can have an end once all servers run version 0.4 \
@@ -165,7 +165,7 @@ async fn pause_end<B: Backend>(asked: &Asked<B>) -> Result<Option<PauseEnd>, Api
 }
 
 /// `POST /v1/unpause`: ends a pause. Without a pause nothing changes.
-pub(super) async fn resume<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn resume(asked: Asked) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     match set(&asked, ClusterRule::Resume { scope }).await {
         Ok(()) | Err(ApiError::NotFound(_)) => {
@@ -208,8 +208,8 @@ impl<'a> From<&'a Pause> for PauseView<'a> {
 }
 
 /// `GET /v1/pauses`: lists all pauses. One without a job and a label is for the whole cluster.
-pub(super) async fn pauses<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn pauses(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let pauses: Vec<_> = view.state.pauses().open().map(PauseView::from).collect();
     Ok(asked.answer_read(&pauses))
 }
@@ -227,8 +227,8 @@ pub(super) struct LimitView<'a> {
 }
 
 /// `GET /v1/limits`: lists the limits for concurrent runs by label, and the number of current runs.
-pub(super) async fn limits<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn limits(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let limits = view.state.limits().iter();
     let limits: Vec<_> =
         limits.map(|(label, max, running)| LimitView { label, max, running }).collect();
@@ -243,9 +243,9 @@ pub(super) struct LimitBody {
 }
 
 /// `PUT /v1/limits/:label`: sets a limit, with a body such as `{"max": 2}`.
-pub(super) async fn set_limit<B: Backend>(
+pub(super) async fn set_limit(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let label = label(&segment(path)?)?;
@@ -255,9 +255,9 @@ pub(super) async fn set_limit<B: Backend>(
 }
 
 /// `DELETE /v1/limits/:label`: removes a limit.
-pub(super) async fn drop_limit<B: Backend>(
+pub(super) async fn drop_limit(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let label = label(&segment(path)?)?;
     let deleted = set(&asked, ClusterRule::Limit { label: label.clone(), max: None }).await;
@@ -270,8 +270,8 @@ pub(super) fn days(calendar: &Calendar) -> Vec<String> {
 }
 
 /// `GET /v1/calendars`: returns the days of each calendar by name.
-pub(super) async fn calendars<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn calendars(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let all = view.state.calendars().map(|(name, calendar)| (name.as_str(), days(calendar)));
     Ok(asked.answer_read(&all.collect::<BTreeMap<_, _>>()))
 }
@@ -283,9 +283,9 @@ pub(super) struct CalendarBody {
 }
 
 /// `PUT /v1/calendars/:name`: sets the days on which the jobs with this calendar do not run.
-pub(super) async fn set_calendar<B: Backend>(
+pub(super) async fn set_calendar(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = calendar_name(&segment(path)?)?;
@@ -297,9 +297,9 @@ pub(super) async fn set_calendar<B: Backend>(
 }
 
 /// `DELETE /v1/calendars/:name`: deletes a calendar, unless a job uses it.
-pub(super) async fn drop_calendar<B: Backend>(
+pub(super) async fn drop_calendar(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = calendar_name(&segment(path)?)?;
     let deleted = set(&asked, ClusterRule::Calendar { name: name.clone(), days: None }).await;
@@ -328,17 +328,14 @@ pub(super) fn calendar_name(text: &str) -> Result<String, ApiError> {
 }
 
 /// `GET /v1/misfire`: returns the default handling of late runs, for jobs without their own.
-pub(super) async fn misfire<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn misfire(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     Ok(asked.answer_read(&MisfireView::from(view.state.misfire())))
 }
 
 /// `PUT /v1/misfire`: changes the default handling of late runs. For fields that the body leaves
 /// out, the leader's configuration applies.
-pub(super) async fn set_misfire<B: Backend>(
-    asked: Asked<B>,
-    body: Body,
-) -> Result<Response, ApiError> {
+pub(super) async fn set_misfire(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let body = asked.payload(body).await?;
     let misfire = parse_misfire(&body).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     set(&asked, ClusterRule::Misfire(misfire)).await?;

@@ -8,6 +8,19 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use cronclave_common::event_feed::{Listener, RunCall};
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::executors::Executor;
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::view::{ExecutionView, JobView};
+use cronclave_core::node::io::Event;
+use cronclave_core::node::request::{Consistency, Reply, Request, Write};
+use cronclave_core::state::command_result::{Applied, Fate, Rows};
+use cronclave_core::values;
+use cronclave_net::url::escape;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -19,20 +32,7 @@ use super::changes::WAIT_MAX;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
 use super::open_calls::lost_access;
-use super::{Asked, Backend, mismatch};
-use crate::collections::string_map::StringMap;
-use crate::executors::Executor;
-use crate::history::query::{Order, Select, Sort};
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::Rank;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::view::{ExecutionView, JobView};
-use crate::node::io::Event;
-use crate::node::request::{Consistency, Reply, Request, Write};
-use crate::shell::event_feed::{Listener, RunCall};
-use crate::shell::url::escape;
-use crate::state::command_result::{Applied, Fate, Rows};
-use crate::values;
+use super::{Asked, mismatch};
 
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
@@ -45,9 +45,9 @@ const X_RUN: &str = "x-cronclave-run";
 /// this run only. The answer does not wait for the end of the run, except with a parameter such as
 /// `?wait=30s`: then it contains the executions, if they end in time, and has the status 202 if
 /// they do not.
-pub(super) async fn run<B: Backend>(
+pub(super) async fn run(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
@@ -65,7 +65,7 @@ pub(super) async fn run<B: Backend>(
     let _open = patience.map(|_| asked.api.runs.begin(false)).transpose()?;
     // Subscribed before the run is claimed, so that its end is not missed.
     let mut listener = asked.api.config.feed.listen(None);
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     // Read before the run is claimed, because nothing may fail after that.
     let view = asked.view(until).await?;
     let job = JobView::within(find(&view.state, &name)?, &view.state);
@@ -105,10 +105,7 @@ pub(super) async fn run<B: Backend>(
 
 /// Returns the settings in the body for this run only, if there are any. Other fields are ignored,
 /// because clients of Dkron may send any body.
-async fn settings<B: Backend>(
-    asked: &Asked<B>,
-    body: Body,
-) -> Result<Option<Arc<StringMap>>, ApiError> {
+async fn settings(asked: &Asked, body: Body) -> Result<Option<Arc<StringMap>>, ApiError> {
     let body = asked.payload(body).await?;
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
@@ -124,13 +121,13 @@ async fn settings<B: Backend>(
 }
 
 /// Returns the settings that an earlier execution had for its run only, if it had any.
-async fn settings_of<B: Backend>(
-    asked: &Asked<B>,
+async fn settings_of(
+    asked: &Asked,
     job: &JobName,
     execution: &str,
 ) -> Result<Option<Arc<StringMap>>, ApiError> {
     let select = Select::One(execution.parse().unwrap_or_default());
-    let page = asked.executions(Asked::<B>::deadline(), job, select).await?;
+    let page = asked.executions(Asked::deadline(), job, select).await?;
     let missing = || ApiError::NoExecution { job: job.to_string(), execution: execution.into() };
     Ok(page.rows.first().ok_or_else(missing)?.course.with.clone())
 }
@@ -147,8 +144,8 @@ fn stored(executor: Executor, settings: &StringMap) -> Result<Arc<StringMap>, Ap
 }
 
 /// Starts a manual run. Returns its executions, or `None` if the result is no longer known.
-pub(super) async fn claim<B: Backend>(
-    asked: &Asked<B>,
+pub(super) async fn claim(
+    asked: &Asked,
     until: Instant,
     name: &JobName,
     settings: Option<Arc<StringMap>>,
@@ -172,20 +169,15 @@ pub(super) async fn claim<B: Backend>(
 }
 
 /// Returns the reason why a run was skipped, which is saved with its execution.
-async fn reason_of<B: Backend>(
-    asked: &Asked<B>,
-    until: Instant,
-    job: &JobName,
-    execution: ExecutionId,
-) -> String {
+async fn reason_of(asked: &Asked, until: Instant, job: &JobName, execution: ExecutionId) -> String {
     let page = asked.executions(until, job, Select::One(execution)).await;
     let row = page.ok().and_then(|page| page.rows.first().cloned());
     row.map_or_else(|| format!("see execution {execution}"), |row| row.reason.clone())
 }
 
 /// Waits until all executions of the run that begins with `first` have ended, and returns them.
-async fn wait_for_end<B: Backend>(
-    asked: &Asked<B>,
+async fn wait_for_end(
+    asked: &Asked,
     job: &JobName,
     first: ExecutionId,
     listener: &mut Listener,
@@ -204,7 +196,7 @@ async fn wait_for_end<B: Backend>(
         }
         // This server has reported the end, so its own state includes it.
         let request = Request::Read(Consistency::Stale);
-        let reply = asked.ask(Asked::<B>::deadline(), request).await?;
+        let reply = asked.ask(Asked::deadline(), request).await?;
         let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
         if view.state.open().any(|row| row.group == first) {
             continue;
@@ -212,7 +204,7 @@ async fn wait_for_end<B: Backend>(
         let (sort, order) = (Sort::Id, Order::Descending);
         let select =
             Select::Part { sort, order, skip: 0, limit: ROWS_MAX, output_len_max: u64::MAX };
-        let page = asked.executions(Asked::<B>::deadline(), job, select).await?;
+        let page = asked.executions(Asked::deadline(), job, select).await?;
         return Ok(page.rows.into_iter().rev().filter(|row| row.group == first).collect());
     }
 }

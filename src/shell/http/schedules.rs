@@ -5,22 +5,22 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_core::dispatch::{explain, forecast};
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::view::ExecutionView;
+use cronclave_core::node::request::MemberStatus;
+use cronclave_core::schedule::{Schedule, Upcoming, parse_zone};
+use cronclave_core::time::Wall;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
+use super::Asked;
 use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::job_in_path::{find, named};
 use super::query::Params;
-use super::{Asked, Backend};
-use crate::dispatch::{explain, forecast};
-use crate::history::query::{Order, Select, Sort};
-use crate::id::JobName;
-use crate::jobs::view::ExecutionView;
-use crate::node::request::MemberStatus;
-use crate::schedule::{Schedule, Upcoming, parse_zone};
-use crate::time::Wall;
 
 /// Maximum number of scheduled times in a forecast.
 const DUE_MAX: usize = 10_000;
@@ -69,13 +69,13 @@ pub(super) struct ExplainView<'a> {
 
 /// `GET /v1/jobs/:job/explain?at=`: explains why the job ran or did not run at a time. The default
 /// is the scheduled time for which the job is waiting, or else the next one.
-pub(super) async fn explain<B: Backend>(
+pub(super) async fn explain(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let at = time(&asked.params, "at")?;
-    let until = Asked::<B>::deadline();
+    let until = Asked::deadline();
     let select = Select::Part {
         sort: Sort::Due,
         order: Order::Descending,
@@ -135,14 +135,14 @@ pub(super) struct ForecastView {
 
 /// `GET /v1/forecast`: returns up to `?limit=` scheduled times from `?from=` (default: now) to
 /// `?to=` (default: one day later).
-pub(super) async fn forecast<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn forecast(asked: Asked) -> Result<Response, ApiError> {
     let from = time(&asked.params, "from")?.unwrap_or_else(now);
     let to = time(&asked.params, "to")?.unwrap_or(from + FORECAST);
     if to < from {
         return Err(ApiError::BadRequest(format!("to {to} is before from {from}")));
     }
     let limit = asked.params.number("limit")?.unwrap_or(DUE_DEFAULT).min(DUE_MAX);
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     // Many schedules may have to be evaluated, so this does not run on a thread that handles the
     // node's messages.
     let work = spawn_blocking(move || {
@@ -176,14 +176,14 @@ pub(super) struct ScheduleView {
 
 /// `GET /v1/schedule?schedule=&timezone=&job=`: explains a schedule without saving a job. The
 /// values for `~` and `H` depend on the name `job`.
-pub(super) async fn schedule<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn schedule(asked: Asked) -> Result<Response, ApiError> {
     let params = &asked.params;
     let job = params.value("job").unwrap_or("job");
     let job = JobName::new(job).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     let (text, zone) = (params.value("schedule"), params.value("timezone").unwrap_or_default());
     let text =
         text.ok_or_else(|| ApiError::BadRequest("the parameter schedule is missing".to_owned()))?;
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     let default = parse_zone(view.state.timezone()).unwrap_or(chrono_tz::UTC);
     let schedule = Schedule::parse(text, zone, default, &job)
         .map_err(|error| ApiError::BadRequest(format!("can't parse job schedule: {error}")))?;

@@ -7,17 +7,17 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::executors::secret_refs::{NAME_LEN_MAX, is_name};
+use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::state::command::ClusterRule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::Asked;
 use super::authorization::now;
 use super::error::ApiError;
 use super::rules::set;
 use super::tokens::{Gone, all_checked, read};
-use super::{Asked, Backend};
-use crate::executors::secret_refs::{NAME_LEN_MAX, is_name};
-use crate::jobs::secrets::Secret;
-use crate::state::command::ClusterRule;
 
 /// Maximum length of a secret, in bytes. The longest keys and certificates are shorter.
 const SECRET_LEN_MAX: usize = 64 << 10;
@@ -54,16 +54,16 @@ pub(super) struct SecretBody {
 }
 
 /// `GET /v1/secrets`: lists the secrets.
-pub(super) async fn list<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let secrets = view.state.secrets().map(|(name, secret)| SecretView::new(name, secret));
     Ok(asked.answer_read(&secrets.collect::<Vec<_>>()))
 }
 
 /// `PUT /v1/secrets/:name`: creates or changes a secret.
-pub(super) async fn put<B: Backend>(
+pub(super) async fn put(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
@@ -87,9 +87,9 @@ pub(super) async fn put<B: Backend>(
 }
 
 /// `DELETE /v1/secrets/:name`: deletes a secret. Runs of jobs that use it fail from then on.
-pub(super) async fn delete<B: Backend>(
+pub(super) async fn delete(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let deleted = set(&asked, ClusterRule::Secret { name: name.clone(), secret: None }).await;
@@ -109,13 +109,13 @@ pub(super) struct Rekeyed {
 }
 
 /// `POST /v1/rekey`: encrypts all secrets with the key `encrypt` of this server.
-pub(super) async fn rekey<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::<B>::deadline()).await?;
+pub(super) async fn rekey(asked: Asked) -> Result<Response, ApiError> {
+    let view = asked.view(Asked::deadline()).await?;
     let names: Vec<String> = view.state.secrets().map(|(name, _)| name.clone()).collect();
     let mut result = Rekeyed::default();
     for name in names {
         // Each secret is read just before its write, because all of them can take a minute.
-        let view = asked.view(Asked::<B>::deadline()).await?;
+        let view = asked.view(Asked::deadline()).await?;
         let Some(old) = view.state.secret(&name) else { continue };
         let vault = asked.api.config.vault.as_ref();
         match vault.and_then(|vault| Some((vault, vault.open(&name, &old.sealed)?))) {

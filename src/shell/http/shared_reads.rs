@@ -7,11 +7,11 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use tokio::sync::Semaphore;
 
 use super::Backend;
-use crate::node::request::{Consistency, Reply, Request, RequestError, View};
 
 /// Maximum number of concurrent requests. More than one, because a follower has to ask the leader,
 /// and a call should not have to wait for a whole round trip before its own begins.
@@ -77,9 +77,10 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
+    use cronclave_core::id::LogIndex;
+    use cronclave_core::state::State;
+
     use super::*;
-    use crate::id::LogIndex;
-    use crate::state::State;
 
     /// A test node that takes a second for each answer, and numbers the answers.
     #[derive(Clone, Default)]

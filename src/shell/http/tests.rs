@@ -6,6 +6,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::pending;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use cronclave_core::dispatch::output::Answer as Output;
+use cronclave_core::history::memory_backend::MemoryBackend;
+use cronclave_core::history::query::{Query, Select};
+use cronclave_core::history::retention::Limits;
+use cronclave_core::history::store::Store;
+use cronclave_core::id::{ExecutionId, LogIndex, NodeId, Term};
+use cronclave_core::jobs::execution::{Outcome, RunResult, Target, Trigger};
+use cronclave_core::node::request::{
+    Division, Member, MemberStatus, NodeStatus, Observed, RaftRole,
+};
+use cronclave_core::state::State as Jobs;
+use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::command::{Command, Stamped, Timing};
+use cronclave_core::time::Wall;
 use reqwest::{Client, Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,18 +28,6 @@ use tokio::sync::oneshot;
 
 use super::listener::SHUTDOWN_TIMEOUT;
 use super::*;
-use crate::dispatch::output::Answer as Output;
-use crate::history::memory_backend::MemoryBackend;
-use crate::history::query::{Query, Select};
-use crate::history::retention::Limits;
-use crate::history::store::Store;
-use crate::id::{ExecutionId, LogIndex, NodeId, Term};
-use crate::jobs::execution::{Outcome, RunResult, Target, Trigger};
-use crate::node::request::{Division, Member, MemberStatus, NodeStatus, Observed, RaftRole};
-use crate::state::State as Jobs;
-use crate::state::claim::{Claim, Plan};
-use crate::state::command::{Command, Stamped, Timing};
-use crate::time::Wall;
 
 mod access;
 mod backups;
@@ -185,7 +187,7 @@ impl Bench {
         let feed = config.feed.clone();
         let router = router(fake.clone(), config);
         tokio::spawn(serve(listener, router, pending()));
-        crate::shell::tls::install();
+        cronclave_net::tls::install();
         let redirect = reqwest::redirect::Policy::none();
         let client = Client::builder().no_proxy().redirect(redirect).build().unwrap();
         Self { url, fake, client, feed }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cronclave_core::executors::secret_refs;
+use cronclave_core::jobs::notifications::{Notice, Occasion};
+use cronclave_net::url::escape;
 use serde_json::{Value, json};
 
 use super::message::{self, Message};
-use crate::executors::secret_refs;
-use crate::jobs::notifications::{Notice, Occasion};
-use crate::shell::url::escape;
 
 /// The only channel that is not an HTTP request.
 pub(super) const MAIL: &str = "mail";

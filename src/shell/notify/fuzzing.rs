@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::notifications::{Notice, Occasion};
+use cronclave_core::time::Wall;
+
 use super::message::{Message, check};
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::notifications::{Notice, Occasion};
-use crate::time::Wall;
 
 /// Uses `bytes` as a template, and as the output of a run. No template may panic or run for ever,
 /// and an output has to stay text, whatever it contains.

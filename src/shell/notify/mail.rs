@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::state::outlet::KEPT_FOR;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
@@ -17,7 +18,6 @@ use super::TIMEOUT;
 use super::message::Message;
 use super::smtp::{Refusal, Server};
 use super::template::Style;
-use crate::state::outlet::KEPT_FOR;
 
 /// Port on which mail servers use TLS from the first byte.
 const TLS_PORT: u16 = 465;

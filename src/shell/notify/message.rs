@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use cronclave_core::id::{ClusterId, ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::notifications::{Notice, Occasion};
+use cronclave_core::time::Wall;
+use cronclave_net::url::escape;
 use gotmpl::Value;
 use serde_json::json;
 
 use super::template::{Fields, Style, Timed, render};
-use crate::id::{ClusterId, ExecutionId, JobName, LogIndex};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::notifications::{Notice, Occasion};
-use crate::shell::url::escape;
-use crate::time::Wall;
 
 /// Number of notices that are listed one by one. Further ones are only counted.
 const LISTED_MAX: usize = 20;
@@ -242,7 +242,7 @@ fn id_of(notice: &Notice) -> String {
 }
 
 /// Checks a template by rendering it for an example of each event.
-pub(crate) fn check(template: &str) -> Result<(), String> {
+pub fn check(template: &str) -> Result<(), String> {
     for occasion in Occasion::ALL {
         let (text, at) = (|| "example".to_owned(), Wall::from_secs(0));
         let notice = Notice {

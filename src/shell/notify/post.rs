@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use cronclave_net::outbound::{USER_AGENT, with_body};
+use cronclave_net::tls;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, Response, StatusCode, Url};
 use tokio::time::timeout;
 
 use super::TIMEOUT;
 use super::channel::{Call, refusal};
-use crate::shell::outbound::{USER_AGENT, with_body};
-use crate::shell::tls;
 
 /// Number of bytes of an answer that are shown as the reason for a rejection.
 const SHOWN_LEN_MAX: usize = 200;

@@ -7,15 +7,15 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::any;
+use cronclave_core::id::{ExecutionId, LogIndex};
+use cronclave_core::jobs::notifications::{Notify, Occasion};
+use cronclave_core::time::Wall;
+use cronclave_net::tls::recorder::Recorder;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::id::{ExecutionId, LogIndex};
-use crate::jobs::notifications::{Notify, Occasion};
-use crate::shell::tls::recorder::Recorder;
-use crate::time::Wall;
 
 mod texts;
 

@@ -3,10 +3,11 @@
 use std::io;
 use std::time::Duration;
 
+use cronclave_common::exit::ExitError;
+use cronclave_disk::history::ArchiveError;
+use cronclave_disk::{DataDirError, Reserve, is_full};
+
 use super::signals::Signals;
-use crate::shell::disk::history::ArchiveError;
-use crate::shell::disk::{DataDirError, Reserve, is_full};
-use crate::shell::exit::ExitError;
 
 /// Pause before something is tried again for which the disk had no space.
 pub(super) const FULL_PAUSE: Duration = Duration::from_secs(1);

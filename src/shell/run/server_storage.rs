@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use cronclave_common::exit::ExitError;
+use cronclave_disk::history::{Archive, ArchiveEvent};
+use cronclave_disk::{DataDir, DataDirError, SnapshotEvent, Snapshots, history, is_full};
 use tokio::sync::mpsc;
 
 use super::disk_space::StepError;
 use crate::codec::record::{Recovered, Snapshot};
 use crate::history::retention::Limits;
 use crate::history::store::{HistoryError, Store};
-use crate::shell::disk::history::{self, Archive, ArchiveEvent};
-use crate::shell::disk::{DataDir, DataDirError, SnapshotEvent, Snapshots, is_full};
-use crate::shell::exit::ExitError;
 use crate::shell::node_io::ServerStorage;
 
 /// Starts the threads for the execution history and the snapshots of a server.

@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_common::exit::ExitError;
+use cronclave_common::stderr;
+use cronclave_config::{AgentConfig, Reloaded};
+use cronclave_exec::{Executor, KILL_GRACE, PluginDirs};
+use cronclave_net::tls::HttpCert;
+use cronclave_net::trust::Trust;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
 use crate::node::io::Input;
 use crate::schedule::format_go_duration;
-use crate::shell::config::{AgentConfig, Reloaded};
-use crate::shell::exec::PluginDirs;
-use crate::shell::exec::{Executor, KILL_GRACE};
-use crate::shell::exit::ExitError;
-use crate::shell::stderr;
-use crate::shell::tls::HttpCert;
-use crate::shell::trust::Trust;
 
 /// The part of `drain-timeout` that is reserved for executions to end after they were asked to, and
 /// for writing what is left then.

@@ -3,17 +3,18 @@
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener as StdListener};
 
+use cronclave_common::client::Client;
+use cronclave_common::exit::ExitError;
+use cronclave_common::http_auth;
+use cronclave_config::{AgentConfig, Mode};
+use cronclave_http as http;
+use cronclave_http::HttpConfig;
+use cronclave_net::peers as net;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
-
-use crate::shell::client::Client;
-use crate::shell::config::{AgentConfig, Mode};
-use crate::shell::exit::ExitError;
-use crate::shell::http::{self, HttpConfig};
-use crate::shell::{http_auth, net};
 
 /// Listeners of the node. They are bound before any data is touched, so a port that is in use harms
 /// nothing.

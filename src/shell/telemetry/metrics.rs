@@ -7,6 +7,16 @@
 use std::fmt;
 use std::time::Duration;
 
+use cronclave_common::counters::{Counters, REFUSALS, RUNS};
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::execution_totals::Totals;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::node::problems;
+use cronclave_core::node::problems::{Known, Problem, Voters};
+use cronclave_core::node::request::{Member, NodeStatus};
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 use procfs::WithCurrentSystemInfo;
 use procfs::process::Process;
 use prometheus_client::collector::Collector;
@@ -15,16 +25,7 @@ use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use crate::id::{JobName, LogIndex};
-use crate::jobs::execution::Outcome;
-use crate::jobs::execution_totals::Totals;
-use crate::jobs::job::Job;
-use crate::node::problems::{self, Known, Problem, Voters};
-use crate::node::request::{Member, NodeStatus};
-use crate::shell::counters::{Counters, REFUSALS, RUNS};
-use crate::shell::limited_resources::LimitedResources;
-use crate::state::State;
-use crate::time::Wall;
+use crate::limited_resources::LimitedResources;
 
 /// Number of scheduled times and late jobs that are searched for the oldest one.
 const LOOKED_AT_MAX: usize = 100_000;

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use cronclave_net::backoff::{Backoff, retry_after};
+use cronclave_net::outbound::{USER_AGENT, body, tell};
+use cronclave_net::tls;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTraceServiceRequest as Export, ExportTraceServiceResponse as Exported,
@@ -14,10 +17,6 @@ use reqwest::{Client, Url};
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request};
-
-use crate::shell::backoff::{Backoff, retry_after};
-use crate::shell::outbound::{USER_AGENT, body, tell};
-use crate::shell::tls;
 
 /// Timeout for an answer of the collector.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -204,10 +203,10 @@ fn headers(text: &str) -> HeaderMap {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_net::tls::recorder::Recorder;
     use tokio::time::Instant;
 
     use super::*;
-    use crate::shell::tls::recorder::Recorder;
 
     fn collector(endpoint: &str, protocol: &str, headers: &str) -> Result<Collector, String> {
         Collector::new(endpoint, |name| match name {

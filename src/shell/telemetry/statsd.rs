@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use cadence::{BufferedUdpMetricSink, Counted, Gauged, MetricBuilder, StatsdClient};
 use chrono::Utc;
+use cronclave_common::client::{Backend, Client};
+use cronclave_common::counters::Counters;
+use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_core::time::Wall;
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::metrics::{Kind, Labels, Metric, Metrics, Scope, Sources, Value};
 use super::{Observed, members, status};
-use crate::node::request::{Consistency, Reply, Request};
-use crate::shell::client::{Backend, Client};
-use crate::shell::counters::Counters;
-use crate::time::Wall;
 
 /// Time between two reports.
 const INTERVAL: Duration = Duration::from_secs(10);

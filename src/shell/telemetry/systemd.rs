@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
+use cronclave_common::wording::{counted, servers_answer};
+use cronclave_core::node::problems::{Problem, Voters};
+use cronclave_core::node::request::NodeStatus;
 use sd_notify::NotifyState;
 use tokio::time::sleep;
 
 use super::{Observed, members, problems, status};
-use crate::node::problems::{Problem, Voters};
-use crate::node::request::NodeStatus;
-use crate::shell::wording::{counted, servers_answer};
 
 /// Time between two reports, unless the watchdog needs shorter ones.
 const INTERVAL: Duration = Duration::from_secs(10);

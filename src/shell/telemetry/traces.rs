@@ -6,6 +6,15 @@
 
 use std::time::Duration;
 
+use cronclave_common::client::Client;
+use cronclave_common::event_feed::{Feed, RunCall};
+use cronclave_core::dispatch::trace::TraceId;
+use cronclave_core::executors::redact::without_password;
+use cronclave_core::id::{ClusterId, ExecutionId};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::node::io::Event;
+use cronclave_core::time::Wall;
+use futures_util::future::BoxFuture;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue};
@@ -19,14 +28,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::otlp::Collector;
 use super::status;
-use crate::dispatch::trace::TraceId;
-use crate::executors::redact::without_password;
-use crate::id::{ClusterId, ExecutionId};
-use crate::jobs::execution::{Execution, Outcome, Trigger};
-use crate::node::io::Event;
-use crate::shell::client::Client;
-use crate::shell::event_feed::{Feed, RunCall};
-use crate::time::Wall;
 
 /// How long spans are collected before they are sent.
 const GATHERED_FOR: Duration = Duration::from_secs(5);
@@ -40,8 +41,13 @@ const QUEUED_MAX: usize = 64;
 /// Variable with the name of the service.
 const SERVICE: &str = "OTEL_SERVICE_NAME";
 
-/// Exports all runs that end while `node` is the leader to `endpoint`, for ever.
-pub async fn export(node: Client, feed: Feed, endpoint: String) {
+/// Exports all runs that end while `node` is the leader to `endpoint`, for ever. The future is
+/// boxed, so that the gRPC client is compiled in this crate and not in the caller's.
+pub fn export(node: Client, feed: Feed, endpoint: String) -> BoxFuture<'static, ()> {
+    Box::pin(export_runs(node, feed, endpoint))
+}
+
+async fn export_runs(node: Client, feed: Feed, endpoint: String) {
     let collector = Collector::new(&endpoint, |name| std::env::var(name).ok());
     let endpoint = without_password(&endpoint);
     let endpoint = endpoint.as_ref();
@@ -247,8 +253,9 @@ fn attribute(key: &str, value: Value) -> KeyValue {
 
 #[cfg(test)]
 mod tests {
+    use cronclave_core::id::{JobName, LogIndex};
+
     use super::*;
-    use crate::id::{JobName, LogIndex};
 
     #[test]
     fn a_call_stands_in_the_trace_of_its_caller_and_points_to_the_run() {

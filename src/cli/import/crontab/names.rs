@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
 
-use crate::cli::import::found::{Found, Machine, slug};
+use crate::import::found::{Found, Machine, slug};
 
 /// Length in characters after which a name gets no further word.
 const NAME_LEN_MAX: usize = 48;

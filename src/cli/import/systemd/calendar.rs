@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use chrono::{DateTime, Datelike, NaiveDate, Weekday};
-
-use crate::schedule::{SCHEDULES_MAX, parse_zone};
+use cronclave_core::schedule::{SCHEDULES_MAX, parse_zone};
 
 type Numbers = BTreeSet<u32>;
 

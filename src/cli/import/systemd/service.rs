@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::unit::Unit;
 use super::words::{self, Dollar};
-use crate::cli::import::found::{Found, is_variable, quoted};
+use crate::import::found::{Found, is_variable, quoted};
 
 /// Maximum length of a script, in bytes: the longest argument that Linux takes.
 const SCRIPT_LEN_MAX: usize = 128 << 10;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::import::decode;
+use crate::import::decode;
 
 /// Files by their path within a unit directory, each with its content or the error of reading it.
-pub(in crate::cli::import) type Files = BTreeMap<String, Result<Vec<u8>, String>>;
+pub(in crate::import) type Files = BTreeMap<String, Result<Vec<u8>, String>>;
 
 /// Settings whose loss changes nothing for a job.
 const UNIMPORTANT: &str = "AccuracySec After Before DefaultDependencies Description Documentation \

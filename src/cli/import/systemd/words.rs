@@ -1,7 +1,7 @@
 //! Converts the words of unit files, with their quotes, specifiers and variables, to shell words.
 
 use super::unit::Unit;
-use crate::cli::import::found::{is_variable, quoted};
+use crate::import::found::{is_variable, quoted};
 
 /// The meaning of `$` in a word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

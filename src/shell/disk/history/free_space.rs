@@ -1,13 +1,12 @@
 //! Free disk space for the history: [`Space`].
 
-use std::fmt;
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs, io};
+
+use cronclave_core::history::store::CACHE_LEN;
 
 use super::waiting_file::Patience;
-use crate::history::store::CACHE_LEN;
 
 /// Number of bytes that stay free on the disk: the log and the history's own bookkeeping need them.
 pub const RESERVE_LEN: u64 = 8 << 20;

@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::Builder;
 
+use cronclave_core::history::retention::Limits;
+use cronclave_core::history::store::{HistoryError, Store};
+use cronclave_core::id::LogIndex;
 use redb::StorageBackend;
 
 use super::super::files::at;
 use super::super::names::HISTORY_DIR;
 use super::{ArchiveError, HISTORY_FILE};
-use crate::history::retention::Limits;
-use crate::history::store::{HistoryError, Store};
-use crate::id::LogIndex;
 
 /// Size of the pages that are kept in memory after a write, in bytes.
 const PAGE_LEN: u64 = 4_096;

@@ -38,6 +38,13 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{Builder, JoinHandle};
 
 use bytes::Bytes;
+use cronclave_common::counters::Gauge;
+use cronclave_common::exit::{ExitClass, ExitError};
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::{Page, Query};
+use cronclave_core::history::retention::Limits;
+use cronclave_core::history::store::{HistoryError, Store, View};
+use cronclave_core::id::{LogIndex, RequestId};
 use redb::backends::FileBackend;
 
 pub use self::free_space::{RESERVE_LEN, Room, Space};
@@ -50,13 +57,6 @@ use super::files::{at, forget_cached, sync_dir};
 use super::names::HISTORY_DIR;
 use super::snapshot_files::{Blocks, PutBlock};
 use super::snapshots::History;
-use crate::history::change::Change;
-use crate::history::query::{Page, Query};
-use crate::history::retention::Limits;
-use crate::history::store::{HistoryError, Store, View};
-use crate::id::{LogIndex, RequestId};
-use crate::shell::counters::Gauge;
-use crate::shell::exit::{ExitClass, ExitError};
 
 /// File name of the history, in its directory.
 pub const HISTORY_FILE: &str = "history.redb";

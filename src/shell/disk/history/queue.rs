@@ -1,18 +1,16 @@
 //! The command queue of the archive's thread: [`Queue`].
 
 use std::collections::VecDeque;
-use std::fmt;
-use std::io;
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
-
-use crate::history::change::Change;
-use crate::history::query::{Query, Select};
-use crate::history::store::{HistoryError, View};
-use crate::id::{LogIndex, RequestId};
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::{Query, Select};
+use cronclave_core::history::store::{HistoryError, View};
+use cronclave_core::id::{LogIndex, RequestId};
 
 /// Number of reads that can wait. Further ones get an error.
 pub const READS_MAX: usize = 1_024;

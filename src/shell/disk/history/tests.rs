@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::{ExecutionId, JobName, Revision};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::time::Wall;
 use tempfile::TempDir;
 
 use super::*;
-use crate::history::query::{Order, Select, Sort};
-use crate::id::{ExecutionId, JobName, Revision};
-use crate::jobs::execution::{Execution, Outcome, Trigger};
-use crate::time::Wall;
 
 /// More time than any step takes on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -45,7 +45,7 @@ fn put(claim: u64) -> (LogIndex, Change) {
         output: Arc::from("text"),
         output_truncated: false,
         span: None,
-        course: crate::jobs::execution::Course::default(),
+        course: cronclave_core::jobs::execution::Course::default(),
     };
     (LogIndex(claim), Change::Put(Arc::new(row)))
 }

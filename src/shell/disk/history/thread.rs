@@ -4,14 +4,15 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_common::counters::Gauge;
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::Query;
+use cronclave_core::history::store::{HistoryError, ROW_OVERHEAD, Store, View};
+use cronclave_core::id::{LogIndex, RequestId};
+
 use super::ArchiveEvent;
 use super::free_space::{Room, Space};
 use super::queue::{Blocks, Command, Next, Pause, Queue, READS_MAX};
-use crate::history::change::Change;
-use crate::history::query::Query;
-use crate::history::store::{HistoryError, ROW_OVERHEAD, Store, View};
-use crate::id::{LogIndex, RequestId};
-use crate::shell::counters::Gauge;
 
 /// Idle time after which applied changes are synced.
 const COMMIT_AFTER: Duration = Duration::from_secs(1);

@@ -1,16 +1,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::channel;
 
+use cronclave_common::exit::ExitClass;
+use cronclave_core::codec::encode;
+use cronclave_core::consensus::{Entry, LogId, Peer, Vote};
+use cronclave_core::history::retention::Limits;
+use cronclave_core::id::{Boot, Term, WriteId};
 use openraft::EntryPayload;
 use tempfile::TempDir;
 
 use super::*;
-use crate::codec::encode;
-use crate::consensus::{Entry, LogId, Peer, Vote};
-use crate::history::retention::Limits;
-use crate::id::{Boot, Term, WriteId};
-use crate::shell::disk::{DataDir, Disk, DiskEvent, Inspection, history};
-use crate::shell::exit::ExitClass;
+use crate::{DataDir, Disk, DiskEvent, Inspection, history};
 
 const OLD: ClusterId = ClusterId(0xabc);
 
@@ -34,7 +34,10 @@ fn write(dir: &DataDir, batch: Vec<Record>) {
     disk.stop();
 }
 
-fn entry(index: u64, payload: EntryPayload<crate::consensus::Payload, NodeId, Peer>) -> Record {
+fn entry(
+    index: u64,
+    payload: EntryPayload<cronclave_core::consensus::Payload, NodeId, Peer>,
+) -> Record {
     let entry = Entry { log_id: LogId::new_term_index(1, index), payload };
     Record::Entry { index: LogIndex(index), term: Term(1), body: encode(&entry) }
 }
@@ -346,7 +349,7 @@ fn a_newer_file_of_any_kind_is_refused_before_anything_is_changed() {
         bytes
     };
     let log = newer(b"CRONCLOG", 64);
-    let snapshot = newer(b"CRONSNAP", crate::codec::snapshot::HEADER_LEN);
+    let snapshot = newer(b"CRONSNAP", cronclave_core::codec::snapshot::HEADER_LEN);
     for (file, bytes) in [
         ("node.json", &b"{\"format\":9}"[..]),
         ("moves.json", &b"{\"format\":9}"[..]),

@@ -4,14 +4,15 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use cronclave_net::outbound::{CONNECT_TIMEOUT, USER_AGENT, tell};
+use cronclave_net::tls;
+use cronclave_net::tls::ClientFiles;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::shell::exec::process::KILL_GRACE;
-use crate::shell::exec::server_calls::ANSWER_TIMEOUT;
-use crate::shell::outbound::{CONNECT_TIMEOUT, USER_AGENT, tell};
-use crate::shell::tls::{self, ClientFiles};
+use crate::process::KILL_GRACE;
+use crate::server_calls::ANSWER_TIMEOUT;
 
 /// Default address of the engine.
 const SOCKET: &str = "unix:///var/run/docker.sock";
@@ -127,7 +128,7 @@ impl Engine {
 
     /// Ends and removes a container from before the agent's restart. Waits until the engine can do
     /// it. Returns the number of containers that still ran: one or none.
-    pub(in crate::shell::exec) async fn end(&self, name: &str) -> usize {
+    pub(crate) async fn end(&self, name: &str) -> usize {
         let (mut count, mut is_told) = (0, false);
         loop {
             count = count.max(usize::from(self.stop(name).await));
@@ -151,7 +152,7 @@ impl Engine {
     }
 
     /// Removes the containers that this agent has left behind before its restart.
-    pub(in crate::shell::exec) async fn clean(&self) {
+    pub(crate) async fn clean(&self) {
         let filters = json!({ "label": [format!("{LABEL}={}", self.agent)] }).to_string();
         let query = [("all", "true"), ("filters", filters.as_str())];
         let list = match self.get("/containers/json", &query).await {

@@ -5,10 +5,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
+use cronclave_core::executors::plugins::{NAME_LEN_MAX, PluginKind, TAG};
+use cronclave_core::executors::{Executor, Named};
 use nix::unistd::{AccessFlags, access};
-
-use crate::executors::plugins::{NAME_LEN_MAX, PluginKind, TAG};
-use crate::executors::{Executor, Named};
 
 /// Dkron's directory for plugins.
 const DKRON_DIR: &str = "/etc/dkron/plugins";

@@ -9,10 +9,10 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::pending;
 
-use axum::http::uri::PathAndQuery;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, StreamExt};
+use hyper::http::uri::PathAndQuery;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -28,7 +28,7 @@ use tonic_prost::ProstCodec;
 
 use super::MESSAGE_LEN_MAX;
 use super::host::Running;
-use crate::shell::exec::process::KILL_GRACE;
+use crate::process::KILL_GRACE;
 
 /// The method that runs a job, since Dkron 4.0.9.
 const EXECUTE: &str = "/types.v1.ExecutorService/Execute";

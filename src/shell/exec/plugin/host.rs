@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_core::executors::plugins::PluginKind;
+use cronclave_core::executors::{Quoted, ShellSettings};
+use cronclave_core::id::ExecutionId;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::net::unix::pipe::Receiver;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::dirs::PluginDirs;
-use crate::executors::plugins::PluginKind;
-use crate::executors::{Quoted, ShellSettings};
-use crate::id::ExecutionId;
-use crate::shell::exec::mask::Mask;
-use crate::shell::exec::process::{KILL_GRACE, Machine, PluginProcess};
-use crate::shell::exec::secrets::Known;
-use crate::shell::exec::{Allowed, Task, cancelled};
+use crate::mask::Mask;
+use crate::process::{KILL_GRACE, Machine, PluginProcess};
+use crate::secrets::Known;
+use crate::{Allowed, Task, cancelled};
 
 /// The public value by which a plugin knows that it was started as one.
 const COOKIE: &str = "b29a76488b6f3ca7955c5f769b50641f0fcd88748d8cedecda313d516320ca19";
@@ -36,12 +36,12 @@ const LOG_LEN_MAX: usize = 16 << 10;
 
 /// The data that a node needs to start plugins.
 #[derive(Debug)]
-pub(in crate::shell::exec) struct Host {
-    pub(in crate::shell::exec) dirs: PluginDirs,
+pub(crate) struct Host {
+    pub(crate) dirs: PluginDirs,
     /// Name of the node.
-    pub(in crate::shell::exec) node: String,
-    pub(in crate::shell::exec) allowed: Allowed,
-    pub(in crate::shell::exec) machine: Arc<Machine>,
+    pub(crate) node: String,
+    pub(crate) allowed: Allowed,
+    pub(crate) machine: Arc<Machine>,
 }
 
 /// A plugin that waits for calls.
@@ -135,11 +135,7 @@ impl Host {
     }
 
     /// Returns the program of a plugin, if this node has it and allows it.
-    pub(in crate::shell::exec) fn find(
-        &self,
-        kind: PluginKind,
-        name: &str,
-    ) -> Result<PathBuf, String> {
+    pub(crate) fn find(&self, kind: PluginKind, name: &str) -> Result<PathBuf, String> {
         let program = self.dirs.find(kind, name).ok_or_else(|| {
             let (kind, name, dirs) = (kind.as_str(), Quoted::new(name), &self.dirs.0);
             format!("unknown {kind} {name}: this node has no such plugin in {dirs:?}")

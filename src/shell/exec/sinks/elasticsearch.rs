@@ -1,13 +1,13 @@
 //! Stores lines of outputs as documents in Elasticsearch or OpenSearch: [`Elasticsearch`].
 
 use chrono::SecondsFormat;
+use cronclave_common::counters::RUNS;
+use cronclave_common::wording::counted;
+use cronclave_net::outbound::tell;
 use reqwest::{Client, StatusCode};
 use serde_json::{Value, json};
 
 use super::lines::{About, Line, TIMEOUT};
-use crate::shell::counters::RUNS;
-use crate::shell::outbound::tell;
-use crate::shell::wording::counted;
 
 /// A cluster, and the index for the documents.
 #[derive(Debug)]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::dispatch::launch::LaunchSpec;
-use crate::time::Wall;
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::time::Wall;
 
 /// Longer lines are split.
 const LINE_LEN_MAX: usize = 8 << 10;

@@ -6,14 +6,14 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use cronclave_common::counters::RUNS;
+use cronclave_core::time::Wall;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout_at};
 
 use super::elasticsearch::Elasticsearch;
 use super::fluent::Fluent;
 use super::lines::{About, Line, Lines};
-use crate::shell::counters::RUNS;
-use crate::time::Wall;
 
 /// How long a line waits for others.
 const DELAY: Duration = Duration::from_secs(1);

@@ -3,11 +3,11 @@
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use axum::{Json, Router};
+use cronclave_providers::aws::{Aws, AwsConfig, Keys};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::shell::aws::{Aws, AwsConfig, Keys};
 
 /// The test server. It executes nothing: a task runs until somebody stops it, or sets the server to
 /// end all tasks.
@@ -108,7 +108,7 @@ async fn ecs_runs_a_task_whose_lines_are_read_and_which_can_be_stopped() {
     let url = server.config.endpoint.as_deref().unwrap();
     let url = format!("{url}/moto-api/state-manager/set-transition");
     let ends = json!({ "model_name": "ecs::task", "transition": { "progression": "immediate" } });
-    crate::shell::tls::install();
+    cronclave_net::tls::install();
     let told = reqwest::Client::new().post(url).json(&ends).send().await.unwrap();
     assert!(told.status().is_success());
     let (result, _) = finished(events).await;
@@ -153,7 +153,7 @@ async fn a_task_is_followed_while_aws_has_nothing_to_say_of_it() {
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
 
-    crate::shell::tls::install();
+    cronclave_net::tls::install();
     let config = config(endpoint);
     let (sender, events) = mpsc::channel(16);
     let terms = Terms { ecs: Arc::new(Ecs::new(config, "here")), ..Terms::default() };

@@ -6,10 +6,10 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Method as Verb, StatusCode};
 use axum::routing::{any, get};
+use cronclave_net::trust::Vault;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::shell::trust::Vault;
 
 /// Starts a server that returns the request, returns an error, or does not answer. Returns its
 /// address.

@@ -1,13 +1,13 @@
 //! Tests of the executors that send messages. The ignored ones need the servers of `make
 //! test-services`.
 
+use cronclave_net::tls::recorder::Recorder;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::shell::tls::recorder::Recorder;
 
 /// Returns settings with which an executor can connect to the server at `address`.
 fn settings(executor: &str, address: &str) -> Vec<(&'static str, String)> {

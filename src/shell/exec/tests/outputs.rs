@@ -1,8 +1,9 @@
 //! Tests of reading outputs while a process runs and afterwards.
 
+use cronclave_core::dispatch::output::{Part, Patience, Position, Stage};
+use cronclave_core::id::NodeId;
+
 use super::*;
-use crate::dispatch::output::{Part, Patience, Position, Stage};
-use crate::id::NodeId;
 
 const READER: Reader = Reader { node: NodeId(1), number: 1 };
 

@@ -3,8 +3,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use cronclave_core::executors::plugins::TAG;
+
 use super::*;
-use crate::executors::plugins::TAG;
 
 fn install(files: &[(&str, u32)], script: &str) -> (tempfile::TempDir, PluginDirs) {
     let dir = tempfile::tempdir().unwrap();

@@ -13,6 +13,9 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use cronclave_core::dispatch::output::{Patience, Position};
+use cronclave_core::id::NodeId;
+use cronclave_providers::kube::Kube;
 use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -20,9 +23,6 @@ use tokio::process::Command;
 use tokio::sync::Notify;
 
 use super::*;
-use crate::dispatch::output::{Patience, Position};
-use crate::id::NodeId;
-use crate::shell::kube::Kube;
 
 /// Simulates Kubernetes: it runs the command of a pod's container as a process.
 struct Cluster {

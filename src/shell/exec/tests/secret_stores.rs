@@ -6,14 +6,15 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cronclave_net::tls::ClientFiles;
+use cronclave_providers::lookup_program::LookupProgram;
+use cronclave_providers::secret_stores::Store;
+use cronclave_providers::secret_stores::vault::{Auth, Credential, VaultConfig, VaultStore};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::shell::exec::secret_stores::Store;
-use crate::shell::exec::secret_stores::vault::{Auth, Credential, VaultConfig, VaultStore};
-use crate::shell::tls::ClientFiles;
 
 /// Returns the value of a secret, or the error.
 async fn find(stores: &SecretStores, name: &str) -> String {
@@ -160,8 +161,8 @@ async fn vault_is_read_with_each_auth_method() {
 #[tokio::test]
 #[ignore = "needs a server: make test-services"]
 async fn aws_has_secrets_and_parameters() {
-    use crate::shell::aws::Aws;
-    use crate::shell::exec::secret_stores::aws::AwsStore;
+    use cronclave_providers::aws::Aws;
+    use cronclave_providers::secret_stores::aws::AwsStore;
 
     let endpoint = std::env::var("CRONCLAVE_TEST_ECS").expect("make test-services names it");
     let config = ecs::config(endpoint);

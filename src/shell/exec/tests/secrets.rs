@@ -1,7 +1,8 @@
 //! Tests of secrets in the settings and outputs of executions.
 
+use cronclave_net::trust::Vault;
+
 use super::*;
-use crate::shell::trust::Vault;
 
 /// Runs one job on a node that has a file for the secret `db`.
 async fn run(vault: Option<Vault>, spec: LaunchSpec) -> RunResult {

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Json, Router};
+use cronclave_core::executors::Named;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::executors::Named;
 
 async fn run(command: &str, processors: Vec<Named>) -> RunResult {
     let (executor, events) = executor();

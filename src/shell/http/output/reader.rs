@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave_core::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
+use cronclave_core::history::query::Select;
+use cronclave_core::id::NodeId;
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::exit_status;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 use tokio::time::{Instant, sleep};
 
-use super::super::{Asked, Backend, mismatch};
-use crate::dispatch::output::{Answer, Part, Patience, Position, Question, Stage};
-use crate::history::query::Select;
-use crate::id::NodeId;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::exit_status;
-use crate::node::request::{Consistency, Reply, Request, RequestError};
+use super::super::{Asked, mismatch};
 
 /// Time limit for a node that does not answer. Then the answer to the reader is aborted.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -66,8 +66,8 @@ enum Source {
 }
 
 /// A reader for one output. See the [module](self).
-pub(super) struct Reader<B> {
-    asked: Asked<B>,
+pub(super) struct Reader {
+    asked: Asked,
     row: Arc<Execution>,
     scope: Scope,
     at: Position,
@@ -84,13 +84,13 @@ pub(super) struct Reader<B> {
     pub(super) warning: Option<String>,
 }
 
-impl<B: Backend> Reader<B> {
+impl Reader {
     /// Starts to read at the position `at`.
     ///
     /// # Errors
     /// If the execution runs and its node does not answer.
     pub(super) async fn open(
-        asked: Asked<B>,
+        asked: Asked,
         row: Arc<Execution>,
         at: Position,
         scope: Scope,
@@ -152,7 +152,7 @@ impl<B: Backend> Reader<B> {
     async fn ask(&self, node: NodeId, patience: Patience) -> Result<Answer, RequestError> {
         let question = Question { execution: self.row.id, from: self.at, patience };
         let request = Request::Output { node, question };
-        let reply = self.asked.ask(Asked::<B>::deadline(), request).await?;
+        let reply = self.asked.ask(Asked::deadline(), request).await?;
         let Reply::Output(answer) = reply else {
             return Err(RequestError::OutputUnavailable(mismatch(&reply).to_string()));
         };
@@ -293,7 +293,7 @@ impl<B: Backend> Reader<B> {
     /// Reads the execution again. Returns false if that cannot succeed any more: the execution was
     /// deleted with its job, or this server is stopping.
     async fn refresh(&mut self) -> bool {
-        let until = Asked::<B>::deadline();
+        let until = Asked::deadline();
         let read = Request::Read(Consistency::Stale);
         let view = match self.asked.ask(until, read).await {
             Ok(Reply::View(view)) => view,

@@ -2,12 +2,12 @@
 
 use askama::Template;
 use axum::response::Response;
+use cronclave_core::node::request::{Member, RaftRole};
+use cronclave_net::url::escape;
 
 use super::{Frame, Look, page};
-use crate::node::request::{Member, RaftRole};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend};
-use crate::shell::url::escape;
+use crate::Asked;
+use crate::error::ApiError;
 
 /// Tags that each node sets itself. They are left out of the list of tags, and some have columns of
 /// their own.
@@ -75,7 +75,7 @@ impl Shown {
     }
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let members = look.members.iter().map(|member| Shown::new(&look, member));

@@ -3,16 +3,16 @@
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_common::job_definition::{bare, yaml};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::json::normalize;
+use cronclave_core::jobs::view::JobView;
 use serde_json::{Value, json};
 
-use crate::id::JobName;
-use crate::jobs::job::Job;
-use crate::jobs::json::normalize;
-use crate::jobs::view::JobView;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::tokens::read;
-use crate::shell::http::{Asked, Backend};
-use crate::shell::job_definition::{bare, yaml};
+use crate::Asked;
+use crate::error::ApiError;
+use crate::tokens::read;
 
 /// Maximum number of jobs in one bulk edit, so that they fit into the body of one call.
 const JOBS_MAX: usize = 1_000;
@@ -24,20 +24,20 @@ pub(super) fn of(job: &Job) -> Value {
 }
 
 /// `POST /editor/jobs`: returns the definitions of those jobs in a list of names that exist.
-pub(super) async fn list<B: Backend>(asked: Asked<B>, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn list(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let names: Vec<String> = read(&asked, body).await?;
     if names.len() > JOBS_MAX {
         let count = names.len();
         let text = format!("{count} jobs are selected: edit at most {JOBS_MAX} at a time");
         return Err(ApiError::BadRequest(text));
     }
-    let view = asked.view(Asked::<B>::deadline()).await?;
+    let view = asked.view(Asked::deadline()).await?;
     let jobs = names.iter().filter_map(|name| view.state.job(&JobName::new(name).ok()?));
     Ok(asked.answer(StatusCode::OK, &jobs.map(|job| of(job)).collect::<Vec<_>>()))
 }
 
 /// `POST /editor/convert`: returns a definition, which may be incomplete, as JSON and as YAML.
-pub(super) async fn convert<B: Backend>(asked: Asked<B>, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn convert(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let mut job: Value = read(&asked, body).await?;
     if !job.is_object() {
         let text = "expected one job, with lines such as name: backup";

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::Response;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::Job;
 
 use super::formatting::{link, standing};
 use super::{Frame, Look, page};
-use crate::id::JobName;
-use crate::jobs::job::Job;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend};
+use crate::Asked;
+use crate::error::ApiError;
 
 /// Maximum number of jobs in the graph.
 const JOBS_MAX: usize = 400;
@@ -51,7 +51,7 @@ struct Line {
     run_on: &'static str,
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let is_in_one =

@@ -5,16 +5,16 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_core::executors::plugins::{PluginKind, Plugins};
+use cronclave_core::executors::{Executor, Field, FieldKind};
+use cronclave_core::jobs::job::Job;
 
 use super::formatting::link;
 use super::{Frame, Look, definitions, page};
-use crate::executors::plugins::{PluginKind, Plugins};
-use crate::executors::{Executor, Field, FieldKind};
-use crate::jobs::job::Job;
-use crate::shell::http::cluster::fetch_plugins;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::job_in_path::{find, named};
-use crate::shell::http::{Asked, Backend};
+use crate::Asked;
+use crate::cluster::fetch_plugins;
+use crate::error::ApiError;
+use crate::job_in_path::{find, named};
 
 /// Maximum number of job names that a field suggests.
 const OFFERED_MAX: usize = 500;
@@ -106,14 +106,14 @@ fn editor(look: &Look, plugins: &Plugins, job: Option<&Job>) -> Result<Response,
     })
 }
 
-pub(super) async fn new<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn new(asked: Asked) -> Result<Response, ApiError> {
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
     editor(&look, &plugins, None)
 }
 
-pub(super) async fn change<B: Backend>(
+pub(super) async fn change(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);

@@ -4,16 +4,17 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration as Span;
 
-use crate::id::JobName;
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::run_status::JobStatus;
-pub(super) use crate::shell::http::authorization::now;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::query::{Page, Params};
-use crate::shell::url::escape;
-use crate::state::State;
-use crate::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+use cronclave_net::url::escape;
+
+pub(super) use crate::authorization::now;
+use crate::error::ApiError;
+use crate::query::{Page, Params};
 
 /// A point in time. A script converts it to the time zone of the browser.
 #[derive(Clone, Copy, Debug)]

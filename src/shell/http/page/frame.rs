@@ -1,10 +1,11 @@
 //! The parts that all pages have: navigation, the number of problems, banners, and the permissions
 //! of the user.
 
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::pauses::Pause;
+
 use super::formatting::{Moment, address};
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::pause_scope::Scope;
-use crate::state::pauses::Pause;
 
 /// The common parts of all pages.
 pub(super) struct Frame {

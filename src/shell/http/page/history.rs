@@ -5,46 +5,43 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration as Span;
 
+use cronclave_core::history::query::{Order, Page, Period, Select, Sort};
+use cronclave_core::history::store::PAGE_ROWS_MAX;
+use cronclave_core::id::{ExecutionId, JobName, NodeId};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+
 use super::formatting::Duration;
-use crate::history::query::{Order, Page, Period, Select, Sort};
-use crate::history::store::PAGE_ROWS_MAX;
-use crate::id::{ExecutionId, JobName, NodeId};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::node::request::{Consistency, Reply, Request};
-use crate::shell::http::authorization::now;
-use crate::shell::http::{ANSWER_TIMEOUT, Asked, Backend};
-use crate::state::State;
-use crate::time::Wall;
+use crate::authorization::now;
+use crate::{ANSWER_TIMEOUT, Asked};
 
 /// Number of executions from which the usual duration of a job is calculated.
 pub(super) const SAMPLE: u64 = 50;
 
-async fn read<B: Backend>(asked: &Asked<B>, job: JobName, select: Select) -> Page {
+async fn read(asked: &Asked, job: JobName, select: Select) -> Page {
     // A page makes many reads. With a disk that hangs, their timeouts must not add up.
     if now().saturating_since(asked.begun) > 2 * ANSWER_TIMEOUT {
         return Page::default();
     }
     let request = Request::Executions { job, select, consistency: Consistency::Stale };
-    match asked.ask(Asked::<B>::deadline(), request).await {
+    match asked.ask(Asked::deadline(), request).await {
         Ok(Reply::Executions(page)) => *page,
         Ok(_) | Err(_) => Page::default(),
     }
 }
 
 /// Returns the newest executions of a job, without their output.
-pub(super) async fn newest<B: Backend>(
-    asked: &Asked<B>,
-    job: &JobName,
-    limit: u64,
-) -> Vec<Arc<Execution>> {
+pub(super) async fn newest(asked: &Asked, job: &JobName, limit: u64) -> Vec<Arc<Execution>> {
     let (sort, order) = (Sort::Id, Order::Descending);
     let select = Select::Part { sort, order, skip: 0, limit, output_len_max: 0 };
     read(asked, job.clone(), select).await.rows
 }
 
 /// Returns the newest executions of a job. It reads more of them until `is_enough` holds.
-pub(super) async fn newest_until<B: Backend>(
-    asked: &Asked<B>,
+pub(super) async fn newest_until(
+    asked: &Asked,
     job: &JobName,
     is_enough: impl Fn(&[Arc<Execution>]) -> bool,
 ) -> Vec<Arc<Execution>> {
@@ -58,8 +55,8 @@ pub(super) async fn newest_until<B: Backend>(
 }
 
 /// Reads executions of all jobs, and leaves out those of jobs outside of the caller's role.
-async fn of_all_jobs<B: Backend>(
-    asked: &Asked<B>,
+async fn of_all_jobs(
+    asked: &Asked,
     state: &State,
     limit: u64,
     select: impl Fn(u64) -> Select,
@@ -75,30 +72,20 @@ async fn of_all_jobs<B: Backend>(
 }
 
 /// Returns the ended executions that ran at any time from `from` to `to`.
-pub(super) async fn during<B: Backend>(
-    asked: &Asked<B>,
-    state: &State,
-    from: Wall,
-    to: Wall,
-) -> Page {
+pub(super) async fn during(asked: &Asked, state: &State, from: Wall, to: Wall) -> Page {
     let period = Period { from, to, has_later_ends: true };
     of_all_jobs(asked, state, PAGE_ROWS_MAX, |limit| Select::During { period, limit }).await
 }
 
 /// Returns the number of executions that ended from `from` to `to`.
-pub(super) async fn ended<B: Backend>(
-    asked: &Asked<B>,
-    state: &State,
-    from: Wall,
-    to: Wall,
-) -> u64 {
+pub(super) async fn ended(asked: &Asked, state: &State, from: Wall, to: Wall) -> u64 {
     let period = Period { from, to, has_later_ends: false };
     of_all_jobs(asked, state, 0, |limit| Select::During { period, limit }).await.total
 }
 
 /// Returns the executions that ended last on a node.
-pub(super) async fn on_node<B: Backend>(
-    asked: &Asked<B>,
+pub(super) async fn on_node(
+    asked: &Asked,
     state: &State,
     node: NodeId,
     limit: u64,

@@ -7,25 +7,25 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_common::job_definition::{bare, yaml};
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::dispatch::explain::{explain, next_after};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::node::job_problems;
+use cronclave_core::schedule::{Schedule, parse_zone};
+use cronclave_core::time::Wall;
 
 use super::formatting::{Moment, Run, lasted, link};
 use super::frame::Paused;
 use super::history::{Usual, newest};
 use super::job_problem::Trouble;
 use super::{Frame, Look, page};
-use crate::collections::string_map::StringMap;
-use crate::dispatch::explain::{explain, next_after};
-use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::view::JobView;
-use crate::node::job_problems;
-use crate::schedule::{Schedule, parse_zone};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::job_in_path::{find, named};
-use crate::shell::http::schedules::time;
-use crate::shell::http::{Asked, Backend, job_warnings};
-use crate::shell::job_definition::{bare, yaml};
-use crate::time::Wall;
+use crate::error::ApiError;
+use crate::job_in_path::{find, named};
+use crate::schedules::time;
+use crate::{Asked, job_warnings};
 
 /// Maximum number of executions in the bar chart.
 const STRIP_LEN: usize = 60;
@@ -131,9 +131,9 @@ fn settings(config: &StringMap) -> Vec<(String, String)> {
     settings.into_iter().collect()
 }
 
-pub(super) async fn show<B: Backend>(
+pub(super) async fn show(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let look = Look::at(&asked).await?;

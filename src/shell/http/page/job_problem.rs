@@ -1,7 +1,8 @@
 //! A problem of a job, as the overview and the page of the job show it.
 
+use cronclave_core::node::job_problems::{JobProblem, Kind};
+
 use super::formatting::{Moment, link};
-use crate::node::job_problems::{JobProblem, Kind};
 
 pub(super) struct Trouble {
     pub(super) job: String,

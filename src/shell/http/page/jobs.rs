@@ -6,18 +6,18 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::response::Response;
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::state::State;
 use futures_util::future::join_all;
 
 use super::formatting::{Moment, address, lasted, link, number};
 use super::{Frame, Look, aside, history, page};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::job::Job;
-use crate::jobs::run_status::JobStatus;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::job_list::{Condition, Narrow, Wanted};
-use crate::shell::http::query::{Params, invalid};
-use crate::shell::http::{Asked, Backend};
-use crate::state::State;
+use crate::Asked;
+use crate::error::ApiError;
+use crate::job_list::{Condition, Narrow, Wanted};
+use crate::query::{Params, invalid};
 
 /// Number of jobs that are loaded at a time.
 const PAGE: usize = 50;
@@ -123,7 +123,7 @@ struct Row {
 }
 
 impl Row {
-    async fn new<B: Backend>(asked: &Asked<B>, look: &Look, job: &Job) -> Self {
+    async fn new(asked: &Asked, look: &Look, job: &Job) -> Self {
         let spec = &job.spec;
         let is_enough = |rows: &[Arc<Execution>]| history::runs(rows).len() > MARKS;
         let rows = history::newest_until(asked, &spec.name, is_enough).await;
@@ -213,7 +213,7 @@ fn counts(state: &State) -> [u64; STATES.len()] {
     counts
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let params = &asked.params;
     let start = params.number("_start")?.unwrap_or(0);
     let mut wanted = Wanted::read(params)?;

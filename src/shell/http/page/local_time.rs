@@ -5,10 +5,10 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use chrono::{DateTime, Datelike, NaiveDate, NaiveTime, TimeDelta, TimeZone, Timelike};
 use chrono_tz::Tz;
+use cronclave_core::time::Wall;
 
-use crate::shell::http::error::ApiError;
-use crate::shell::http::query::{Params, invalid};
-use crate::time::Wall;
+use crate::error::ApiError;
+use crate::query::{Params, invalid};
 
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -8,14 +8,14 @@ use axum::extract::State;
 use axum::extract::rejection::FormRejection;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use cronclave_common::http_auth::Origin;
+use cronclave_core::jobs::access::Rank;
+use cronclave_net::url::escape;
 use serde::Deserialize;
 
-use crate::jobs::access::Rank;
-use crate::shell::http::authorization::{COOKIE, now};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Api, Backend};
-use crate::shell::http_auth::Origin;
-use crate::shell::url::escape;
+use crate::Api;
+use crate::authorization::{COOKIE, now};
+use crate::error::ApiError;
 
 /// Maximum time for which a user stays signed in, in seconds. A token can expire earlier.
 const STAY_SECS: u32 = 30 * 86_400;
@@ -77,8 +77,8 @@ pub(super) fn cookie_of(
 }
 
 /// `POST /login`: signs in with a token.
-pub(super) async fn sign_in<B: Backend>(
-    State(api): State<Api<B>>,
+pub(super) async fn sign_in(
+    State(api): State<Api>,
     headers: HeaderMap,
     form: Result<Form<Entry>, FormRejection>,
 ) -> Result<Response, ApiError> {

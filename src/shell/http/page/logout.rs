@@ -6,14 +6,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 
 use super::login::cookie;
 use super::oidc_login;
-use crate::shell::http::authorization::token;
-use crate::shell::http::{Api, Backend};
+use crate::Api;
+use crate::authorization::token;
 
 /// `POST /logout`: signs out.
-pub(super) async fn sign_out<B: Backend>(
-    State(api): State<Api<B>>,
-    headers: HeaderMap,
-) -> Response {
+pub(super) async fn sign_out(State(api): State<Api>, headers: HeaderMap) -> Response {
     if let Some(token) = token(&headers) {
         oidc_login::end_session(&api, token).await;
     }

@@ -47,20 +47,22 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::node::request::{
+    Consistency, Member, MemberStatus, NodeStatus, Reply, Request, View,
+};
+use cronclave_core::state::pauses::Pause;
+use cronclave_core::time::Wall;
 
 use self::formatting::{Run, now};
 use self::frame::{Frame, Needs, Paused};
 use self::login::Login;
 use super::error::ApiError;
 use super::problems::{self, Problems};
-use super::{Api, Asked, Backend, cluster as calls, mismatch};
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::jobs::pause_scope::Scope;
-use crate::node::request::{Consistency, Member, MemberStatus, NodeStatus, Reply, Request, View};
-use crate::state::pauses::Pause;
-use crate::time::Wall;
+use super::{Api, Asked, cluster as calls, mismatch};
 
 /// The Content-Security-Policy: only resources of this server, and no inline scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
@@ -83,27 +85,27 @@ pub(super) fn needs() -> [((&'static str, Method), Option<Rank>); 2] {
 }
 
 /// Returns the routes of all pages. `provider` is the display name of the OpenID Connect provider.
-pub(super) fn routes<B: Backend>(provider: Option<String>) -> Router<Api<B>> {
+pub(super) fn routes(provider: Option<String>) -> Router<Api> {
     Router::new()
-        .route("/", get(overview::show::<B>))
-        .route("/jobs", get(jobs::show::<B>))
-        .route("/jobs/{job}", get(job::show::<B>))
-        .route("/jobs/{job}/edit", get(edit::change::<B>))
-        .route("/jobs/{job}/versions", get(versions::show::<B>))
-        .route("/jobs/{job}/runs/{execution}", get(run::show::<B>))
-        .route("/new", get(edit::new::<B>))
-        .route("/timeline", get(timeline::show::<B>))
-        .route("/month", get(month::show::<B>))
-        .route("/runs", get(period::show::<B>))
-        .route("/nodes/{node}", get(node::show::<B>))
-        .route("/chains", get(dependencies::show::<B>))
-        .route("/cluster", get(cluster::show::<B>))
-        .route("/settings", get(settings::show::<B>))
-        .route("/audit", get(versions::audit::<B>))
-        .route("/login", post(login::sign_in::<B>))
-        .route("/login/provider", get(oidc_login::go::<B>))
-        .route("/login/back", get(oidc_login::back::<B>))
-        .route("/logout", post(logout::sign_out::<B>))
+        .route("/", get(overview::show))
+        .route("/jobs", get(jobs::show))
+        .route("/jobs/{job}", get(job::show))
+        .route("/jobs/{job}/edit", get(edit::change))
+        .route("/jobs/{job}/versions", get(versions::show))
+        .route("/jobs/{job}/runs/{execution}", get(run::show))
+        .route("/new", get(edit::new))
+        .route("/timeline", get(timeline::show))
+        .route("/month", get(month::show))
+        .route("/runs", get(period::show))
+        .route("/nodes/{node}", get(node::show))
+        .route("/chains", get(dependencies::show))
+        .route("/cluster", get(cluster::show))
+        .route("/settings", get(settings::show))
+        .route("/audit", get(versions::audit))
+        .route("/login", post(login::sign_in))
+        .route("/login/provider", get(oidc_login::go))
+        .route("/login/back", get(oidc_login::back))
+        .route("/logout", post(logout::sign_out))
         .route("/static/{version}/{file}", get(static_files::file))
         // The paths of Dkron's web UI.
         .route("/ui", get(|| async { Redirect::temporary("./") }))
@@ -111,8 +113,8 @@ pub(super) fn routes<B: Backend>(provider: Option<String>) -> Router<Api<B>> {
         .layer(from_fn_with_state(provider, around))
         .layer(from_fn(compression::around))
         // Scripts call these, and expect errors as JSON.
-        .route("/editor/jobs", post(definitions::list::<B>))
-        .route("/editor/convert", post(definitions::convert::<B>))
+        .route("/editor/jobs", post(definitions::list))
+        .route("/editor/convert", post(definitions::convert))
 }
 
 /// Middleware for all pages: shows errors as HTML, and adds security headers.
@@ -172,21 +174,21 @@ struct Look {
 
 impl Look {
     /// Reads the state: linearizable if possible, else the state of this server.
-    async fn at<B: Backend>(asked: &Asked<B>) -> Result<Self, ApiError> {
+    async fn at(asked: &Asked) -> Result<Self, ApiError> {
         Self::with_problems(asked, 0).await
     }
 
     /// Reads the state, and lists up to `max` problems of jobs.
-    async fn with_problems<B: Backend>(asked: &Asked<B>, max: usize) -> Result<Self, ApiError> {
-        let mut status = calls::status(asked, Asked::<B>::deadline()).await?;
-        let members = calls::fetch_members(asked, Asked::<B>::deadline()).await?;
+    async fn with_problems(asked: &Asked, max: usize) -> Result<Self, ApiError> {
+        let mut status = calls::status(asked, Asked::deadline()).await?;
+        let members = calls::fetch_members(asked, Asked::deadline()).await?;
         let view = if status.leader.is_some()
-            && let Ok(view) = asked.view(Asked::<B>::deadline()).await
+            && let Ok(view) = asked.view(Asked::deadline()).await
         {
             view
         } else {
             let request = Request::Read(Consistency::Stale);
-            let reply = asked.ask(Asked::<B>::deadline(), request).await?;
+            let reply = asked.ask(Asked::deadline(), request).await?;
             let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
             // The leader that the status names does not answer.
             status.leader = None;

@@ -4,13 +4,13 @@ use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use chrono::{Datelike, Months, NaiveDate};
+use cronclave_core::time::Wall;
 
 use super::load::{Counted, Load};
 use super::local_time::{self, Zone};
 use super::{Frame, Look, page};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend};
-use crate::time::Wall;
+use crate::Asked;
+use crate::error::ApiError;
 
 /// Number of shades for days with runs.
 const SHADES: u64 = 4;
@@ -38,10 +38,7 @@ struct Day {
     calendars: String,
 }
 
-pub(super) async fn show<B: Backend>(
-    headers: HeaderMap,
-    asked: Asked<B>,
-) -> Result<Response, ApiError> {
+pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
     let (zone, day) = (Zone::of(&headers), local_time::day(&asked.params)?);
     let look = Look::at(&asked).await?;
     let today = zone.local(look.now).date_naive();

@@ -4,20 +4,21 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_common::machine_usage;
+use cronclave_common::machine_usage::Usage;
+use cronclave_core::dispatch::leader::fits;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::options::CatchUp;
+use cronclave_core::node::problems::Voters;
+use cronclave_core::node::request::{Member, MemberStatus, Reply, Request};
+use cronclave_core::state::State;
 
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
 use super::{Frame, Look, aside, history, page};
-use crate::dispatch::leader::fits;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::jobs::options::CatchUp;
-use crate::node::problems::Voters;
-use crate::node::request::{Member, MemberStatus, Reply, Request};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend};
-use crate::shell::machine_usage::{self, Usage};
-use crate::state::State;
+use crate::Asked;
+use crate::error::ApiError;
 
 /// Maximum number of rows in each list.
 const ROWS: usize = 30;
@@ -105,9 +106,9 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
     }
 }
 
-pub(super) async fn show<B: Backend>(
+pub(super) async fn show(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let look = Look::at(&asked).await?;
@@ -118,7 +119,7 @@ pub(super) async fn show<B: Backend>(
         member.ok_or_else(|| ApiError::NotFound(format!("node {name:?} is not in the cluster")))?;
     let rows = history::on_node(&asked, &look.view.state, member.id, ROWS as u64).await;
     let request = Request::Output { node: member.id, question: machine_usage::QUESTION };
-    let usage = match asked.ask(Asked::<B>::deadline(), request).await {
+    let usage = match asked.ask(Asked::deadline(), request).await {
         Ok(Reply::Output(answer)) => Usage::read(&answer),
         Ok(_) | Err(_) => None,
     };

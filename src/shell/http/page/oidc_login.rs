@@ -11,20 +11,20 @@ use askama::Template;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
+use cronclave_common::http_auth::{Origin, draw_token, hash_of};
+use cronclave_core::history::audit_entry::Author;
+use cronclave_core::jobs::access::{AccessChange, Rank, Token};
+use cronclave_core::node::request::{Consistency, Reply, Request, Write};
+use cronclave_core::state::State as Jobs;
+use cronclave_core::state::command_result::Applied;
+use cronclave_core::time::Wall;
+use cronclave_providers::oidc::{NotSignedIn, Person, Provider, Trip};
 use tokio::time::{Instant, sleep};
 
 use super::login::{Login, cookie_of, place};
-use crate::history::audit_entry::Author;
-use crate::jobs::access::{AccessChange, Rank, Token};
-use crate::node::request::{Consistency, Reply, Request, Write};
-use crate::shell::http::authorization::{COOKIE, now};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{ANSWER_TIMEOUT, Api, Backend};
-use crate::shell::http_auth::{Origin, draw_token, hash_of};
-use crate::shell::oidc::{NotSignedIn, Person, Provider, Trip};
-use crate::state::State as Jobs;
-use crate::state::command_result::Applied;
-use crate::time::Wall;
+use crate::authorization::{COOKIE, now};
+use crate::error::ApiError;
+use crate::{ANSWER_TIMEOUT, Api, Backend};
 
 /// Time for which a user stays signed in.
 const VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
@@ -45,8 +45,8 @@ struct SignedIn {
 }
 
 /// `GET /login/provider`: sends the browser to the provider.
-pub(super) async fn go<B: Backend>(
-    State(api): State<Api<B>>,
+pub(super) async fn go(
+    State(api): State<Api>,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Result<Response, ApiError> {
     let provider = provider(&api)?;
@@ -57,14 +57,14 @@ pub(super) async fn go<B: Backend>(
     };
     let to = query.get("to").map_or("", String::as_str);
     let Trip { state, nonce, verifier } = trip;
-    let kept = format!("{state}.{nonce}.{verifier}.{}", crate::shell::url::escape(to));
+    let kept = format!("{state}.{nonce}.{verifier}.{}", cronclave_net::url::escape(to));
     let cookie = header_of(&cookie_of(TRIP, &kept, TRIP_SECS, "Lax", provider.is_secure()));
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to(&way)).into_response())
 }
 
 /// `GET /login/back`: signs in the user who comes back from the provider.
-pub(super) async fn back<B: Backend>(
-    State(api): State<Api<B>>,
+pub(super) async fn back(
+    State(api): State<Api>,
     headers: HeaderMap,
     Query(query): Query<BTreeMap<String, String>>,
 ) -> Result<Response, ApiError> {
@@ -89,7 +89,7 @@ pub(super) async fn back<B: Backend>(
     Ok(response)
 }
 
-fn provider<B>(api: &Api<B>) -> Result<&Provider, ApiError> {
+fn provider(api: &Api) -> Result<&Provider, ApiError> {
     let missing = || ApiError::NotFound("this server has no OpenID Connect provider".to_owned());
     api.config.provider.as_deref().ok_or_else(missing)
 }
@@ -104,8 +104,8 @@ fn header_of(text: &str) -> HeaderValue {
 }
 
 /// Checks the answer of the provider. Returns a new token for the user, and the page to open.
-async fn sign_in<B: Backend>(
-    api: &Api<B>,
+async fn sign_in(
+    api: &Api,
     provider: &Provider,
     headers: &HeaderMap,
     query: &BTreeMap<String, String>,
@@ -140,7 +140,7 @@ fn percent(text: &str) -> String {
 }
 
 /// Creates a token for a user, and waits until this server accepts it.
-async fn grant<B: Backend>(api: &Api<B>, person: Person) -> Result<String, NotSignedIn> {
+async fn grant(api: &Api, person: Person) -> Result<String, NotSignedIn> {
     let reply = api.backend.request(Request::Read(Consistency::Stale)).await;
     let Reply::View(view) = reply else {
         return Err(NotSignedIn("this server does not answer: try another one".to_owned()));
@@ -173,7 +173,7 @@ async fn grant<B: Backend>(api: &Api<B>, person: Person) -> Result<String, NotSi
 
 /// Revokes the token of a user who signs out, if they got it through the provider. A token that was
 /// created for them by name stays valid, because it may be in use elsewhere.
-pub(super) async fn end_session<B: Backend>(api: &Api<B>, token: &str) {
+pub(super) async fn end_session(api: &Api, token: &str) {
     let caller = api.config.auth.check(Some(token), Origin::default(), now(), Rank::Viewer);
     let Ok(caller) = caller else { return };
     let reply = api.backend.request(Request::Read(Consistency::Stale)).await;

@@ -6,17 +6,17 @@ use std::time::Duration as Span;
 
 use askama::Template;
 use axum::response::Response;
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::node::problems::{Problem, Voters};
+use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
 
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
 use super::history::{self, Usual};
 use super::job_problem::Trouble;
 use super::{Frame, Look, page};
-use crate::jobs::execution::{Execution, Outcome};
-use crate::node::problems::{Problem, Voters};
-use crate::node::request::{Member, MemberStatus, RaftRole};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend};
+use crate::Asked;
+use crate::error::ApiError;
 
 /// Maximum number of running executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;
@@ -69,7 +69,7 @@ struct Due {
     is_paused: bool,
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let is_long = asked.params.flag("problems");
     let look = Look::with_problems(&asked, if is_long { PROBLEMS_MAX } else { PROBLEMS }).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));

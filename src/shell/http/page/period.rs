@@ -6,18 +6,18 @@ use std::sync::Arc;
 use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 
 use super::formatting::{Moment, Pager, Run, address, counted, link};
 use super::local_time::{HOUR, Zone};
 use super::{Frame, Look, aside, history, page, scheduled};
-use crate::id::JobName;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::jobs::late_times::Span;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend};
-use crate::state::State;
-use crate::time::Wall;
+use crate::Asked;
+use crate::error::ApiError;
 
 /// Number of rows of each list on a page.
 const ROWS: usize = 100;
@@ -77,8 +77,8 @@ impl Due {
 }
 
 /// Returns the executions of a period by their start, and how many more there are.
-async fn executions<B: Backend>(
-    asked: &Asked<B>,
+async fn executions(
+    asked: &Asked,
     state: &State,
     job: &str,
     (from, to): (Wall, Wall),
@@ -110,10 +110,7 @@ fn title(zone: Zone, from: Wall, to: Wall) -> String {
     format!("{day}, {} to {end}", start.format("%H:%M"))
 }
 
-pub(super) async fn show<B: Backend>(
-    headers: HeaderMap,
-    asked: Asked<B>,
-) -> Result<Response, ApiError> {
+pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
     let (zone, look) = (Zone::of(&headers), Look::at(&asked).await?);
     let (params, now) = (&asked.params, look.now);
     let from = params.time("from", now, zone.0)?.unwrap_or_else(|| zone.hour_of(now));

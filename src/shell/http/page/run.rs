@@ -5,16 +5,16 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::{IntoResponse, Response};
+use cronclave_core::history::query::Select;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::exit_status;
+use cronclave_core::node::request::{Consistency, Reply, Request};
 
 use super::formatting::{Duration, Moment, Run, link};
 use super::history::{self, Usual};
 use super::{Frame, Look, page};
-use crate::history::query::Select;
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::exit_status;
-use crate::node::request::{Consistency, Reply, Request};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::{Asked, Backend, mismatch};
+use crate::error::ApiError;
+use crate::{Asked, mismatch};
 
 /// Number of executions of the job that are searched for others of the same run.
 const LOOK_MAX: u64 = 1_000;
@@ -66,9 +66,9 @@ fn plain(output: &str) -> String {
     lines.map(Option::unwrap_or_default).collect::<Vec<_>>().join("\n")
 }
 
-pub(super) async fn show<B: Backend>(
+pub(super) async fn show(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job.clone()))?;
@@ -79,7 +79,7 @@ pub(super) async fn show<B: Backend>(
         None => {
             let (job, consistency) = (name.clone(), Consistency::Stale);
             let request = Request::Executions { job, select: Select::One(id), consistency };
-            let reply = asked.ask(Asked::<B>::deadline(), request).await?;
+            let reply = asked.ask(Asked::deadline(), request).await?;
             let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
             let missing = || ApiError::NoExecution { job: name.to_string(), execution };
             page.rows.first().cloned().ok_or_else(missing)?

@@ -6,11 +6,11 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use crate::dispatch::timing::Schedules;
-use crate::jobs::job::Job;
-use crate::jobs::late_times::Span;
-use crate::state::State;
-use crate::time::{TICK, Wall};
+use cronclave_core::dispatch::timing::Schedules;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::state::State;
+use cronclave_core::time::{TICK, Wall};
 
 /// Number of different schedules that are counted exactly. Of the others, a sample of at most
 /// the same size is counted.

@@ -3,19 +3,19 @@
 
 use askama::Template;
 use axum::response::Response;
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::jobs::view::MisfireView;
+use cronclave_net::url::escape;
+use cronclave_notify::CHANNELS;
 
 use super::formatting::{Moment, now};
 use super::frame::Paused;
 use super::{Frame, Look, page};
-use crate::jobs::access::Rank;
-use crate::jobs::view::MisfireView;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::notifications::NotifyView;
-use crate::shell::http::rules::days;
-use crate::shell::http::tokens::{TokenView, admins, lets_admins_in};
-use crate::shell::http::{Asked, Backend};
-use crate::shell::notify::CHANNELS;
-use crate::shell::url::escape;
+use crate::Asked;
+use crate::error::ApiError;
+use crate::notifications::NotifyView;
+use crate::rules::days;
+use crate::tokens::{TokenView, admins, lets_admins_in};
 
 /// Maximum number of pauses that are listed.
 const PAUSES_MAX: usize = 100;
@@ -95,7 +95,7 @@ fn role(name: &str, text: String, is_own: bool) -> Role {
     Role { name: name.to_owned(), path: escape(name), text, is_own }
 }
 
-pub(super) async fn show<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let misfire = MisfireView::from(state.misfire());

@@ -9,19 +9,19 @@ use askama::Template;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use chrono::{Days, NaiveDate};
+use cronclave_core::dispatch::timing::Schedules;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::state::State;
+use cronclave_core::time::{TICK, Wall};
 
 use super::formatting::{Pager, link};
 use super::load::Load;
 use super::local_time::{self, HOUR, Zone};
 use super::{Frame, Look, history, page, scheduled};
-use crate::dispatch::timing::Schedules;
-use crate::jobs::execution::Execution;
-use crate::jobs::job::Job;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::job_list::mentions;
-use crate::shell::http::{Asked, Backend};
-use crate::state::State;
-use crate::time::{TICK, Wall};
+use crate::Asked;
+use crate::error::ApiError;
+use crate::job_list::mentions;
 
 /// Number of lanes on a page.
 const LANES: usize = 60;
@@ -119,10 +119,7 @@ fn paths(slots: &[&'static str]) -> BTreeMap<&'static str, String> {
     paths.into_iter().map(|(outcome, (path, _))| (outcome, path)).collect()
 }
 
-pub(super) async fn show<B: Backend>(
-    headers: HeaderMap,
-    asked: Asked<B>,
-) -> Result<Response, ApiError> {
+pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
     let (zone, day) = (Zone::of(&headers), local_time::day(&asked.params)?);
     let look = Look::at(&asked).await?;
     let (state, now) = (&look.view.state, look.now);

@@ -6,19 +6,19 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_common::job_definition::yaml;
+use cronclave_core::history::audit_entry::Act;
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_net::url::escape;
 use similar::{ChangeTag, TextDiff};
 
 use super::formatting::{Moment, link};
 use super::{Frame, Look, page};
-use crate::history::audit_entry::Act;
-use crate::jobs::access::Rank;
-use crate::jobs::job::JobSpec;
-use crate::shell::http::audit::written;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::job_in_path::named;
-use crate::shell::http::{Asked, Backend};
-use crate::shell::job_definition::yaml;
-use crate::shell::url::escape;
+use crate::Asked;
+use crate::audit::written;
+use crate::error::ApiError;
+use crate::job_in_path::named;
 
 /// Number of entries on a page.
 const DEEDS: u64 = 100;
@@ -64,9 +64,9 @@ fn lines(before: Option<&JobSpec>, after: Option<&JobSpec>) -> Vec<Line> {
     diff.iter_all_changes().map(line).collect()
 }
 
-pub(super) async fn show<B: Backend>(
+pub(super) async fn show(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked<B>,
+    asked: Asked,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let look = Look::at(&asked).await?;
@@ -119,7 +119,7 @@ struct Done {
     note: String,
 }
 
-pub(super) async fn audit<B: Backend>(asked: Asked<B>) -> Result<Response, ApiError> {
+pub(super) async fn audit(asked: Asked) -> Result<Response, ApiError> {
     if asked.caller.role.rank < Rank::Admin || asked.caller.role.is_narrow() {
         return Err(ApiError::Forbidden(
             "the audit log requires the role admin for all jobs".to_owned(),

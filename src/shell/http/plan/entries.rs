@@ -1,4 +1,4 @@
-//! Converts the entries of a [file](crate::shell::cluster_file) to jobs and settings, with the
+//! Converts the entries of a [file](cronclave_common::cluster_file) to jobs and settings, with the
 //! checks of the calls that save them one by one, and back.
 
 use std::collections::BTreeMap;
@@ -6,29 +6,29 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use chrono_tz::Tz;
+use cronclave_common::cluster_file::{
+    CalendarEntry, HIDDEN, LimitEntry, NotificationEntry, PauseEntry, RoleEntry,
+};
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::secret_refs;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::definitions::{Definition, Item, Kind, PauseOptions};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
+use cronclave_core::jobs::options::MANAGER_LEN_MAX;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::jobs::valid;
+use cronclave_core::jobs::view::MisfireView;
+use cronclave_core::schedule::{format_go_duration, parse_zone};
+use cronclave_core::state::State;
+use cronclave_core::values;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::executors::plugins::Plugins;
-use crate::executors::secret_refs;
-use crate::id::JobName;
-use crate::jobs::definitions::{Definition, Item, Kind, PauseOptions};
-use crate::jobs::job::JobSpec;
-use crate::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
-use crate::jobs::options::MANAGER_LEN_MAX;
-use crate::jobs::pause_scope::Scope;
-use crate::jobs::valid;
-use crate::jobs::view::MisfireView;
-use crate::schedule::{format_go_duration, parse_zone};
-use crate::shell::cluster_file::{
-    CalendarEntry, HIDDEN, LimitEntry, NotificationEntry, PauseEntry, RoleEntry,
-};
-use crate::shell::http::audit::written;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::query::invalid;
-use crate::shell::http::{job_warnings, notifications, rules, tokens};
-use crate::state::State;
-use crate::values;
+use crate::audit::written;
+use crate::error::ApiError;
+use crate::query::invalid;
+use crate::{job_warnings, notifications, rules, tokens};
 
 /// The settings of notification channels that give access to them.
 const CREDENTIALS: [&str; 3] = ["url", "key", "headers"];

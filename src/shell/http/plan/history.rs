@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono_tz::Tz;
+use cronclave_core::codec::encode;
+use cronclave_core::history::audit_entry::{Act, Deed};
+use cronclave_core::history::store::{DEEDS_LEN_MAX, DEEDS_MAX, DEEDS_PAGE_MAX};
+use cronclave_core::id::{ExecutionId, LogIndex};
+use cronclave_core::jobs::definitions::{Item, Key};
+use cronclave_core::schedule::parse_zone;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+use cronclave_core::values;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::entries::wrong;
 use super::permissions::reads;
-use crate::codec::encode;
-use crate::history::audit_entry::{Act, Deed};
-use crate::history::store::{DEEDS_LEN_MAX, DEEDS_MAX, DEEDS_PAGE_MAX};
-use crate::id::{ExecutionId, LogIndex};
-use crate::jobs::definitions::{Item, Key};
-use crate::schedule::parse_zone;
-use crate::shell::http::error::ApiError;
-use crate::shell::http::query::invalid;
-use crate::shell::http::{Asked, Backend};
-use crate::state::State;
-use crate::time::Wall;
-use crate::values;
+use crate::Asked;
+use crate::error::ApiError;
+use crate::query::invalid;
 
 /// The changes to undo.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -49,11 +49,7 @@ pub(super) struct Past {
 
 impl Past {
     /// Reads the audit log backwards from `state`.
-    pub(super) async fn read<B: Backend>(
-        asked: &Asked<B>,
-        state: &State,
-        undo: &Undo,
-    ) -> Result<Self, ApiError> {
+    pub(super) async fn read(asked: &Asked, state: &State, undo: &Undo) -> Result<Self, ApiError> {
         let (mut past, mut change) = (Self::default(), None);
         match undo {
             Undo::At(text) => past.at = Some(time(text, asked.begun, state)?),

@@ -1,10 +1,10 @@
 //! The roles that may read and change each kind of job or setting: the same as in its own calls.
 
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::definitions::{Definition, Edit, Item, Kind};
-use crate::jobs::job::JobSpec;
-use crate::jobs::pause_scope::Scope;
-use crate::state::State;
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::definitions::{Definition, Edit, Item, Kind};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::State;
 
 /// Returns whether a role may read settings of this kind.
 pub(super) fn reads_kind(role: &Role, kind: Kind) -> bool {

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chrono_tz::Tz;
+use cronclave_common::wording::counted;
+use cronclave_core::dispatch::plan::collisions::{Cause, Collision};
+use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::dispatch::plan::runs::JobRuns;
+use cronclave_core::dispatch::timing::zone_of;
+use cronclave_core::history::audit_entry::Deed;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::definitions::{Edit, Key};
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::schedule::{format_go_duration, parse_zone};
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::entries::entry;
-use crate::dispatch::plan::collisions::{Cause, Collision};
-use crate::dispatch::plan::edits::Plan;
-use crate::dispatch::plan::runs::JobRuns;
-use crate::dispatch::timing::zone_of;
-use crate::history::audit_entry::Deed;
-use crate::id::JobName;
-use crate::jobs::definitions::{Edit, Key};
-use crate::jobs::job::Concurrency;
-use crate::schedule::{format_go_duration, parse_zone};
-use crate::shell::wording::counted;
-use crate::state::State;
-use crate::time::Wall;
 
 /// Maximum number of jobs whose runs are listed, and of collisions.
 const LISTED_MAX: usize = 1_000;
@@ -31,7 +31,7 @@ const FIRST_MAX: usize = 10;
 /// What a change does.
 #[derive(Default, JsonSchema, Serialize)]
 #[schemars(rename = "Plan")]
-pub(in crate::shell::http) struct Report {
+pub(crate) struct Report {
     /// The plan in one line.
     pub(super) summary: String,
     /// Identifies the changes, for the field `expect` of an apply.

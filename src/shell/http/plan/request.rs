@@ -3,6 +3,19 @@
 use std::collections::BTreeMap;
 
 use chrono_tz::Tz;
+use cronclave_common::cluster_file::{ClusterFile, SecretEntry, entry_name};
+use cronclave_core::codec::encode;
+use cronclave_core::dispatch::leader::fits;
+use cronclave_core::dispatch::plan::edits::{Plan, searches_jobs};
+use cronclave_core::dispatch::plan::owners::Owner;
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::secret_refs;
+use cronclave_core::id::{JobName, NodeName};
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::definitions::{Definition, Item, Key, Kind};
+use cronclave_core::schedule::parse_zone;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -11,22 +24,9 @@ use super::entries::{Reader, checked_owner, deletion, typed, wrong};
 use super::history::{Past, Undo};
 use super::permissions::{reads, reads_kind, refusal};
 use super::report::{ChangeView, Remark, Report, describe};
-use crate::codec::encode;
-use crate::dispatch::leader::fits;
-use crate::dispatch::plan::edits::{Plan, searches_jobs};
-use crate::dispatch::plan::owners::Owner;
-use crate::executors::plugins::Plugins;
-use crate::executors::secret_refs;
-use crate::id::{JobName, NodeName};
-use crate::jobs::access::{Rank, Role};
-use crate::jobs::definitions::{Definition, Item, Key, Kind};
-use crate::schedule::parse_zone;
-use crate::shell::cluster_file::{ClusterFile, SecretEntry, entry_name};
-use crate::shell::http::error::ApiError;
-use crate::shell::http::jobs::never_due;
-use crate::shell::http::query::invalid;
-use crate::state::State;
-use crate::time::Wall;
+use crate::error::ApiError;
+use crate::jobs::never_due;
+use crate::query::invalid;
 
 /// Maximum number of calendars and pauses of labels in one request. Each takes a search through all
 /// jobs.
@@ -38,7 +38,7 @@ const REMARKS_MAX: usize = 10_000;
 /// Jobs and settings to save or delete.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "keys such as jobs and calendars")]
-pub(in crate::shell::http) struct PlanBody {
+pub(crate) struct PlanBody {
     #[serde(flatten)]
     file: ClusterFile,
     /// The names to delete, under keys such as `jobs`. A pause is named `cluster`, `job NAME` or

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
+use cronclave_common::http_auth::HttpAuth;
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::state::level::Level;
+
 use super::*;
-use crate::jobs::access::Rank;
-use crate::shell::http_auth::HttpAuth;
-use crate::state::level::Level;
 
 /// A server that requires tokens, with one token of each role. The role `web` is an editor of some
 /// jobs only.
@@ -82,7 +83,7 @@ impl Guarded {
 async fn each_role_may_do_what_the_manual_says_and_nothing_more() {
     let server = Guarded::start().await;
     let mut table = String::from("| call | role |\n|---|---|\n");
-    for call in calls::all::<Fake>() {
+    for call in calls::all() {
         let path = call.path.replace("{execution}", "1-0").replace("{job}", "nobody");
         let path = path.replace(['{', '}'], "");
         let needs = call.needs;
@@ -106,7 +107,7 @@ async fn each_role_may_do_what_the_manual_says_and_nothing_more() {
         let who = needs.map_or("anybody", Rank::as_str);
         writeln!(table, "| `{} {}` | {who} |", call.method, call.path).unwrap();
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/security.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/security.md");
     let manual = std::fs::read_to_string(path).unwrap();
     if std::env::var_os("CRONCLAVE_WRITE_DOCS").is_some() {
         let (before, rest) = manual.split_once("| call | role |\n").unwrap();

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use cronclave_core::id::ClusterId;
+use cronclave_core::jobs::access::AccessChange;
+use cronclave_core::state::level::Level;
+use cronclave_net::trust::Vault;
+
 use super::*;
-use crate::id::ClusterId;
-use crate::jobs::access::AccessChange;
-use crate::shell::trust::Vault;
-use crate::state::level::Level;
 
 impl Bench {
     /// Raises the cluster's feature level, so that it counts the ended executions of each day.

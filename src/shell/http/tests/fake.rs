@@ -1,8 +1,9 @@
 //! The test node's replies: it applies writes at once.
 
+use cronclave_core::dispatch::plan::edits::with_timings;
+use cronclave_core::history::audit_entry::Author;
+
 use super::*;
-use crate::dispatch::plan::edits::with_timings;
-use crate::history::audit_entry::Author;
 
 impl FakeNode {
     pub(super) fn new() -> Self {

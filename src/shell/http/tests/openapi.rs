@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cronclave_core::jobs::json::FIELDS;
+
 use super::*;
-use crate::jobs::json::FIELDS;
 
 #[tokio::test]
 async fn each_call_is_described_with_what_it_takes_and_gives() {

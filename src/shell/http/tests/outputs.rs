@@ -1,7 +1,8 @@
 //! Tests of reading outputs, from stored executions and from nodes.
 
+use cronclave_core::dispatch::output::{Answer as Output, Part, Stage};
+
 use super::*;
-use crate::dispatch::output::{Answer as Output, Part, Stage};
 
 fn part(from: u64, bytes: &'static [u8], written: u64) -> Output {
     Output::Part(Part { from, bytes: Bytes::from_static(bytes), written, stage: Stage::Open })

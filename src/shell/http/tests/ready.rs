@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cronclave_core::state::level::Level;
+
 use super::*;
-use crate::state::level::Level;
 
 #[tokio::test]
 async fn without_a_leader_the_process_lives_and_is_not_ready() {
@@ -84,7 +85,7 @@ async fn the_manual_has_every_metric_and_no_other() {
         let (name, kind) = line.strip_prefix("# TYPE ")?.split_once(' ')?;
         Some(if kind == "counter" { format!("{name}_total") } else { name.to_owned() })
     });
-    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operating.md");
+    let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/operating.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let rows = manual
         .lines()

@@ -1,7 +1,8 @@
 //! Tests of the calls for rules of jobs and of the cluster.
 
+use cronclave_core::node::io::Event;
+
 use super::*;
-use crate::node::io::Event;
 
 impl Bench {
     async fn delete(&self, path: &str) -> Answer {

@@ -1,8 +1,9 @@
 //! Tests of the calls for secrets.
 
+use cronclave_core::state::level::Level;
+use cronclave_net::trust::Vault;
+
 use super::*;
-use crate::shell::trust::Vault;
-use crate::state::level::Level;
 
 #[tokio::test]
 async fn a_secret_is_kept_sealed_and_never_shown() {

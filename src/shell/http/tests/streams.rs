@@ -1,8 +1,9 @@
 //! Tests of long-running calls: when they end, and that they leave connections for other calls.
 
+use cronclave_common::process_limits::connections_max;
+
 use super::access::Guarded;
 use super::*;
-use crate::shell::process_limits::connections_max;
 
 /// Time limit for the end of an answer after its caller has lost access.
 const SOON: Duration = Duration::from_secs(1);
@@ -105,7 +106,7 @@ async fn whoever_waits_for_a_run_is_told_nothing_of_it_without_a_token() {
 
 #[tokio::test]
 async fn streams_leave_connections_for_all_other_calls() {
-    crate::shell::process_limits::raise();
+    cronclave_common::process_limits::raise();
     let bench = Bench::start().await;
     let max = connections_max() / OPEN_PART;
     let mut streams = Vec::new();

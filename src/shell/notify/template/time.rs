@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use chrono::{DateTime, Datelike, FixedOffset, Local, Months, TimeDelta, Timelike};
+use cronclave_core::schedule::format_go_duration;
+use cronclave_core::time::Wall;
 use gotmpl::Value;
 
 use super::layout::format;
-use crate::schedule::format_go_duration;
-use crate::time::Wall;
 
 /// Go's zero time, the beginning of the year 1.
 const ZERO: Wall = Wall::from_secs(-62_135_596_800);

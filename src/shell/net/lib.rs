@@ -1,0 +1,18 @@
+//! Connections of a Cronclave node: to other nodes, and to servers that jobs and settings name.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`peers`] | moves bytes between nodes: sessions over TCP, datagrams over UDP |
+//! | [`trust`] | keys and certificates with which nodes prove their identity, and join tokens |
+//! | [`tls`] | TLS settings and certificate files |
+//! | [`outbound`] | HTTP clients for servers that jobs and settings name |
+//! | [`backoff`] | pauses between the attempts of a call to a busy server |
+//! | [`url`] | escapes texts for URLs |
+
+pub mod backoff;
+pub mod outbound;
+pub mod peers;
+mod released;
+pub mod tls;
+pub mod trust;
+pub mod url;

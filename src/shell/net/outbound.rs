@@ -1,0 +1,133 @@
+//! HTTP clients for servers outside of the cluster, which jobs and settings name: [`Clients`].
+//!
+//! Connections are kept for a while, and shared by all requests with the same certificates.
+
+use std::error::Error;
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime};
+
+use reqwest::header::CONTENT_LENGTH;
+use reqwest::{Client, Method, RequestBuilder, Response};
+use tokio::task::spawn_blocking;
+
+use crate::tls;
+use crate::tls::ClientFiles;
+
+/// Timeout for connecting.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long an unused connection is kept.
+pub const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// Number of unused connections that are kept for one host.
+const IDLE_PER_HOST_MAX: usize = 32;
+
+/// Number of clients with different certificates or authorities that are kept.
+const CLIENTS_MAX: usize = 100;
+
+/// Size of an answer that is read into memory. Vault stores no larger entries by default.
+const BODY_LEN_MAX: usize = 2 << 20;
+
+/// User agent of all requests. Discord, GitHub and many firewalls reject requests without one.
+pub const USER_AGENT: &str = concat!("cronclave/", env!("CARGO_PKG_VERSION"));
+
+/// HTTP clients by their certificate files and the times of their last change. The one that was
+/// used last is at the end.
+#[derive(Debug, Default)]
+pub struct Clients(Mutex<Vec<(Proof, Client)>>);
+
+type Proof = (ClientFiles, Vec<Option<SystemTime>>);
+
+impl Clients {
+    /// Returns a client that uses these certificate files.
+    pub async fn get(&self, files: ClientFiles) -> Result<Client, String> {
+        let changed = |path: &PathBuf| path.metadata().and_then(|file| file.modified()).ok();
+        let changed = files.paths().map(changed).collect();
+        let proof = (files, changed);
+        let known = {
+            let mut all = self.0.lock().expect("no holder of this lock panics");
+            let known = all.iter().position(|(known, _)| *known == proof);
+            known.map(|at| {
+                let client = all.remove(at);
+                all.push(client);
+                all[all.len() - 1].1.clone()
+            })
+        };
+        if let Some(client) = known {
+            return Ok(client);
+        }
+        let files = proof.0.clone();
+        let made = spawn_blocking(move || make(&files)).await;
+        let client = made.map_err(|error| error.to_string())??;
+        let mut all = self.0.lock().expect("no holder of this lock panics");
+        if all.len() >= CLIENTS_MAX {
+            all.remove(0);
+        }
+        all.push((proof, client.clone()));
+        Ok(client)
+    }
+}
+
+fn make(files: &ClientFiles) -> Result<Client, String> {
+    let client = Client::builder()
+        .tls_backend_preconfigured(tls::client_of(files)?)
+        .user_agent(USER_AGENT)
+        // As in Dkron, no proxy is used: the job says what to connect to.
+        .no_proxy()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_idle_timeout(IDLE_MAX)
+        .pool_max_idle_per_host(IDLE_PER_HOST_MAX);
+    client.build().map_err(|error| error.to_string())
+}
+
+/// Adds a body to a request. Methods that expect one also state the length of an empty body, since
+/// some servers answer 411 without it.
+pub fn with_body(request: RequestBuilder, method: &Method, body: &str) -> RequestBuilder {
+    if !body.is_empty() {
+        request.body(body.to_owned())
+    } else if [Method::POST, Method::PUT, Method::PATCH].contains(method) {
+        // This replaces a length among the headers of the job.
+        request.headers([(CONTENT_LENGTH, 0.into())].into_iter().collect())
+    } else {
+        request
+    }
+}
+
+/// Reads the body of an answer, up to [`BODY_LEN_MAX`] bytes.
+pub async fn body(mut answer: Response) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    while let Some(chunk) = answer.chunk().await.map_err(tell)? {
+        bytes.extend_from_slice(&chunk);
+        if bytes.len() > BODY_LEN_MAX {
+            return Err(format!("the answer is larger than {} MiB", BODY_LEN_MAX >> 20));
+        }
+    }
+    Ok(bytes)
+}
+
+/// Describes why there is no answer, without the address, which may contain a secret.
+pub fn tell(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let what = if error.is_builder() {
+        "invalid request"
+    } else if error.is_connect() {
+        "cannot connect"
+    } else if error.is_redirect() {
+        "too many redirects"
+    } else {
+        "connection interrupted"
+    };
+    let mut cause: &dyn Error = &error;
+    while let Some(deeper) = cause.source() {
+        cause = deeper;
+    }
+    format!("{what}: {cause}")
+}
+
+impl ClientFiles {
+    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        let own = self.own.iter().flat_map(|(cert, key)| [cert, key]);
+        own.chain(&self.authorities)
+    }
+}

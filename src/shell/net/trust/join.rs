@@ -1,0 +1,369 @@
+//! Admits new nodes with join tokens: [`JoinToken`].
+//!
+//! A token contains the address of a server, the fingerprint of the cluster's CA, and the role that
+//! its holder may have, with an expiry date; the CA has signed role and date. So any server can
+//! check a token, and none has to store it. The new node connects to that server over TLS, and
+//! trusts it only if its certificate comes from that CA. An agent receives its own certificate, and
+//! a server the secret of the cluster.
+
+pub(super) mod fuzzing;
+
+use std::fmt;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::Write as _;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use chrono::Utc;
+use cronclave_core::codec;
+use cronclave_core::id::NodeName;
+use cronclave_core::node::io::Identity;
+use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SubjectPublicKeyInfo};
+use ring::digest::{SHA256, digest};
+use rustls::pki_types::CertificateDer;
+use rustls::{Error, RootCertStore};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::authority::{Authority, Role, VALID_FOR};
+use super::peer_tls::{JOIN, check_issuer, client, connect};
+use super::{
+    CA_FILE, CERT_FILE, GOSSIP_FILE, KEY_FILE, SECRET_FILE, TRUST_DIR, TrustError, TrustFiles, at,
+    of_files, unusable,
+};
+
+/// Prefix of every token.
+const PREFIX: &str = "cronclave_join_";
+
+/// File with the address of the server that has admitted the node.
+const SERVER_FILE: &str = "server";
+
+/// File with the gossip address of that server.
+const JOIN_FILE: &str = "join";
+
+/// Timeout for admitting a node, on both sides.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Largest message of either side, in bytes.
+const LEN_MAX: usize = 16 << 10;
+
+/// Role that the holder of a token may have, and its expiry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Grant {
+    role: Role,
+    /// Seconds since 1970.
+    expires: i64,
+    /// Random number that makes each token unique.
+    number: u64,
+}
+
+/// Token with which a new node is admitted.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinToken {
+    /// Address where the server accepts peers, `host:port`.
+    pub server: String,
+    /// Address of its gossip, `host:port`.
+    pub gossip: String,
+    fingerprint: [u8; 32],
+    grant: Grant,
+    tag: [u8; 32],
+}
+
+/// Addresses of a server for new nodes, `host:port` each.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ServerAddrs {
+    /// Where it accepts peers.
+    pub peers: String,
+    /// Where it receives gossip.
+    pub gossip: String,
+}
+
+/// Error for a text that is not a join token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the text that cronclave init has printed, which begins with {PREFIX}")]
+pub struct TokenError;
+
+impl JoinToken {
+    /// Creates a token for nodes with this role, valid for this time.
+    pub fn issue(
+        authority: &Authority,
+        addrs: ServerAddrs,
+        role: Role,
+        valid_for: Duration,
+    ) -> Self {
+        let secs = i64::try_from(valid_for.as_secs()).unwrap_or(i64::MAX);
+        let expires = Utc::now().timestamp().saturating_add(secs);
+        let grant = Grant { role, expires, number: rand::random() };
+        let tag = authority.sign(&codec::encode(&grant));
+        let ServerAddrs { peers: server, gossip } = addrs;
+        Self { server, gossip, fingerprint: authority.fingerprint(), grant, tag }
+    }
+
+    /// Returns the role that its holder may have.
+    pub fn role(&self) -> Role {
+        self.grant.role
+    }
+}
+
+impl fmt::Debug for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown = f.debug_struct("JoinToken");
+        shown.field("server", &self.server).field("role", &self.role()).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for JoinToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{PREFIX}{}", URL_SAFE_NO_PAD.encode(codec::encode(self)))
+    }
+}
+
+impl FromStr for JoinToken {
+    type Err = TokenError;
+
+    fn from_str(text: &str) -> Result<Self, TokenError> {
+        let text = text.trim().strip_prefix(PREFIX).ok_or(TokenError)?;
+        let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| TokenError)?;
+        codec::decode("join token", &bytes).map_err(|_| TokenError)
+    }
+}
+
+/// Request of a node for a certificate.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Ask {
+    /// Content of a join token and its signature. Without them, the node has shown its old
+    /// certificate.
+    grant: Option<(Grant, [u8; 32])>,
+    name: String,
+    /// Its public key in the format of certificates (`SubjectPublicKeyInfo`).
+    key: Vec<u8>,
+}
+
+#[cfg(test)]
+impl Ask {
+    /// Returns the request of a node with this token and name.
+    pub(super) fn of(token: &JoinToken, name: &str) -> Self {
+        let key = KeyPair::generate_for(&PKCS_ED25519).expect("new key");
+        let grant = Some((token.grant, token.tag));
+        Self { grant, name: name.to_owned(), key: key.subject_public_key_info() }
+    }
+}
+
+/// Answer to an admitted node.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Given {
+    cert: Vec<u8>,
+    authority: Vec<u8>,
+    gossip: [u8; 32],
+    /// Secret of the cluster, for servers only.
+    secret: Option<[u8; 32]>,
+}
+
+/// Answers a node that asks for a certificate. `identity` comes from the certificate that it has
+/// shown.
+pub(super) async fn serve(
+    authority: &Authority,
+    identity: Option<Identity>,
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+) -> Result<(), String> {
+    let talk = async {
+        let ask: Ask = hear(&mut stream).await?;
+        let name = ask.name.clone();
+        let given = give(authority, identity, ask);
+        match &given {
+            Ok(_) => tracing::info!(name, "issued a certificate to a node"),
+            Err(reason) => tracing::warn!(name, reason, "a node was not allowed to join"),
+        }
+        say(&mut stream, &given).await?;
+        stream.shutdown().await.map_err(|error| error.to_string())
+    };
+    timeout(PATIENCE, talk).await.unwrap_or_else(|_| Err("the request took too long".to_owned()))
+}
+
+pub(super) fn give(
+    authority: &Authority,
+    identity: Option<Identity>,
+    ask: Ask,
+) -> Result<Given, String> {
+    let name = NodeName::new(&ask.name).map_err(|error| error.to_string())?;
+    let role = match (ask.grant, identity) {
+        (Some((grant, tag)), _) => {
+            if !authority.has_signed(&codec::encode(&grant), &tag) {
+                return Err("the join token belongs to another cluster".to_owned());
+            }
+            if grant.expires <= Utc::now().timestamp() {
+                return Err(
+                    "the join token has expired: run cronclave init for a new one".to_owned()
+                );
+            }
+            grant.role
+        }
+        (None, Some(known)) if known.name == name && !known.is_server => Role::Agent,
+        (None, _) => {
+            return Err("the node has neither a join token nor an old certificate".to_owned());
+        }
+    };
+    let key = SubjectPublicKeyInfo::from_der(&ask.key).map_err(|error| error.to_string())?;
+    let cert = authority.issue(&key, &name, role, Some(VALID_FOR));
+    Ok(Given {
+        cert: cert.map_err(|error| error.to_string())?.to_vec(),
+        authority: authority.certificate().to_vec(),
+        gossip: authority.gossip_key(),
+        secret: (role == Role::Server).then(|| authority.secret()),
+    })
+}
+
+/// Asks a server to admit this node, and stores the answer in `dir`.
+pub(super) async fn let_in(
+    token: &JoinToken,
+    dir: &Path,
+    name: &NodeName,
+    role: Role,
+) -> Result<(), TrustError> {
+    if role == Role::Server && token.role() == Role::Agent {
+        let text = "the join token is for an agent, but this node is a server: use cronclave init \
+                    --for server";
+        return Err(TrustError::Refused(text.to_owned()));
+    }
+    if role == Role::Agent && token.role() == Role::Server {
+        let text = "the join token is for a server, but --server is missing: add it, or use a \
+                    token from cronclave init --for agent";
+        return Err(TrustError::Refused(text.to_owned()));
+    }
+    let fingerprint = token.fingerprint;
+    let client = client(move |cert, between, now| {
+        let text = "the server belongs to another cluster than the join token";
+        let authority = pinned(fingerprint, between);
+        let authority = authority.ok_or_else(|| Error::General(text.to_owned()))?;
+        check_issuer(&authority, cert, between, now)
+    });
+    let mut config = client.with_no_client_auth();
+    config.alpn_protocols = vec![JOIN.to_vec()];
+    let grant = Some((token.grant, token.tag));
+    let (given, key) = ask(&token.server, Arc::new(config), grant, name).await?;
+    keep(dir, &[(JOIN_FILE, token.gossip.as_bytes())])?;
+    let secret = given.secret.filter(|_| role == Role::Server);
+    if let Some(secret) = secret {
+        return keep(dir, &[(SECRET_FILE, STANDARD.encode(secret).as_bytes())]);
+    }
+    keep_given(dir, &given, &key, &token.server)
+}
+
+/// Returns the server through which a node has joined with a token for this role: its gossip
+/// address, or only its host if an older version has stored no more.
+pub fn joined_at(data_dir: &Path, role: Role) -> Option<String> {
+    let read = |name| fs::read_to_string(data_dir.join(TRUST_DIR).join(name)).ok();
+    read(if role == Role::Server { SECRET_FILE } else { CERT_FILE })?;
+    read(JOIN_FILE).or_else(|| Some(read(SERVER_FILE)?.rsplit_once(':')?.0.to_owned()))
+}
+
+/// Renews the certificate in `dir` after a third of its lifetime. Returns whether there is a new
+/// one.
+pub(super) async fn renew(dir: &Path, name: &NodeName) -> Result<bool, TrustError> {
+    let files = TrustFiles::given(dir);
+    let made = fs::metadata(&files.cert).and_then(|file| file.modified()).map_err(at(dir))?;
+    if made.elapsed().unwrap_or_default() < VALID_FOR / 3 {
+        return Ok(false);
+    }
+    let server = fs::read_to_string(dir.join(SERVER_FILE)).map_err(at(dir))?;
+    let config = of_files(&files)?.joining();
+    let (given, key) = ask(server.trim(), config, None, name).await?;
+    keep_given(dir, &given, &key, server.trim())?;
+    Ok(true)
+}
+
+fn keep_given(dir: &Path, given: &Given, key: &KeyPair, server: &str) -> Result<(), TrustError> {
+    let pem = |der: &[u8]| {
+        let lines = STANDARD.encode(der);
+        let lines = lines.as_bytes().chunks(64).map(String::from_utf8_lossy).collect::<Vec<_>>();
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    };
+    // The certificate is written last: if it is there, the node has been admitted.
+    keep(
+        dir,
+        &[
+            (SERVER_FILE, server.as_bytes()),
+            (GOSSIP_FILE, STANDARD.encode(given.gossip).as_bytes()),
+            (CA_FILE, pem(&given.authority).as_bytes()),
+            (KEY_FILE, key.serialize_pem().as_bytes()),
+            (CERT_FILE, pem(&given.cert).as_bytes()),
+        ],
+    )
+}
+
+async fn ask(
+    server: &str,
+    config: Arc<rustls::ClientConfig>,
+    grant: Option<(Grant, [u8; 32])>,
+    name: &NodeName,
+) -> Result<(Given, KeyPair), TrustError> {
+    let key = KeyPair::generate_for(&PKCS_ED25519);
+    let key = key.map_err(|error| unusable("new key")(&error))?;
+    let ask = Ask { grant, name: name.to_string(), key: key.subject_public_key_info() };
+    let talk = async {
+        let stream = TcpStream::connect(server).await.map_err(|error| error.to_string())?;
+        let mut stream = connect(config, stream).await.map_err(|error| error.to_string())?;
+        say(&mut stream, &ask).await?;
+        hear::<Result<Given, String>>(&mut stream).await?
+    };
+    let given = timeout(PATIENCE, talk).await;
+    let given = given.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")));
+    Ok((given.map_err(|reason| TrustError::Refused(format!("{server}: {reason}")))?, key))
+}
+
+async fn say(stream: &mut (impl AsyncWrite + Unpin), value: &impl Serialize) -> Result<(), String> {
+    let bytes = codec::encode(value);
+    let len = u32::try_from(bytes.len()).map_err(|error| error.to_string())?;
+    let all = [&len.to_le_bytes()[..], &bytes].concat();
+    stream.write_all(&all).await.map_err(|error| error.to_string())?;
+    stream.flush().await.map_err(|error| error.to_string())
+}
+
+async fn hear<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> Result<T, String> {
+    let len = stream.read_u32_le().await.map_err(|error| error.to_string())?;
+    let len = usize::try_from(len).unwrap_or(usize::MAX);
+    if len > LEN_MAX {
+        return Err(format!(
+            "the other node announces {len} bytes, but at most {LEN_MAX} are allowed"
+        ));
+    }
+    let mut bytes = vec![0; len];
+    stream.read_exact(&mut bytes).await.map_err(|error| error.to_string())?;
+    codec::decode("answer of the other node", &bytes).map_err(|error| error.to_string())
+}
+
+/// Writes files that only their owner may read, one after the other, and syncs them.
+pub(super) fn keep(dir: &Path, files: &[(&str, &[u8])]) -> Result<(), TrustError> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at(dir))?;
+    for (name, bytes) in files {
+        let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
+        let mut options = OpenOptions::new();
+        let file = options.write(true).create(true).truncate(true).mode(0o600).open(&new);
+        let mut file = file.map_err(at(&new))?;
+        file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&new))?;
+        fs::rename(&new, &path).map_err(at(&path))?;
+    }
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(at(dir))
+}
+
+/// Returns the CA certificate with this fingerprint, if a server has sent it.
+fn pinned(fingerprint: [u8; 32], between: &[CertificateDer<'_>]) -> Option<RootCertStore> {
+    let is_it = |cert: &&CertificateDer<'_>| {
+        let parsed = x509_parser::parse_x509_certificate(cert).ok();
+        parsed.is_some_and(|(_, cert)| {
+            let key = &cert.public_key().subject_public_key.data;
+            digest(&SHA256, key).as_ref() == fingerprint
+        })
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add(between.iter().find(is_it)?.clone().into_owned()).ok()?;
+    Some(roots)
+}

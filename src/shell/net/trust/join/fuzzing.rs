@@ -1,0 +1,62 @@
+//! The exchange with a node that joins, for the fuzz target `join`.
+
+use std::sync::LazyLock;
+
+use cronclave_core::codec;
+use cronclave_core::id::NodeName;
+use cronclave_core::node::io::Identity;
+use futures_util::FutureExt;
+use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData};
+use tokio::runtime::{Builder, Runtime};
+
+use super::{Ask, Given, Grant, hear, say, serve};
+use crate::trust::authority::{Authority, Role};
+
+static AUTHORITY: LazyLock<Authority> =
+    LazyLock::new(|| Authority::of_key(b"the key of this cluster").expect("a key is fine"));
+
+static KEY: LazyLock<KeyPair> =
+    LazyLock::new(|| KeyPair::generate_for(&PKCS_ED25519).expect("a key can be created"));
+
+static RUNTIME: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_current_thread().enable_time().build().expect("it needs no I/O"));
+
+/// Sends a request to a server, in memory. The first byte chooses the token and the certificate of
+/// the node, and each further pair of bytes changes one byte of the request. The node must never
+/// get more than these allow, and has to get that much if the request is unchanged.
+pub fn fuzz_join(bytes: &[u8]) {
+    let Some((choice, changes)) = bytes.split_first() else { return };
+    let [has_token, is_server, is_expired, has_certificate] =
+        [1, 2, 4, 8].map(|bit| choice & bit != 0);
+    let role = if is_server { Role::Server } else { Role::Agent };
+    let grant = Grant { role, expires: if is_expired { 1 } else { i64::MAX }, number: 7 };
+    let grant = has_token.then(|| (grant, AUTHORITY.sign(&codec::encode(&grant))));
+    let name = NodeName::new("n2").expect("n2 is a valid name");
+    let ask = Ask { grant, name: name.to_string(), key: KEY.subject_public_key_info() };
+    let mut request = Vec::new();
+    assert_eq!(say(&mut request, &ask).now_or_never(), Some(Ok(())));
+    for [at, bits] in changes.as_chunks::<2>().0 {
+        let at = usize::from(*at) % request.len();
+        request[at] ^= bits;
+    }
+
+    let identity = has_certificate.then_some(Identity { name, is_server, issued: None });
+    let mut answer = Vec::new();
+    let stream = tokio::io::join(&request[..], &mut answer);
+    let served = RUNTIME.block_on(serve(&AUTHORITY, identity, stream));
+    let read = |mut bytes: &[u8]| RUNTIME.block_on(hear::<Result<Given, String>>(&mut bytes));
+    let given = served.and_then(|()| read(&answer).expect("the node can read the answer"));
+    let (is_invited, may_renew) = (has_token && !is_expired, has_certificate && !is_server);
+    match given {
+        Ok(given) => {
+            assert!(is_invited || may_renew, "a node without a valid token was admitted");
+            assert_eq!(given.secret.is_some(), is_invited && is_server, "the cluster's secret");
+        }
+        Err(reason) => {
+            let is_valid = changes.len() < 2 && (is_invited || (may_renew && !has_token));
+            assert!(!is_valid, "a valid request was rejected: {reason}");
+        }
+    }
+    // No answer of a server may make the node panic either.
+    drop(read(changes));
+}

@@ -1,0 +1,437 @@
+//! Sign-in by OpenID Connect: [`Provider`].
+//!
+//! The page sends a browser to the provider, and the provider sends it back with a code. This
+//! server exchanges the code for an ID token, which contains the user's identity and groups. It
+//! gets the token directly from the provider over TLS, so it need not check the token's signature
+//! (OpenID Connect Core 1.0, section 3.1.3.7).
+
+use std::fmt;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cronclave_net::outbound::USER_AGENT;
+use cronclave_net::tls;
+use reqwest::{Client, Url};
+use ring::digest::{SHA256, digest};
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Timeout for an answer of the provider.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the provider's endpoints are cached.
+const KNOWN_FOR: Duration = Duration::from_secs(3_600);
+
+/// Settings of the OpenID Connect provider.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ProviderConfig {
+    /// Issuer: the provider's address, which is also its name in tokens.
+    pub issuer: String,
+    /// Client ID of this cluster.
+    pub client_id: String,
+    /// Client secret of this cluster.
+    pub client_secret: String,
+    /// Address where browsers reach the web page, ending in `/`.
+    pub page: String,
+    /// The claim that contains the groups of a user.
+    pub claim: String,
+    /// Group and role pairs; the first pair whose group matches counts. `*` matches everybody.
+    pub roles: Vec<(String, String)>,
+}
+
+impl fmt::Debug for ProviderConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown = f.debug_struct("ProviderConfig");
+        shown.field("client_id", &self.client_id).finish_non_exhaustive()
+    }
+}
+
+/// Reason why a sign-in failed. The text is shown to the user.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct NotSignedIn(pub String);
+
+fn fail(text: impl Into<String>) -> NotSignedIn {
+    NotSignedIn(text.into())
+}
+
+/// A user who has signed in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Person {
+    /// The user's mail address, or another name from the provider.
+    pub name: String,
+    /// Name of the user's role.
+    pub role: String,
+}
+
+/// Values that a browser keeps while its user signs in at the provider.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trip {
+    /// Returned by the browser.
+    pub state: String,
+    /// Returned in the ID token.
+    pub nonce: String,
+    /// Sent with the code (PKCE).
+    pub verifier: String,
+}
+
+impl Trip {
+    /// Returns new random values.
+    pub fn begin() -> Self {
+        let draw = || URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>());
+        Self { state: draw(), nonce: draw(), verifier: draw() }
+    }
+}
+
+/// Endpoints of the provider.
+#[derive(Clone, Debug, Deserialize)]
+struct Places {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    userinfo_endpoint: Option<String>,
+    scopes_supported: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct Tokens {
+    id_token: String,
+    #[serde(default)]
+    access_token: String,
+}
+
+/// An OpenID Connect provider.
+#[derive(Debug)]
+pub struct Provider {
+    config: ProviderConfig,
+    http: Client,
+    /// Scopes from the settings. Empty to choose among those that the provider offers.
+    scopes: Vec<String>,
+    places: Mutex<Option<(Instant, Places)>>,
+}
+
+impl Provider {
+    /// Returns the provider of this configuration, without a call to it.
+    ///
+    /// # Errors
+    /// If TLS cannot be set up on this machine.
+    pub fn new(config: ProviderConfig) -> Result<Self, String> {
+        let http = Client::builder().tls_backend_preconfigured(tls::client(None)?);
+        let http = http
+            .timeout(TIMEOUT)
+            .user_agent(USER_AGENT)
+            .build()
+            .map_err(|error| error.to_string())?;
+        Ok(Self { config, http, scopes: Vec::new(), places: Mutex::default() })
+    }
+
+    /// Sets the scopes that are requested in addition to `openid`.
+    pub fn with_scopes(self, scopes: Vec<String>) -> Self {
+        Self { scopes, ..self }
+    }
+
+    /// Returns the scopes of a sign-in. Many providers reject a scope that they do not know.
+    fn scope(&self, offered: Option<&[String]>) -> String {
+        let is_offered = |scope: &&str| match offered {
+            Some(offered) => offered.iter().any(|it| it == scope),
+            None => ["profile", "email"].contains(scope),
+        };
+        let useful = ["profile", "email", "groups", &self.config.claim].into_iter();
+        let useful = useful.filter(|scope| self.scopes.is_empty() && is_offered(scope));
+        let mut all = vec!["openid"];
+        for scope in useful.chain(self.scopes.iter().flat_map(|it| it.split_whitespace())) {
+            if !all.contains(&scope) {
+                all.push(scope);
+            }
+        }
+        all.join(" ")
+    }
+
+    /// Returns the name that users know: the host of the provider.
+    pub fn name(&self) -> String {
+        let url = Url::parse(&self.config.issuer).ok();
+        let host = url.and_then(|url| url.host_str().map(str::to_owned));
+        host.unwrap_or_else(|| self.config.issuer.clone())
+    }
+
+    /// Returns the names of the roles that users can get by signing in.
+    pub fn roles(&self) -> impl Iterator<Item = &str> {
+        self.config.roles.iter().map(|(_, role)| role.as_str())
+    }
+
+    /// Whether browsers reach the page over TLS.
+    pub fn is_secure(&self) -> bool {
+        self.config.page.starts_with("https:")
+    }
+
+    fn back(&self) -> String {
+        format!("{}login/back", self.config.page)
+    }
+
+    /// Returns the address where a browser has to go to sign in.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn way(&self, trip: &Trip) -> Result<String, NotSignedIn> {
+        let places = self.places().await?;
+        let mut url = Url::parse(&places.authorization_endpoint).map_err(|error| {
+            fail(format!("{} has an invalid sign-in address: {error}", self.name()))
+        })?;
+        let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, trip.verifier.as_bytes()));
+        url.query_pairs_mut().extend_pairs([
+            ("response_type", "code"),
+            ("client_id", &self.config.client_id),
+            ("redirect_uri", &self.back()),
+            ("scope", &self.scope(places.scopes_supported.as_deref())),
+            ("state", &trip.state),
+            ("nonce", &trip.nonce),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ]);
+        Ok(url.into())
+    }
+
+    /// Exchanges the code that a browser brought back, and returns its user.
+    ///
+    /// # Errors
+    /// If the provider does not confirm the sign-in, or none of the user's groups has a role.
+    pub async fn who(&self, trip: &Trip, code: &str) -> Result<Person, NotSignedIn> {
+        let places = self.places().await?;
+        let mut form = Url::parse("https://form.invalid").expect("it is an address");
+        form.query_pairs_mut().extend_pairs([
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &self.back()),
+            ("code_verifier", &trip.verifier),
+        ]);
+        let request = self
+            .http
+            .post(&places.token_endpoint)
+            .basic_auth(encoded(&self.config.client_id), Some(encoded(&self.config.client_secret)))
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(form.query().unwrap_or_default().to_owned());
+        let tokens: Tokens = self.ask(request).await?;
+        let mut claims = self.claims(&places, trip, &tokens.id_token)?;
+        if claims[&self.config.claim].is_null()
+            && let Some(place) = &places.userinfo_endpoint
+        {
+            let more: Value =
+                self.ask(self.http.get(place).bearer_auth(&tokens.access_token)).await?;
+            // Claims about another user do not count.
+            if more["sub"] == claims["sub"] {
+                for key in [&self.config.claim, "email", "preferred_username"] {
+                    if claims[key].is_null() {
+                        claims[key] = more[key].clone();
+                    }
+                }
+            }
+        }
+        self.person(&claims)
+    }
+
+    fn claims(&self, places: &Places, trip: &Trip, token: &str) -> Result<Value, NotSignedIn> {
+        let claims = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+        let claims = claims.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
+        let claims = claims.ok_or_else(|| fail(format!("{} sent no ID token", self.name())))?;
+        let id = &self.config.client_id;
+        let aud = &claims["aud"];
+        let all = aud.as_array().map_or(std::slice::from_ref(aud), Vec::as_slice);
+        let is_for_us = all.iter().any(|one| one == id.as_str());
+        let now = chrono::Utc::now().timestamp();
+        let is_good = claims["iss"] == places.issuer.as_str()
+            && is_for_us
+            && claims["exp"].as_i64().is_some_and(|end| end > now)
+            && claims["nonce"] == trip.nonce.as_str();
+        is_good.then_some(claims).ok_or_else(|| {
+            fail(format!("the ID token of {} belongs to another sign-in: try again", self.name()))
+        })
+    }
+
+    fn person(&self, claims: &Value) -> Result<Person, NotSignedIn> {
+        // Anybody can claim a mail address: `email_verified` says whether the provider has checked
+        // it.
+        let unverified = ["false", "False"].map(Value::from);
+        let is_doubted =
+            claims["email_verified"] == false || unverified.contains(&claims["email_verified"]);
+        let names = ["email", "preferred_username", "sub"].into_iter();
+        let mut names = names.filter(|key| *key != "email" || !is_doubted);
+        let name = names.find_map(|key| claims[key].as_str()).unwrap_or_default();
+        let claim = &self.config.claim;
+        let is_left_out = claims[claim].is_null() && !claims["_claim_names"][claim].is_null();
+        // Without the groups, a later `*` could give the user another role than the intended one.
+        if is_left_out && self.config.roles.first().is_some_and(|(group, _)| group != "*") {
+            let reason = format!(
+                "{} left out the {claim} of {name}, as Entra ID does above 200 groups: have it \
+                 send only the groups of this application, or use app roles with oidc-claim: roles",
+                self.name()
+            );
+            tracing::warn!(reason, "rejected a sign-in");
+            return Err(fail(reason));
+        }
+        let groups: Vec<&str> = match &claims[claim] {
+            Value::Array(groups) => groups.iter().filter_map(Value::as_str).collect(),
+            Value::String(groups) => groups.split([',', ' ']).collect(),
+            Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => Vec::new(),
+        };
+        let fits =
+            |(group, _): &&(String, String)| group == "*" || groups.contains(&group.as_str());
+        match self.config.roles.iter().find(fits) {
+            Some((_, role)) => Ok(Person { name: name.to_owned(), role: role.clone() }),
+            None => Err(fail(format!(
+                "{name} has no access: none of the groups {groups:?} is in oidc-role"
+            ))),
+        }
+    }
+
+    async fn places(&self) -> Result<Places, NotSignedIn> {
+        let known = self.places.lock().expect("no holder of this lock panics").clone();
+        if let Some((_, places)) = known.filter(|(since, _)| since.elapsed() < KNOWN_FOR) {
+            return Ok(places);
+        }
+        let issuer = self.config.issuer.trim_end_matches('/');
+        let url = format!("{issuer}/.well-known/openid-configuration");
+        let places: Places = self.ask(self.http.get(url)).await?;
+        if places.issuer.trim_end_matches('/') != issuer {
+            let (theirs, name) = (&places.issuer, self.name());
+            return Err(fail(format!("{name} has the issuer {theirs}: set oidc-issuer to it")));
+        }
+        let now = Some((Instant::now(), places.clone()));
+        *self.places.lock().expect("no holder of this lock panics") = now;
+        Ok(places)
+    }
+
+    async fn ask<T: for<'a> Deserialize<'a>>(
+        &self,
+        request: reqwest::RequestBuilder,
+    ) -> Result<T, NotSignedIn> {
+        let name = self.name();
+        let broken = |error: reqwest::Error| fail(format!("{name}: {}", error.without_url()));
+        let answer = request.header("accept", "application/json").send().await.map_err(broken)?;
+        let status = answer.status();
+        let body = answer.bytes().await.map_err(broken)?;
+        let value: Value = serde_json::from_slice(&body).unwrap_or_default();
+        if !status.is_success() {
+            let why = value["error_description"].as_str().or_else(|| value["error"].as_str());
+            return Err(fail(format!(
+                "{name} rejected the sign-in: {} ({status})",
+                why.unwrap_or("no reason given")
+            )));
+        }
+        serde_json::from_value(value)
+            .map_err(|error| fail(format!("{name} sent an invalid answer: {error}")))
+    }
+}
+
+/// Encodes a client ID or secret as RFC 6749, section 2.3.1 demands.
+fn encoded(text: &str) -> String {
+    let mut url = Url::parse("https://form.invalid").expect("it is an address");
+    url.query_pairs_mut().append_pair("", text);
+    url.query().unwrap_or_default().trim_start_matches('=').to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn provider() -> Provider {
+        let roles = [("ops", "operator"), ("admins", "admin"), ("*", "viewer")];
+        let roles = roles.map(|(group, role)| (group.to_owned(), role.to_owned())).to_vec();
+        Provider::new(ProviderConfig {
+            issuer: "https://id.example".to_owned(),
+            client_id: "cron".to_owned(),
+            claim: "groups".to_owned(),
+            roles,
+            ..ProviderConfig::default()
+        })
+        .unwrap()
+    }
+
+    #[test]
+    fn a_token_for_another_sign_in_is_refused() {
+        let (provider, trip) = (provider(), Trip::begin());
+        let places = Places {
+            issuer: "https://id.example".to_owned(),
+            authorization_endpoint: String::new(),
+            token_endpoint: String::new(),
+            userinfo_endpoint: None,
+            scopes_supported: None,
+        };
+        let good = json!({ "iss": places.issuer, "aud": ["cron"], "exp": 99_999_999_999_i64,
+                           "nonce": trip.nonce, "sub": "7" });
+        let check = |claims: &Value| {
+            let token = format!("a.{}.b", URL_SAFE_NO_PAD.encode(claims.to_string()));
+            provider.claims(&places, &trip, &token).is_ok()
+        };
+        assert!(check(&good));
+        for (key, value) in [
+            ("iss", json!("https://other.example")),
+            ("aud", json!("other")),
+            ("exp", json!(1)),
+            ("nonce", json!("old")),
+        ] {
+            let mut claims = good.clone();
+            claims[key] = value;
+            assert!(!check(&claims), "{key}");
+        }
+        assert!(provider.claims(&places, &trip, "no token").is_err());
+    }
+
+    #[test]
+    fn the_first_group_that_fits_gives_the_role() {
+        let mut provider = provider();
+        let role = |provider: &Provider, groups: Value| {
+            let claims = json!({ "sub": "7", "email": "ada@example.com", "groups": groups });
+            provider.person(&claims).map(|person| person.role)
+        };
+        assert_eq!(role(&provider, json!(["admins", "ops"])).unwrap(), "operator");
+        assert_eq!(role(&provider, json!("admins")).unwrap(), "admin");
+        assert_eq!(role(&provider, Value::Null).unwrap(), "viewer");
+        let doubted = json!({ "sub": "7", "email": "ada@example.com", "email_verified": false });
+        assert_eq!(provider.person(&doubted).unwrap().name, "7");
+        provider.config.roles.pop();
+        let refused = role(&provider, json!([])).unwrap_err().0;
+        assert!(refused.contains("ada@example.com has no access"), "{refused}");
+    }
+
+    #[tokio::test]
+    async fn only_scopes_that_the_provider_offers_are_requested() {
+        for (offered, set, right) in [
+            (json!(["openid", "email", "profile", "offline_access"]), None, "openid+profile+email"),
+            (json!(["openid", "groups", "email"]), None, "openid+email+groups"),
+            (Value::Null, None, "openid+profile+email"),
+            (json!(["openid", "email"]), Some("teams openid"), "openid+teams"),
+        ] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            let places = json!({ "issuer": url, "authorization_endpoint": url,
+                                 "token_endpoint": url, "scopes_supported": offered });
+            let answer = |headers: reqwest::header::HeaderMap| async move {
+                assert_eq!(headers["user-agent"], USER_AGENT);
+                axum::Json(places)
+            };
+            tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+            let mut provider = provider().with_scopes(set.into_iter().map(str::to_owned).collect());
+            provider.config.issuer = url;
+            let way = provider.way(&Trip::begin()).await.unwrap();
+            assert!(way.contains(&format!("&scope={right}&")), "{way}");
+        }
+    }
+
+    #[test]
+    fn a_user_with_too_many_groups_gets_the_reason_or_an_app_role() {
+        let mut provider = provider();
+        let claims = json!({ "sub": "7", "_claim_names": { "groups": "src1" }, "roles": ["ops"] });
+        assert!(provider.person(&claims).unwrap_err().0.contains("left out the groups of 7"));
+        provider.config.claim = "roles".to_owned();
+        assert_eq!(provider.person(&claims).unwrap().role, "operator");
+    }
+
+    #[test]
+    fn names_and_secrets_are_encoded() {
+        assert_eq!(encoded("a b:c/\u{e4}"), "a+b%3Ac%2F%C3%A4");
+    }
+}

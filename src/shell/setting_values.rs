@@ -1,6 +1,0 @@
-//! Texts for values of settings: the error for an unknown value, and the mask for a secret one.
-
-pub use crate::values::UnknownValue;
-
-/// Text that is shown instead of a secret.
-pub const MASK: &str = "********";
