@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 
 use axum::handler::Handler;
 use axum::http::Method;
-use axum::routing::{MethodFilter, MethodRouter, on};
+use axum::routing::{MethodFilter, MethodRouter};
 use cronclave_common::cluster_file::ClusterFile;
 use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
 use serde_json::Value;
 
 use super::openapi::{Call, Param, Shape};
+use super::routing::{Answering, on};
 use super::{
     Api, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs, metrics,
     notifications, openapi, output, plan, problems, restore, rules, runs, schedules, secrets,
@@ -22,7 +23,7 @@ use super::{
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
 where
-    H: Handler<T, Api>,
+    H: Handler<T, Api, Future = Answering>,
     T: 'static,
 {
     let filter = MethodFilter::try_from(method.clone()).expect("a method of HTTP");
@@ -30,7 +31,7 @@ where
     Call::new(method, path, route, about)
 }
 
-fn get<H: Handler<T, Api>, T: 'static>(
+fn get<H: Handler<T, Api, Future = Answering>, T: 'static>(
     path: &'static str,
     handler: H,
     about: &'static str,
@@ -38,7 +39,7 @@ fn get<H: Handler<T, Api>, T: 'static>(
     call(Method::GET, path, handler, about)
 }
 
-fn post<H: Handler<T, Api>, T: 'static>(
+fn post<H: Handler<T, Api, Future = Answering>, T: 'static>(
     path: &'static str,
     handler: H,
     about: &'static str,
@@ -46,7 +47,7 @@ fn post<H: Handler<T, Api>, T: 'static>(
     call(Method::POST, path, handler, about)
 }
 
-fn put<H: Handler<T, Api>, T: 'static>(
+fn put<H: Handler<T, Api, Future = Answering>, T: 'static>(
     path: &'static str,
     handler: H,
     about: &'static str,
@@ -54,7 +55,7 @@ fn put<H: Handler<T, Api>, T: 'static>(
     call(Method::PUT, path, handler, about)
 }
 
-fn patch<H: Handler<T, Api>, T: 'static>(
+fn patch<H: Handler<T, Api, Future = Answering>, T: 'static>(
     path: &'static str,
     handler: H,
     about: &'static str,
@@ -62,7 +63,7 @@ fn patch<H: Handler<T, Api>, T: 'static>(
     call(Method::PATCH, path, handler, about)
 }
 
-fn delete<H: Handler<T, Api>, T: 'static>(
+fn delete<H: Handler<T, Api, Future = Answering>, T: 'static>(
     path: &'static str,
     handler: H,
     about: &'static str,

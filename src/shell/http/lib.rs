@@ -56,6 +56,7 @@ mod query;
 mod restore;
 mod restore_jobs;
 mod restore_settings;
+mod routing;
 mod rules;
 mod runs;
 mod schedules;
@@ -78,7 +79,6 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 pub use cronclave_common::client::Backend;
 use cronclave_common::counters::Counters;
 use cronclave_common::dkron_metrics::{DKRON, timer_of};
@@ -108,6 +108,7 @@ pub use self::listener::{serve, serve_with};
 use self::open_calls::{OpenCalls, end_in_time};
 use self::openapi::Call;
 use self::query::{Layout, Params};
+use self::routing::get;
 use self::shared_reads::Reads;
 
 /// Time limit for an answer after the body has arrived. The node answers within

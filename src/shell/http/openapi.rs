@@ -11,6 +11,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::error::ErrorBody;
+use super::routing::{Answering, on};
 use super::{Api, Asked};
 
 /// The place of the schemas in the document.
@@ -83,9 +84,13 @@ impl Call {
     }
 
     /// Accepts another method too, with the handler `it`.
-    pub(super) fn also<H: Handler<T, Api>, T: 'static>(self, method: Method, it: H) -> Self {
+    pub(super) fn also<T>(
+        self,
+        method: Method,
+        it: impl Handler<T, Api, Future = Answering>,
+    ) -> Self {
         let filter = MethodFilter::try_from(method).expect("a method of HTTP");
-        Self { route: self.route.on(filter, it), ..self }
+        Self { route: self.route.merge(on(filter, it)), ..self }
     }
 
     /// Makes the call available at a second path.

@@ -46,7 +46,6 @@ use axum::extract::{Request as Call, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use axum::routing::{get, post};
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::Job;
@@ -62,6 +61,7 @@ use self::frame::{Frame, Needs, Paused};
 use self::login::Login;
 use super::error::ApiError;
 use super::problems::{self, Problems};
+use super::routing::{get, post};
 use super::{Api, Asked, cluster as calls, mismatch};
 
 /// The Content-Security-Policy: only resources of this server, and no inline scripts.
