@@ -9,6 +9,7 @@ RUN apk add --no-cache build-base
 WORKDIR /src
 COPY . .
 ARG TARGETARCH
+ENV CARGO_PROFILE_RELEASE_DEBUG=line-tables-only
 RUN cargo build --locked --release --bin cronclave --bin cronclave-rehearse --features rehearse \
     && packaging/symbols.sh target/release/cronclave "/files/$TARGETARCH" \
     && cp /etc/ssl/certs/ca-certificates.crt /files/ \

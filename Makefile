@@ -179,6 +179,7 @@ corpus:
 
 # What ships is stripped; its symbols are in an archive beside the packages.
 PROGRAMS = --bin cronclave --bin cronclave-rehearse --features rehearse
+dist dist-arm64: export CARGO_PROFILE_RELEASE_DEBUG = line-tables-only
 dist:
 	$(CARGO) build --locked --release $(PROGRAMS)
 	packaging/files.sh target/release/cronclave target/dist/files

@@ -107,7 +107,6 @@ impl Workshop {
             .env("CARGO_INCREMENTAL", "1")
             // A release is built in one unit, of which nothing can be used again.
             .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256")
-            .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
             .env("CARGO_TERM_COLOR", "never");
         // Most faults are found within seconds, and optimising takes minutes. Dependencies are
         // built as they ship, once.

@@ -290,13 +290,13 @@ impl Cargo {
     /// The unit tests of the library, or what is wrong with its faults.
     fn build_tests(&self) -> Result<Built, SchemaError> {
         // To optimise all faults takes minutes, and unit tests take seconds.
-        let plain = ["--config", "profile.dev.package.cronclave-core.opt-level=0"];
+        let plain = ["--config", "profile.test.package.cronclave-core.opt-level=0"];
         let package = ["test", "--no-run", "-p", "cronclave-core", "--lib"];
         self.program(&[&package[..], &plain].concat())
     }
 
     fn build_simulator(&self) -> Result<PathBuf, SchemaError> {
-        let package = ["build", "-p", "cronclave-sim", "--features", "sim"];
+        let package = ["build", "--profile", "test", "-p", "cronclave-sim", "--features", "sim"];
         match self.program(&[&package[..], &["--bin", "cronclave-sim"]].concat())? {
             Built::Program(path) => Ok(path),
             Built::Errors(errors) => Err(SchemaError::Compile(errors[0].said.clone())),

@@ -40,9 +40,6 @@ const SEED_MAX: Duration = Duration::from_secs(120);
 /// How much address space a run may take: a fault can make a queue grow without end.
 const MEMORY_KB: u64 = 6 * 1024 * 1024;
 
-/// Modules whose unit tests are of no use here: they are about sockets and processes.
-const LEFT_OUT: [&str; 2] = ["shell::", "cli::"];
-
 /// The result for a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
@@ -226,7 +223,6 @@ fn map_tests(
     };
     let listed = said(Command::new(&schema.tests).arg("--list"))?;
     let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
-    let names = names.filter(|name| !LEFT_OUT.iter().any(|module| name.starts_with(module)));
     let told = said(
         Command::new(&schema.tests)
             .args(["--exact", "--test-threads", &jobs.max(2).to_string()])
