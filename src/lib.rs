@@ -44,7 +44,8 @@
 //! | `cli` | the command line |
 //!
 //! All modules but `shell` and `cli` are the crate `cronclave-core` in `src/core`, which this crate
-//! re-exports. It has no dependency that could open a socket or start a thread.
+//! re-exports. It has no dependency that could open a socket or start a thread. `cli` is a crate
+//! too, and so is most of `shell`, whose page lists its crates.
 //!
 //! Dependencies point in one direction: `time`, `id` <- `schedule`, `codec` <- `executors` <-
 //! `jobs` <- `history` <- `state` <- `dispatch` <- `node` <- `driver` <- `shell` <- `cli`.

@@ -339,6 +339,19 @@ fn every_pure_module_denies_clocks_and_random_orders() {
     report("A pure module denies what .clippy.toml lists", &format!("Add {DENY}"), &broken);
 }
 
+/// A crate that is no default member is built, but `cargo test` leaves out its tests.
+#[test]
+fn every_crate_of_the_program_is_tested_by_default() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let members = manifest.split_once("\ndefault-members").unwrap().1.split(']').next().unwrap();
+    let folder = |file: File| Some(file.path.strip_suffix("/lib.rs")?.to_owned());
+    let mut broken: Vec<String> = files().into_iter().filter_map(folder).collect();
+    broken.retain(|folder| folder.starts_with("src/"));
+    assert!(broken.len() > 10, "the crates were not found");
+    broken.retain(|folder| !members.contains(&format!("\"{folder}\"")));
+    report("The tests of each crate run by default", "Add it to default-members", &broken);
+}
+
 #[test]
 fn every_module_says_what_it_is() {
     let named = |file: &File| !file.path.ends_with("/tests.rs");

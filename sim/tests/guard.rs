@@ -12,8 +12,8 @@ fn manifest() -> String {
 #[test]
 fn the_feature_sim_is_this_packages_alone() {
     let manifest = manifest();
-    let members = manifest.lines().find(|line| line.starts_with("default-members"));
-    assert!(members.is_some_and(|line| line.contains("\"sim\"")), "sim is tested by default");
+    let members = manifest.split_once("\ndefault-members").and_then(|it| it.1.split(']').next());
+    assert!(members.is_some_and(|list| list.contains("\"sim\"")), "sim is tested by default");
     let features = manifest.lines().skip_while(|line| line.trim() != "[features]").skip(1);
     let mut features = features.take_while(|line| !line.starts_with('['));
     let own = features.any(|line| line.split('=').next().is_some_and(|name| name.trim() == "sim"));

@@ -10,8 +10,8 @@
 //! | `run_event_batches` | queue of started and ended executions, before the node gets them |
 //! | `released` | names of earlier releases, for programs that use the library |
 //!
-//! Each other folder is a crate, so that the folders compile side by side, and a change compiles
-//! only what depends on it. This module re-exports them. A crate uses only those above it:
+//! All other folders are crates, which compile side by side. A change compiles only its own crate
+//! and those that use it. This module re-exports them. A crate uses only those above it:
 //!
 //! | crate | contents |
 //! |---|---|

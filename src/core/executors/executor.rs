@@ -1,7 +1,7 @@
 //! The executors, which run jobs: [`Executor`].
 //!
 //! **To add an executor**, write a file with its settings and an `INFO`, like [`docker`], and add
-//! its line below. Then the compiler asks for the code that runs it, in `src/shell/exec.rs`.
+//! its line below. Then the compiler asks for the code that runs it, in `src/shell/exec/lib.rs`.
 
 use std::str::FromStr;
 

@@ -2,8 +2,8 @@
 //!
 //! YAML guesses types from spellings, which turns the region `NO` into false and the version `1.10`
 //! into 1.1. Here only `true`, `false` and plain whole numbers get a type. Everything else stays a
-//! text, which the field that it belongs to reads with [`values`](cronclave_core::values). The exception are
-//! objects for other programs, such as a pod, whose fields are not known here.
+//! text, which the field that it belongs to reads with [`values`](cronclave_core::values). The
+//! exception are objects for other programs, such as a pod, whose fields are not known here.
 
 use std::{fmt, panic, thread};
 

@@ -1,8 +1,7 @@
 //! Configuration of a node: [`AgentConfig`], checked, and independent of files and flags.
 //!
-//! The command line creates it ([`cronclave_cli`]) and the shell uses it. Types such as newtypes,
-//! enums and `NonZero` exclude wrong single values, and combinations were checked when it was
-//! created.
+//! The command line creates it, and the shell uses it. Types such as newtypes, enums and `NonZero`
+//! exclude wrong single values, and combinations were checked when it was created.
 //!
 //! **Left out on purpose**
 //! - Reading files, flags and the environment: `cli` does that, and leaves [`Reload`] for SIGHUP.

@@ -9,7 +9,7 @@
 //! | `moves.json` | unfinished renames of a repair |
 //! | `replaced-BOOT-INCARNATION/` | data of earlier incarnations whose disk was set back |
 //! | `log/NUMBER.spare` | files that will become segments; their content is ignored |
-//! | `snapshots/INDEX.snap` | the newest snapshot, see [`snapshot`](cronclave_core::codec::snapshot) |
+//! | `snapshots/INDEX.snap` | the newest [snapshot](cronclave_core::codec::snapshot) |
 //!
 //! [`DataDir::open`] locks the directory. [`DataDir::recover`] counts a boot, and reads and repairs
 //! the log. [`Disk::start`] passes the files of the log to a thread that writes in groups:

@@ -112,8 +112,8 @@ use self::routing::get;
 use self::shared_reads::Reads;
 
 /// Time limit for an answer after the body has arrived. The node answers within
-/// [`REQUEST_TIMEOUT`](cronclave_core::node::request::REQUEST_TIMEOUT); this limit holds even if it does
-/// not.
+/// [`REQUEST_TIMEOUT`](cronclave_core::node::request::REQUEST_TIMEOUT); this limit holds even if it
+/// does not.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Initial capacity for an answer about one job, so that the buffer need not grow.
 const ANSWER_LEN: usize = 1_024;

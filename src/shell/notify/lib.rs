@@ -1,7 +1,7 @@
 //! Sends notifications about runs: [`Notifier`].
 //!
-//! The node decides [what to send](cronclave_core::jobs::notifications) and when. This part sends it and
-//! reports the result to the node. It stores nothing on disk.
+//! The node decides [what to send](cronclave_core::jobs::notifications) and when. This part sends
+//! it and reports the result to the node. It stores nothing on disk.
 
 mod channel;
 mod fuzzing;
