@@ -1,5 +1,7 @@
 //! Test server without TLS that records what clients send to it: [`Recorder`].
 
+#![expect(clippy::unwrap_used, reason = "a test fails by unwinding")]
+
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
