@@ -96,4 +96,4 @@ if [ -n "${HOLD:-}" ]; then
 fi
 cd "$root"
 # They share a namespace, and each agent deletes what it takes for its own.
-cargo test --locked --lib "$@" -- --test-threads 1 tests::pod:: || { tail -n 20 "$work"/*.log; exit 1; }
+cargo test --locked --tests "$@" -- --test-threads 1 tests::pod:: || { tail -n 20 "$work"/*.log; exit 1; }

@@ -286,10 +286,6 @@ while True:
 PY
 done
 cd "$root"
-failed=0
 export SSL_CERT_FILE="$tls/trusted.pem"
 # shellcheck disable=SC2086
-"${CARGO:-cargo}" test --locked "$@" --lib -- --ignored $skips || failed=1
-# shellcheck disable=SC2086
-"${CARGO:-cargo}" test --locked "$@" --test processes -- --ignored $skips
-exit "$failed"
+"${CARGO:-cargo}" test --locked --tests --no-fail-fast "$@" -- --ignored $skips
