@@ -12,8 +12,10 @@ if [ ! -e "$tools/done" ]; then
     touch "$tools/done"
 fi
 actionlint
-git ls-files -z -- '*.sh' .ci/run .ci/check packaging/deb |
+git ls-files -z -- '*.sh' ':!src' .ci/all .ci/check .ci/programs .ci/run packaging/deb |
     xargs -0 shellcheck --severity=warning --exclude=SC1007
+# These become parts of commands, so they do not name their shell.
+git ls-files -z -- 'src/*.sh' | xargs -0 shellcheck --shell=sh --severity=warning
 ANSIBLE_HOME="$tools/ansible" ansible-lint --offline --profile production packaging/ansible
 if command -v helm > /dev/null; then helm lint packaging/helm; fi
 echo "lint-packaging: all is well"
