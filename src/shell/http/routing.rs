@@ -1,8 +1,7 @@
 //! Makes routes of handlers, all with the same type: [`on`], [`get`], [`post`].
 //!
 //! axum wraps a handler in a dozen generic types, and the compiler proves for each of them that the
-//! handler's future is `Send`. With the functions of `axum::routing`, these proofs take a third of
-//! the time to compile this crate.
+//! handler's future is `Send`. These proofs are slow, so axum gets one type for all handlers.
 
 use std::sync::Arc;
 
