@@ -191,9 +191,7 @@
 //! ```
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 
-pub mod jobs;
-#[cfg(feature = "server")]
-pub mod shell;
+mod released;
 
 #[cfg(feature = "server")]
 pub use cronclave_cli as cli;
@@ -203,3 +201,7 @@ pub use cronclave_core::{
     codec, collections, consensus, dispatch, driver, executors, history, id, membership, node,
     quorum, schedule, state, time, values,
 };
+
+pub use self::released::jobs;
+#[cfg(feature = "server")]
+pub use self::released::shell;

@@ -2,7 +2,6 @@
 
 use std::process::ExitCode;
 
-use cronclave::{cli, shell};
 use mimalloc::MiMalloc;
 
 /// What one thread allocates for a call, another one frees: the system's allocator took a fifth of
@@ -11,5 +10,5 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
-    cli::run(std::env::args_os(), shell::run)
+    cronclave_cli::run(std::env::args_os(), cronclave_agent::run)
 }

@@ -72,26 +72,26 @@ const PURE: [&str; 16] = [
 /// Folders whose modules do not import each other in a loop.
 const WITHOUT_LOOPS: [&str; 21] = [
     "src/cli",
-    "src/core/collections",
-    "src/core/consensus",
-    "src/core/dispatch",
-    "src/core/executors",
-    "src/core/history",
-    "src/core/history/store",
-    "src/core/jobs",
-    "src/core/membership",
-    "src/core/node",
-    "src/core/state",
+    "src/core/src/collections",
+    "src/core/src/consensus",
+    "src/core/src/dispatch",
+    "src/core/src/executors",
+    "src/core/src/history",
+    "src/core/src/history/store",
+    "src/core/src/jobs",
+    "src/core/src/membership",
+    "src/core/src/node",
+    "src/core/src/state",
     "src/shell",
     "src/shell/common",
-    "src/shell/disk",
-    "src/shell/exec",
-    "src/shell/http",
-    "src/shell/net",
-    "src/shell/net/peers",
-    "src/shell/net/trust",
-    "src/shell/providers",
-    "src/shell/telemetry",
+    "src/disk",
+    "src/exec",
+    "src/http",
+    "src/net",
+    "src/net/src/peers",
+    "src/net/src/trust",
+    "src/providers",
+    "src/telemetry",
 ];
 
 /// The line that a pure module begins with, after its documentation.
@@ -301,7 +301,7 @@ fn first_name(path: &str) -> &str {
 fn the_pure_half_has_no_locks_and_no_tasks() {
     let mut broken = Vec::new();
     // A database takes its file by a shared reference; in memory that needs a lock.
-    let shared = |file: &File| file.path == "src/core/history/memory_backend.rs";
+    let shared = |file: &File| file.path == "src/core/src/history/memory_backend.rs";
     let hosted = |file: &File| file.module() == Some("consensus") || shared(file);
     let pure = |file: &File| file.is_pure() && !hosted(file);
     for file in files().iter().filter(|file| pure(file)) {
@@ -326,10 +326,11 @@ fn every_pure_module_denies_clocks_and_random_orders() {
     let pure: Vec<File> = files().into_iter().filter(File::is_pure).collect();
     let mut broken = Vec::new();
     for module in PURE {
-        let (dir, single) = (format!("src/core/{module}/mod.rs"), format!("src/core/{module}.rs"));
+        let (dir, single) =
+            (format!("src/core/src/{module}/mod.rs"), format!("src/core/src/{module}.rs"));
         let head = pure.iter().find(|file| file.path == dir || file.path == single);
         match head {
-            None => broken.push(format!("src/core/{module}: not found")),
+            None => broken.push(format!("src/core/src/{module}: not found")),
             // Files of plain types and sums have nothing that could be denied.
             Some(_) if ["time", "id", "quorum", "driver"].contains(&module) => {}
             Some(file) if file.text.lines().any(|line| line == DENY) => {}

@@ -28,6 +28,6 @@ ${CARGO:-cargo} rustc --locked -p cronclave-lab --target $target --profile "$pro
 preset=$([ "$profile" = lab ] && echo 6e || echo 0)
 xz --check=crc32 --lzma2="preset=$preset,pb=0" \
   < "${CARGO_TARGET_DIR:-target}/$target/$profile/cronclave_lab.wasm" > "$out/lab.wasm.xz"
-cp sim/lab/page/* ui/static/icon.svg sim/lab/node_modules/xz-decompress/dist/package/xz-decompress.min.js "$out"
+cp sim/lab/page/* src/http/ui/static/icon.svg sim/lab/node_modules/xz-decompress/dist/package/xz-decompress.min.js "$out"
 cp sim/scenarios/shop.jsonl "$out/sample.jsonl"
 echo "lab: built in $1, with a module of $(wc -c < "$out/lab.wasm.xz") bytes"

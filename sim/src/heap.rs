@@ -3,7 +3,7 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 
 use crate::cluster::network::Fate;
 use crate::cluster::{Event, Sent, Sim, Todo};

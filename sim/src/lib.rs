@@ -1,7 +1,7 @@
 //! Simulates clusters of Cronclave nodes, and checks them.
 //!
-//! The nodes are the production [`Node`](cronclave::node::Node) in the production loop
-//! ([`cronclave::driver`]). Everything around them is simulated: machines, disks, clocks,
+//! The nodes are the production [`Node`](cronclave_core::node::Node) in the production loop
+//! ([`cronclave_core::driver`]). Everything around them is simulated: machines, disks, clocks,
 //! processes, network and clients. This simulated cluster is one state machine, which either a
 //! plain event heap or madsim moves. A run is a pure function of its plan.
 //!

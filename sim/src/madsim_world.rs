@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 use madsim::Config;
 use madsim::net::{Endpoint, NetSim};
 use madsim::runtime::{Handle, Runtime};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 
 use crate::check::coverage::Coverage;
 use crate::cluster::Sim;

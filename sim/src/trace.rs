@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use cronclave::time::Now;
+use cronclave_core::time::Now;
 
 /// A hash of everything that entered and left all nodes, in order.
 #[derive(Clone, Copy, Debug)]

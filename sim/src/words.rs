@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
-use cronclave::id::LogIndex;
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::jobs::options::Rules;
-use cronclave::state::claim::Claim;
-use cronclave::state::command::Command;
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::LogIndex;
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::options::Rules;
+use cronclave_core::state::claim::Claim;
+use cronclave_core::state::command::Command;
+use cronclave_core::time::{Mono, Wall};
 
 /// The most claims of one entry that are described.
 const CLAIMS_SHOWN: usize = 3;
@@ -190,8 +190,8 @@ fn value(name: &str, rest: &mut &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cronclave::id::{ExecutionId, JobName};
-    use cronclave::jobs::late_times::Span;
+    use cronclave_core::id::{ExecutionId, JobName};
+    use cronclave_core::jobs::late_times::Span;
 
     use super::*;
 

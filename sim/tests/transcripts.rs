@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 use cronclave_sim::plan::{Action, Plan};
 use cronclave_sim::run::{Detail, Look, World, run};
 use cronclave_sim::story::Story;

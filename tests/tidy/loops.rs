@@ -364,27 +364,27 @@ mod tests {
     /// A folder in which `a` and `b` import each other through the folder's own file, and `c`
     /// imports both.
     const FILES: [(&str, &str); 8] = [
-        ("src/core/made/mod.rs", "mod a;\nmod b;\nmod c;\npub use self::{a::First, b::*};\n"),
+        ("src/core/src/made/mod.rs", "mod a;\nmod b;\nmod c;\npub use self::{a::First, b::*};\n"),
         (
-            "src/core/made/a.rs",
+            "src/core/src/made/a.rs",
             "use std::fmt;\n\nuse super::{\n    Second,\n};\npub struct First;\n",
         ),
         (
-            "src/core/made/b.rs",
+            "src/core/src/made/b.rs",
             "pub struct Second;\nfn f(x: &'static str) { crate::made::First }\n",
         ),
-        ("src/core/made/c.rs", "use crate::made::{self, First, b::{Second as Other}};\n"),
-        ("src/core/made/d.rs", "// use super::e;\nconst A: &str = \"use super::e;\";\n"),
-        ("src/core/made/e.rs", "use super::d;\n#[cfg(test)]\nmod checks;\n"),
-        ("src/core/made/e/checks.rs", "use super::super::c;\n"),
-        ("src/core/lib.rs", "mod made;\n"),
+        ("src/core/src/made/c.rs", "use crate::made::{self, First, b::{Second as Other}};\n"),
+        ("src/core/src/made/d.rs", "// use super::e;\nconst A: &str = \"use super::e;\";\n"),
+        ("src/core/src/made/e.rs", "use super::d;\n#[cfg(test)]\nmod checks;\n"),
+        ("src/core/src/made/e/checks.rs", "use super::super::c;\n"),
+        ("src/core/src/lib.rs", "mod made;\n"),
     ];
 
     #[test]
     fn a_loop_is_found_with_the_imports_that_close_it() {
-        let found = find("src/core/made", &FILES);
-        let text = "src/core/made: a -> b -> a\n    src/core/made/a.rs:4: made::Second\n    \
-                    src/core/made/b.rs:2: made::First";
+        let found = find("src/core/src/made", &FILES);
+        let text = "src/core/src/made: a -> b -> a\n    src/core/src/made/a.rs:4: made::Second\n    \
+                    src/core/src/made/b.rs:2: made::First";
         assert_eq!(found, [text]);
     }
 
@@ -407,11 +407,11 @@ mod tests {
     fn what_only_tests_import_is_no_loop() {
         let mut files = FILES;
         files[2].1 = "pub struct Second;\n#[cfg(test)]\nmod tests {\n    use super::super::a;\n}\n";
-        assert_eq!(find("src/core/made", &files), [] as [&str; 0]);
+        assert_eq!(find("src/core/src/made", &files), [] as [&str; 0]);
         files[3].1 = "pub use super::e::Thing;\n";
         files[4].1 = "pub(in crate::made::e) fn f() { super::c::Thing }\n";
-        let found = find("src/core/made", &files);
+        let found = find("src/core/src/made", &files);
         let [text] = &found[..] else { panic!("one loop: {found:?}") };
-        assert!(text.starts_with("src/core/made: c -> e -> d -> c\n"), "{text}");
+        assert!(text.starts_with("src/core/src/made: c -> e -> d -> c\n"), "{text}");
     }
 }

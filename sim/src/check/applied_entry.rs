@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cronclave::history::change::Change;
-use cronclave::id::{ExecutionId, LogIndex, Term};
-use cronclave::jobs::execution::Execution;
-use cronclave::state::State;
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, LogIndex, Term};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::state::State;
 
 /// The effects of a committed entry in the product.
 #[derive(Clone, Copy, Debug)]

@@ -4,17 +4,17 @@ mod recorded;
 
 use std::collections::BTreeMap;
 
-use cronclave::codec::decode;
-use cronclave::codec::record::{Record, Recovered};
-use cronclave::consensus::{Role, Status};
-use cronclave::id::{LogIndex, NodeId, Term};
-use cronclave::jobs::execution::Outcome;
-use cronclave::node::io::Event;
-use cronclave::node::request::Request;
-use cronclave::node::{end_in, order_in};
-use cronclave::state::State;
-use cronclave::state::command::{ClusterRule, Command, Stamped};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::codec::decode;
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::consensus::{Role, Status};
+use cronclave_core::id::{LogIndex, NodeId, Term};
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::node::io::Event;
+use cronclave_core::node::request::Request;
+use cronclave_core::node::{end_in, order_in};
+use cronclave_core::state::State;
+use cronclave_core::state::command::{ClusterRule, Command, Stamped};
+use cronclave_core::time::{Mono, Wall};
 
 use super::applied_entry::AppliedEntry;
 use super::clients::access::AccessRules;

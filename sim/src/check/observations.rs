@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave::codec::record::{Record, Recovered};
-use cronclave::consensus::Status;
-use cronclave::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
-use cronclave::jobs::execution::{Execution, RunResult};
-use cronclave::jobs::notifications::Notice;
-use cronclave::node::io::Event;
-use cronclave::node::request::{Reply, Request};
-use cronclave::state::State;
-use cronclave::time::{Mono, Wall};
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::consensus::Status;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
+use cronclave_core::jobs::execution::{Execution, RunResult};
+use cronclave_core::jobs::notifications::Notice;
+use cronclave_core::node::io::Event;
+use cronclave_core::node::request::{Reply, Request};
+use cronclave_core::state::State;
+use cronclave_core::time::{Mono, Wall};
 
 /// Name, role and tags of a node, as its machine is configured.
 #[derive(Clone, Debug, PartialEq, Eq)]

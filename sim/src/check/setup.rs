@@ -1,6 +1,6 @@
 //! What the checkers have to know about a run: [`Setup`].
 
-use cronclave::history::retention::Limits;
+use cronclave_core::history::retention::Limits;
 
 use std::time::Duration;
 

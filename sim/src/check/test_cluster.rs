@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave::codec::encode;
-use cronclave::codec::record::{Record, Recovered, Snapshot};
-use cronclave::codec::snapshot::SnapshotFile;
-use cronclave::collections::boxed_default::BoxedDefault;
-use cronclave::collections::string_map::StringMap;
-use cronclave::consensus::{Content, LogId, Role, Status, Vote};
-use cronclave::id::{Boot, CommandId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
-use cronclave::jobs::execution::{Outcome, RunResult, Target};
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::state::command::{Command, Stamped, Timing};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::codec::encode;
+use cronclave_core::codec::record::{Record, Recovered, Snapshot};
+use cronclave_core::codec::snapshot::SnapshotFile;
+use cronclave_core::collections::boxed_default::BoxedDefault;
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::consensus::{Content, LogId, Role, Status, Vote};
+use cronclave_core::id::{Boot, CommandId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
+use cronclave_core::jobs::execution::{Outcome, RunResult, Target};
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::state::command::{Command, Stamped, Timing};
+use cronclave_core::time::{Mono, Wall};
 
 use super::checkers::Checkers;
 use super::observations::{FinalState, Loss, NodeProfile, Observation, OpId, Start};
@@ -309,7 +309,7 @@ impl TestCluster {
         self.see(&Observation::Ended { execution, host, result, is_heard: false });
     }
 
-    pub(crate) fn ask(&mut self, op: u64, request: &cronclave::node::request::Request) {
+    pub(crate) fn ask(&mut self, op: u64, request: &cronclave_core::node::request::Request) {
         self.see(&Observation::Asked { op: OpId(op), via: 0, request });
     }
 

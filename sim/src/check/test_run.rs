@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave::history::change::Change;
-use cronclave::id::{ExecutionId, JobName, LogIndex, Revision};
-use cronclave::jobs::execution::{Execution, Outcome, RunResult, Trigger};
-use cronclave::jobs::job::JobSpec;
-use cronclave::state::State;
-use cronclave::state::claim::{Claim, Plan};
-use cronclave::state::command::{Command, Stamped, Timing};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, Revision};
+use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Trigger};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::state::State;
+use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::command::{Command, Stamped, Timing};
 
 use super::observations::FinalState;
 use crate::check::test_cluster::*;

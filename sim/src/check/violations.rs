@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use cronclave::time::{Mono, Wall};
+use cronclave_core::time::{Mono, Wall};
 
 /// The most violations that are stored for one checker. Further ones are only counted.
 const KEPT_MAX: usize = 32;

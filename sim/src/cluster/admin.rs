@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use cronclave::jobs::access::{AccessChange, Rank, Role, Token};
-use cronclave::node::request::{Request, Write};
+use cronclave_core::jobs::access::{AccessChange, Rank, Role, Token};
+use cronclave_core::node::request::{Request, Write};
 
 use super::clients::Requester;
 use super::random_jobs::notify;

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::JobName;
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::options::{Rules, RunOn};
-use cronclave::node::request::{Request, Write};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::options::{Rules, RunOn};
+use cronclave_core::node::request::{Request, Write};
 
 use super::clients::{FIRST_AFTER, Requester};
 use super::clock::true_wall;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::history::audit_entry::Author;
-use cronclave::history::query::{Order, Select, Sort};
-use cronclave::id::JobName;
-use cronclave::node::io::Input;
-use cronclave::node::request::{Consistency, Reply, Request, Write};
-use cronclave::time::Mono;
+use cronclave_core::history::audit_entry::Author;
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::JobName;
+use cronclave_core::node::io::Input;
+use cronclave_core::node::request::{Consistency, Reply, Request, Write};
+use cronclave_core::time::Mono;
 
 use super::{Counts, Event, Sim};
 use crate::check::observations::{Answer, Observation, OpId};

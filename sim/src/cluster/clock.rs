@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave::time::{Mono, Now, Wall};
+use cronclave_core::time::{Mono, Now, Wall};
 
 /// 2026-11-23T02:00:00Z, the start of every simulation.
 const BEGIN: Wall = Wall::from_secs(1_795_399_200);

@@ -4,7 +4,7 @@
 //!
 //! The other checkers know one machine for each node id, so they are not shown the copy.
 
-use cronclave::node::io::Event;
+use cronclave_core::node::io::Event;
 
 use super::Sim;
 use super::machine::host_name;

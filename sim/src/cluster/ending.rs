@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::codec::record::Recovered;
-use cronclave::history::query::{Order, Query, Select, Sort};
-use cronclave::id::LogIndex;
-use cronclave::jobs::execution::Execution;
-use cronclave::state::State;
-use cronclave::state::level::Level;
-use cronclave::time::Mono;
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::history::query::{Order, Query, Select, Sort};
+use cronclave_core::id::LogIndex;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Mono;
 
 use super::{Event, Sim};
 use crate::check::observations::FinalState;

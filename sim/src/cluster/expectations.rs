@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cronclave::node::io::Event;
+use cronclave_core::node::io::Event;
 
 use super::Sim;
 use crate::check::clients::liveness::Expectation;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 
 use super::network::Kind;
 use super::{Event, Sim};

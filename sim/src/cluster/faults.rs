@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cronclave::codec::log::Step as DiskStep;
-use cronclave::codec::record::Recovered;
-use cronclave::consensus::Role;
-use cronclave::node::io::Input;
-use cronclave::node::request::Request;
+use cronclave_core::codec::log::Step as DiskStep;
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::consensus::Role;
+use cronclave_core::node::io::Input;
+use cronclave_core::node::request::Request;
 
 use super::clients::Requester;
 use super::log_events::last_entry;

@@ -3,15 +3,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cronclave::codec::snapshot::History;
-use cronclave::consensus::{SnapshotTask, TaskId};
-use cronclave::history::change::Change;
-use cronclave::history::query::Query;
-use cronclave::history::retention::Limits;
-use cronclave::history::store::{HistoryError, Store};
-use cronclave::id::{LogIndex, RequestId};
-use cronclave::node::io::Input;
-use cronclave::time::Mono;
+use cronclave_core::codec::snapshot::History;
+use cronclave_core::consensus::{SnapshotTask, TaskId};
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::Query;
+use cronclave_core::history::retention::Limits;
+use cronclave_core::history::store::{HistoryError, Store};
+use cronclave_core::id::{LogIndex, RequestId};
+use cronclave_core::node::io::Input;
+use cronclave_core::time::Mono;
 
 use super::machine::Machine;
 use super::{Event, Sim};

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave::dispatch::agent::{LEFT_ALONE, lost};
-use cronclave::dispatch::launch::LaunchSpec;
-use cronclave::dispatch::leader::Telling;
-use cronclave::dispatch::output::{Answer, Part, Position, Question, Stage};
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::{Outcome, RunResult};
-use cronclave::node::io::{Input, Reader};
+use cronclave_core::dispatch::agent::{LEFT_ALONE, lost};
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::dispatch::leader::Telling;
+use cronclave_core::dispatch::output::{Answer, Part, Position, Question, Stage};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::node::io::{Input, Reader};
 
 use super::{Event, Sim};
 use crate::check::observations::{Observation, Start};

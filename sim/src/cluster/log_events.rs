@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use cronclave::codec::record::{Record, Recovered};
-use cronclave::id::{LogIndex, NodeId};
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::id::{LogIndex, NodeId};
 
 use super::machine::host_name;
 use super::{Detail, Sim};

@@ -5,10 +5,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cronclave::codec::record::Record;
-use cronclave::id::WriteId;
-use cronclave::node::io::Input;
-use cronclave::time::Mono;
+use cronclave_core::codec::record::Record;
+use cronclave_core::id::WriteId;
+use cronclave_core::node::io::Input;
+use cronclave_core::time::Mono;
 
 use super::{Event, Sim};
 use crate::check::observations::Observation;

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use cronclave::codec::memory_disk::MemoryDisk;
-use cronclave::codec::memory_snapshots::MemorySnapshots;
-use cronclave::codec::record::Recovered;
-use cronclave::codec::snapshot::Origin;
-use cronclave::consensus::LogBounds;
-use cronclave::dispatch::leader::Patience;
-use cronclave::history::memory_backend::MemoryBackend;
-use cronclave::history::store::Store;
-use cronclave::id::{Boot, ClusterId, ExecutionId, Incarnation, NodeName};
-use cronclave::membership::Profile;
-use cronclave::node::config::{NodeConfig, NodeRole};
-use cronclave::node::policy::Policy;
-use cronclave::state::level::Level;
-use cronclave::time::{Mono, Wall};
+use cronclave_core::codec::memory_disk::MemoryDisk;
+use cronclave_core::codec::memory_snapshots::MemorySnapshots;
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::snapshot::Origin;
+use cronclave_core::consensus::LogBounds;
+use cronclave_core::dispatch::leader::Patience;
+use cronclave_core::history::memory_backend::MemoryBackend;
+use cronclave_core::history::store::Store;
+use cronclave_core::id::{Boot, ClusterId, ExecutionId, Incarnation, NodeName};
+use cronclave_core::membership::Profile;
+use cronclave_core::node::config::{NodeConfig, NodeRole};
+use cronclave_core::node::policy::Policy;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::{Mono, Wall};
 
 use super::clock::Clock;
 use super::job_processes::Process;
@@ -178,7 +178,7 @@ impl Machine {
         self.snapshots = empty_snapshots(&self.config);
     }
 
-    /// Starts a new life after [`cronclave::node::io::Output::Reincarnate`].
+    /// Starts a new life after [`cronclave_core::node::io::Output::Reincarnate`].
     pub(crate) fn take_new_identity(
         &mut self,
         options: &Options,

@@ -1,6 +1,6 @@
 //! The present state of a machine, as the [lab](crate::lab) shows it: [`MachineView`].
 
-use cronclave::id::LogIndex;
+use cronclave_core::id::LogIndex;
 use serde::Serialize;
 
 use super::Sim;

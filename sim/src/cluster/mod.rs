@@ -9,7 +9,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `machine`, `clock` | what outlives a node: disk, clocks, processes |
-//! | `running_node` | one boot of a node, a [`World`](cronclave::driver::World) of the driver |
+//! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) of the driver |
 //! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
 //! | `job_processes` | processes of jobs, which outlive their node |
@@ -58,11 +58,11 @@ mod zone_rules;
 
 use std::time::Duration;
 
-use cronclave::codec::snapshot::History;
-use cronclave::consensus::{SnapshotTask, TaskId};
-use cronclave::id::{ClusterId, ExecutionId, NodeId};
-use cronclave::node::io::{Input, Output};
-use cronclave::time::Mono;
+use cronclave_core::codec::snapshot::History;
+use cronclave_core::consensus::{SnapshotTask, TaskId};
+use cronclave_core::id::{ClusterId, ExecutionId, NodeId};
+use cronclave_core::node::io::{Input, Output};
+use cronclave_core::time::Mono;
 
 use self::bulk_jobs::BulkJobs;
 use self::clients::Clients;

@@ -8,9 +8,9 @@
 
 use std::time::Duration;
 
-use cronclave::codec::record::Recovered;
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::Sim;
 use super::machine::host_name;

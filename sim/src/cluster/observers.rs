@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use cronclave::time::{Mono, Wall};
+use cronclave_core::time::{Mono, Wall};
 
 use super::Sim;
 use super::clock::{MONO_BEGIN, true_wall};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::node::request::{Consistency, Reply, Request, RequestError, Write};
-use cronclave::time::Mono;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
+use cronclave_core::time::Mono;
 
 use super::clients::{PATIENCE, Requester};
 use super::{Event, Sim};

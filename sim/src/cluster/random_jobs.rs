@@ -3,17 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::collections::boxed_default::BoxedDefault;
-use cronclave::collections::string_map::StringMap;
-use cronclave::id::JobName;
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::jobs::notifications::{Notify, Occasion};
-use cronclave::jobs::secrets::Secret;
-use cronclave::node::request::Write;
-use cronclave::state::State;
-use cronclave::state::command::ClusterRule;
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::collections::boxed_default::BoxedDefault;
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::notifications::{Notify, Occasion};
+use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::node::request::Write;
+use cronclave_core::state::State;
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::Sim;
 use super::clients::TICK;

@@ -8,17 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::calendars::Calendar;
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::jobs::options::{CatchUp, Expect, Misfire, Retry, RetryOn, Rules, RunOn};
-use cronclave::jobs::pause_scope::{PauseEnd, Scope};
-use cronclave::jobs::run_status::JobStatus;
-use cronclave::node::request::{Request, Write};
-use cronclave::state::State;
-use cronclave::state::command::{ClusterRule, Counts};
-use cronclave::state::level::Level;
-use cronclave::time::Mono;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::calendars::Calendar;
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::options::{CatchUp, Expect, Misfire, Retry, RetryOn, Rules, RunOn};
+use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::node::request::{Request, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command::{ClusterRule, Counts};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Mono;
 
 use super::clients::Requester;
 use super::{Event, Sim};

@@ -3,18 +3,18 @@
 //!
 //! Most of a day is heartbeats. So while no packet is on its way and no disk works, the wall clocks
 //! can be put forward to the next decision about a run, while monotonic clocks stand still
-//! ([`cronclave::node::Node::skip_idle_time`]). Each run still goes through Raft.
+//! ([`cronclave_core::node::Node::skip_idle_time`]). Each run still goes through Raft.
 
 use std::time::Duration;
 
-use cronclave::consensus::LogBounds;
-use cronclave::id::RequestId;
-use cronclave::node::Node;
-use cronclave::node::config::NodeConfig;
-use cronclave::node::io::{Input, Output};
-use cronclave::node::request::Request;
-use cronclave::state::State;
-use cronclave::time::Wall;
+use cronclave_core::consensus::LogBounds;
+use cronclave_core::id::RequestId;
+use cronclave_core::node::Node;
+use cronclave_core::node::config::NodeConfig;
+use cronclave_core::node::io::{Input, Output};
+use cronclave_core::node::request::Request;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 
 use super::running_node::AfterStop;
 use super::{Detail, Event, Sim};

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use cronclave::dispatch::plan::edits::Plan;
-use cronclave::jobs::access::{Rank, Role};
-use cronclave::jobs::calendars::{Calendar, Days};
-use cronclave::jobs::definitions::{Definition, Item, PauseOptions};
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::jobs::options::Rules;
-use cronclave::jobs::pause_scope::Scope;
-use cronclave::node::request::{Request, Write};
-use cronclave::state::State;
+use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::calendars::{Calendar, Days};
+use cronclave_core::jobs::definitions::{Definition, Item, PauseOptions};
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::options::Rules;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::node::request::{Request, Write};
+use cronclave_core::state::State;
 
 use super::clients::Requester;
 use super::{Event, Sim};

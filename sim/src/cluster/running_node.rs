@@ -3,16 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use cronclave::codec::snapshot::SnapshotFile;
-use cronclave::consensus::{Role, SnapshotTask, Status, TaskId};
-use cronclave::driver::{Turn, World, turn};
-use cronclave::history::store::Store;
-use cronclave::id::{Boot, LogIndex, NodeId, RequestId, Term};
-use cronclave::node::Node;
-use cronclave::node::io::{Event as Told, Identity, Input, Output};
-use cronclave::node::level::TOO_OLD;
-use cronclave::state::level::Level;
-use cronclave::time::{Mono, Now};
+use cronclave_core::codec::snapshot::SnapshotFile;
+use cronclave_core::consensus::{Role, SnapshotTask, Status, TaskId};
+use cronclave_core::driver::{Turn, World, turn};
+use cronclave_core::history::store::Store;
+use cronclave_core::id::{Boot, LogIndex, NodeId, RequestId, Term};
+use cronclave_core::node::Node;
+use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
+use cronclave_core::node::level::TOO_OLD;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::{Mono, Now};
 
 use super::history_store::{self, Archive, Task};
 use super::log_writer::Writer;
@@ -595,7 +595,7 @@ impl Sim {
         self.end(index);
     }
 
-    fn dial(&mut self, index: usize, dial: cronclave::node::io::DialId, addr: &str) {
+    fn dial(&mut self, index: usize, dial: cronclave_core::node::io::DialId, addr: &str) {
         let now = self.now;
         let peer = addr.parse().ok().and_then(host_of).filter(|&at| at < self.machines.len());
         self.serial += 1;

@@ -12,13 +12,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave::codec::decode;
-use cronclave::codec::frame::Lane;
-use cronclave::consensus::Message as Raft;
-use cronclave::id::SessionId;
-use cronclave::node::io::{CONNECT_TIMEOUT, DialId, Input, KEEP_ALIVE, SILENCE_MAX};
-use cronclave::node::message::{Envelope, Message};
-use cronclave::time::Mono;
+use cronclave_core::codec::decode;
+use cronclave_core::codec::frame::Lane;
+use cronclave_core::consensus::Message as Raft;
+use cronclave_core::id::SessionId;
+use cronclave_core::node::io::{CONNECT_TIMEOUT, DialId, Input, KEEP_ALIVE, SILENCE_MAX};
+use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::time::Mono;
 
 /// Port for gossip on every node.
 pub(crate) const GOSSIP_PORT: u16 = 8946;

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cronclave::codec::decode;
-use cronclave::consensus::{self, Ballot};
-use cronclave::id::JobName;
-use cronclave::node::message::{Envelope, Message};
-use cronclave::node::request::{Request, Write};
-use cronclave::time::Mono;
+use cronclave_core::codec::decode;
+use cronclave_core::consensus::{self, Ballot};
+use cronclave_core::id::JobName;
+use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::request::{Request, Write};
+use cronclave_core::time::Mono;
 
 use super::Sim;
 use super::clients::PATIENCE;

@@ -1,8 +1,8 @@
 //! The snapshot files of one machine.
 
-use cronclave::codec::snapshot::History;
-use cronclave::consensus::{SnapshotDone, SnapshotTask, TaskId};
-use cronclave::node::io::Input;
+use cronclave_core::codec::snapshot::History;
+use cronclave_core::consensus::{SnapshotDone, SnapshotTask, TaskId};
+use cronclave_core::node::io::Input;
 
 use super::history_store::Task;
 use super::running_node::RunningNode;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use cronclave::fuzzing::zone_rules::fixed_offset;
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::node::request::{Request, Write};
-use cronclave::schedule::{Replaces, ZoneUpdate};
+use cronclave_core::fuzzing::zone_rules::fixed_offset;
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::node::request::{Request, Write};
+use cronclave_core::schedule::{Replaces, ZoneUpdate};
 
 use super::clients::Requester;
 use super::{Event, Sim};

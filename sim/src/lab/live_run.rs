@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 use serde::Deserialize;
 
 use super::frame::{Frame, LogLine, Message, Verdict};
@@ -47,7 +47,7 @@ pub(super) struct LiveRun {
     log: Log,
     leader: Option<(usize, u64)>,
     #[cfg(feature = "planted-faults")]
-    _planted: cronclave::planted::Planted,
+    _planted: cronclave_core::planted::Planted,
 }
 
 impl LiveRun {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave::node::io::SILENCE_MAX;
+use cronclave_core::node::io::SILENCE_MAX;
 
 use super::script::Script;
 use super::sets::{Places, quorum, tolerated};

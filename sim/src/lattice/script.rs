@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave::node::io::SILENCE_MAX;
+use cronclave_core::node::io::SILENCE_MAX;
 
 use super::sets::Places;
 use crate::plan::{Action, Expect, Keep, Options, Plan, Range, Step, Target, Way};

@@ -7,16 +7,16 @@
 //! a checker that complains about a hundredth of all runs for nothing.
 
 use bytes::Bytes;
-use cronclave::codec::record::Record;
-use cronclave::codec::{decode, encode};
-use cronclave::history::change::Change;
-use cronclave::id::Term;
-use cronclave::node::message::{Envelope, Message};
-use cronclave::node::request::{Consistency, Reply, Request, RequestError};
+use cronclave_core::codec::record::Record;
+use cronclave_core::codec::{decode, encode};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::Term;
+use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 
 use super::Mutant;
 
-cronclave::faults! {
+cronclave_core::faults! {
     /// A fault around the node, or in the simulator.
     pub enum WorldFault {
         /// Votes are never written, so a node that restarts has forgotten them.
@@ -155,8 +155,8 @@ impl Layer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cronclave::id::{JobName, LogIndex};
-    use cronclave::state::command_result::Applied;
+    use cronclave_core::id::{JobName, LogIndex};
+    use cronclave_core::state::command_result::Applied;
 
     fn vote() -> Record {
         Record::Vote(Bytes::new())

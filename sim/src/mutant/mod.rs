@@ -13,9 +13,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-pub use cronclave::planted::Fault;
+pub use cronclave_core::planted::Fault;
 #[cfg(feature = "planted-faults")]
-use cronclave::planted::Planted;
+use cronclave_core::planted::Planted;
 
 #[cfg(feature = "planted-faults")]
 use crate::plan::Plan;
@@ -26,7 +26,7 @@ mod layer;
 pub use self::detection::{Cases, Detection, FoundBy, Runs};
 pub use self::layer::{Layer, WorldFault};
 
-cronclave::faults! {
+cronclave_core::faults! {
     /// A fault in openraft. `sim/mutants/openraft.patch` plants all of them, each behind its name.
     pub enum OpenraftFault {
         /// A follower confirms entries before they are on its disk.
@@ -135,7 +135,7 @@ impl Mutant {
 pub(crate) fn plant(plan: &Plan) -> Planted {
     let name = plan.options.mutant.as_deref();
     let fault = Fault::ALL.iter().copied().find(|fault| Some(fault.name()) == name);
-    cronclave::planted::plant(fault)
+    cronclave_core::planted::plant(fault)
 }
 
 impl fmt::Display for Mutant {

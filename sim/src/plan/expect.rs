@@ -29,7 +29,7 @@ pub enum Expect {
     Writes(Vec<Target>),
     /// One of these servers reports to be the leader.
     Leader(Vec<Target>),
-    /// The node has reported this event: the name of a variant of [`cronclave::node::io::Event`].
+    /// The node has reported this event: the name of a variant of [`cronclave_core::node::io::Event`].
     Event(Target, String),
     /// At least this many processes have started.
     Starts(u64),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cronclave::history::retention::Limits;
-use cronclave::state::level::Level;
+use cronclave_core::history::retention::Limits;
+use cronclave_core::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

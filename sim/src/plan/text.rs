@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use cronclave::history::retention::Limits;
-use cronclave::state::level::Level;
+use cronclave_core::history::retention::Limits;
+use cronclave_core::state::level::Level;
 
 use super::{
     Action, Clock, Disk, During, Expect, Keep, Options, Place, Plan, Range, Rollout, Seconds, Step,

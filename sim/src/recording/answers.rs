@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave::codec::decode;
-use cronclave::consensus::Content;
-use cronclave::history::change::Change;
-use cronclave::id::{ExecutionId, LogIndex};
-use cronclave::jobs::execution::Execution;
-use cronclave::jobs::json::parse_job;
-use cronclave::jobs::view::{ExecutionView, JobView};
-use cronclave::node::request::{Consistency, Reply, Request, RequestError, View, Write};
-use cronclave::state::State;
-use cronclave::state::command::Stamped;
-use cronclave::state::command_result::Applied;
+use cronclave_core::codec::decode;
+use cronclave_core::consensus::Content;
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, LogIndex};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::json::parse_job;
+use cronclave_core::jobs::view::{ExecutionView, JobView};
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command::Stamped;
+use cronclave_core::state::command_result::Applied;
 use serde_json::{Value, json};
 
 use super::Findings;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cronclave::id::{JobName, LogIndex, NodeName};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::{JobName, LogIndex, NodeName};
+use cronclave_core::time::{Mono, Wall};
 use serde::Deserialize;
 use serde_json::Value;
 

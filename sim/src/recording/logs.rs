@@ -5,11 +5,11 @@ use std::path::Path;
 use std::{fs, io};
 
 use bytes::Bytes;
-use cronclave::codec::decode;
-use cronclave::codec::log::{Seen, SegmentNumber, survey_segment};
-use cronclave::codec::record::Record;
-use cronclave::consensus::LogId;
-use cronclave::id::{LogIndex, Term};
+use cronclave_core::codec::decode;
+use cronclave_core::codec::log::{Seen, SegmentNumber, survey_segment};
+use cronclave_core::codec::record::Record;
+use cronclave_core::consensus::LogId;
+use cronclave_core::id::{LogIndex, Term};
 
 use super::Findings;
 

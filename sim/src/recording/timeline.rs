@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cronclave::codec::record::Recovered;
-use cronclave::id::{ExecutionId, LogIndex, NodeId};
-use cronclave::jobs::execution::{Outcome, RunResult};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::id::{ExecutionId, LogIndex, NodeId};
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::time::{Mono, Wall};
 
 use super::Findings;
 use super::answers::{Results, request};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave::id::JobName;
-use cronclave::jobs::job::Concurrency;
-use cronclave::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::time::Wall;
 use serde::Serialize;
 
 use super::backup::{Backup, Job};

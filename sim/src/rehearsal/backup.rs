@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::codec::backup::{EXECUTION, File, Reader};
-use cronclave::codec::text_encoding;
-use cronclave::dispatch::leader::{Patience, fits};
-use cronclave::executors::plugins::Plugins;
-use cronclave::id::{JobName, NodeName};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::{json, valid};
-use cronclave::schedule::{Replaces, Schedule, ScheduleError, Zone, ZoneRules, ZoneUpdate, Zones};
-use cronclave::state::command::ClusterRule;
-use cronclave::state::saved_rules::{self, time};
-use cronclave::time::Wall;
+use cronclave_core::codec::backup::{EXECUTION, File, Reader};
+use cronclave_core::codec::text_encoding;
+use cronclave_core::dispatch::leader::{Patience, fits};
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::id::{JobName, NodeName};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::{json, valid};
+use cronclave_core::schedule::{
+    Replaces, Schedule, ScheduleError, Zone, ZoneRules, ZoneUpdate, Zones,
+};
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::saved_rules::{self, time};
+use cronclave_core::time::Wall;
 use serde::Deserialize;
 use serde_json::Value;
 

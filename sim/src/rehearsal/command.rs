@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{IsTerminal as _, Read, Write as _, stderr, stdin, stdout};
 use std::path::{Path, PathBuf};
 
-use cronclave::codec::text_encoding;
+use cronclave_core::codec::text_encoding;
 
 use super::{Options, rehearse};
 

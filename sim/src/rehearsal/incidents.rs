@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave::dispatch::timing::Schedules;
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::{Execution, Outcome, Trigger};
-use cronclave::jobs::job::Concurrency;
-use cronclave::jobs::late_times::Span;
-use cronclave::jobs::options::RunOn;
-use cronclave::schedule::ClockChange;
-use cronclave::time::Wall;
+use cronclave_core::dispatch::timing::Schedules;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::jobs::options::RunOn;
+use cronclave_core::schedule::ClockChange;
+use cronclave_core::time::Wall;
 use serde::{Serialize, Serializer};
 
 use super::backup::{Backup, Job};

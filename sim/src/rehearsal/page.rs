@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use chrono::Timelike as _;
-use cronclave::id::JobName;
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::JobName;
+use cronclave_core::time::{Mono, Wall};
 
 use super::backup::Backup;
 use super::incidents::{Incident, Kind};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chrono::Offset as _;
-use cronclave::id::JobName;
-use cronclave::schedule::Zone;
-use cronclave::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::schedule::Zone;
+use cronclave_core::time::Wall;
 
 use super::backup::{Backup, Job};
 use super::options::{Options, given};

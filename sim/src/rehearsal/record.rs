@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::Execution;
-use cronclave::state::State;
-use cronclave::time::Wall;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 
 use crate::story::Moment;
 

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave::schedule::Zone;
-use cronclave::time::Wall;
+use cronclave_core::schedule::Zone;
+use cronclave_core::time::Wall;
 use serde::Serialize;
 
 use super::advice::{Finding, findings};

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::history::change::Change;
-use cronclave::id::{ExecutionId, LogIndex, RequestId};
-use cronclave::node::io::{Input, Output};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, LogIndex, RequestId};
+use cronclave_core::node::io::{Input, Output};
+use cronclave_core::time::{Mono, Wall};
 
 use self::processes::Running;
 use super::backup::Backup;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::JobName;
-use cronclave::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::time::Wall;
 
 use super::backup::{Backup, Job, real_tag};
 use super::options::{Options, given};

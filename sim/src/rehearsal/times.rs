@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use cronclave::schedule::Zone;
-use cronclave::time::Wall;
-use cronclave::values;
+use cronclave_core::schedule::Zone;
+use cronclave_core::time::Wall;
+use cronclave_core::values;
 
 /// Reads a time in `zone`. A time of day is the first one from `base` on, and `+90m` counts from
 /// `start`.

@@ -22,9 +22,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use cronclave::consensus::Role;
-use cronclave::id::LogIndex;
-use cronclave::time::Mono;
+use cronclave_core::consensus::Role;
+use cronclave_core::id::LogIndex;
+use cronclave_core::time::Mono;
 
 use super::faults::{Fault, Until};
 use super::sentences::{Answer, answer, is_start, without_time};
@@ -196,7 +196,7 @@ fn strings(texts: &[impl AsRef<str>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use cronclave::id::Term;
+    use cronclave_core::id::Term;
 
     use super::*;
     use crate::story::faults::faults;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 
 use super::sentences::{name, without_time};
 use super::{Moment, Story, What};

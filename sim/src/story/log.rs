@@ -24,8 +24,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use cronclave::consensus::Role;
-use cronclave::time::Mono;
+use cronclave_core::consensus::Role;
+use cronclave_core::time::Mono;
 
 use super::machine_status::{MachineStatus, Server, StatusBoard};
 use super::reports::Reports;
@@ -253,8 +253,8 @@ fn symbol(moment: &Moment) -> char {
 
 #[cfg(test)]
 mod tests {
-    use cronclave::id::{LogIndex, Term};
-    use cronclave::time::Mono;
+    use cronclave_core::id::{LogIndex, Term};
+    use cronclave_core::time::Mono;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! The status of each machine at a given time: [`StatusBoard`], which is updated by one event after
 //! the other.
 
-use cronclave::consensus::Role;
-use cronclave::id::{LogIndex, Term};
+use cronclave_core::consensus::Role;
+use cronclave_core::id::{LogIndex, Term};
 
 use super::{Moment, What};
 

@@ -19,9 +19,9 @@ mod machine_status;
 mod reports;
 pub(crate) mod sentences;
 
-use cronclave::consensus::Role;
-use cronclave::id::{LogIndex, Term};
-use cronclave::time::Mono;
+use cronclave_core::consensus::Role;
+use cronclave_core::id::{LogIndex, Term};
+use cronclave_core::time::Mono;
 
 /// The recorded events of a run.
 #[derive(Clone, Debug, Default)]

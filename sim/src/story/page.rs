@@ -23,7 +23,7 @@ mod why;
 
 use std::fmt::Write as _;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 
 use super::data::pack;
 use super::faults::{Fault, Until, faults};

@@ -1,7 +1,7 @@
 //! Events as sentences, for the log and the page.
 
-use cronclave::consensus::Role;
-use cronclave::id::LogIndex;
+use cronclave_core::consensus::Role;
+use cronclave_core::id::LogIndex;
 
 use super::machine_status::Server;
 use super::{Moment, What};

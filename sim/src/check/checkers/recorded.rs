@@ -1,8 +1,8 @@
 //! What the checkers need to judge a [recording](crate::recording) of real processes. It has no
 //! reports of servers about their status, and does not show when they synced.
 
-use cronclave::id::{LogIndex, NodeId, Term};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::{LogIndex, NodeId, Term};
+use cronclave_core::time::{Mono, Wall};
 
 use super::Checkers;
 use crate::check::observations::NodeProfile;

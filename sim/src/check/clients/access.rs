@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave::id::NodeName;
-use cronclave::jobs::access::{Access, AccessChange};
-use cronclave::state::State;
-use cronclave::time::Wall;
+use cronclave_core::id::NodeName;
+use cronclave_core::jobs::access::{Access, AccessChange};
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};

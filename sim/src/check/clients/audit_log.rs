@@ -8,12 +8,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave::history::audit_entry::{Act, Deed};
-use cronclave::history::change::Change;
-use cronclave::id::{JobName, LogIndex};
-use cronclave::jobs::job::JobSpec;
-use cronclave::state::command::Stamped;
-use cronclave::state::level::Level;
+use cronclave_core::history::audit_entry::{Act, Deed};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::state::command::Stamped;
+use cronclave_core::state::level::Level;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::state::Model;
@@ -104,6 +104,6 @@ impl AuditLog {
 }
 
 /// Returns whether a definition was created or deleted by the entry at `index`.
-fn is_new(revision: Option<cronclave::id::Revision>, index: LogIndex) -> bool {
+fn is_new(revision: Option<cronclave_core::id::Revision>, index: LogIndex) -> bool {
     revision.is_none_or(|revision| revision.0 == index.0)
 }

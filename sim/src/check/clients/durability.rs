@@ -9,10 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cronclave::id::{CommandId, JobName, LogIndex};
-use cronclave::node::request::{Reply, Request, RequestError, Write};
-use cronclave::state::State;
-use cronclave::state::command_result::{Applied, Reject};
+use cronclave_core::id::{CommandId, JobName, LogIndex};
+use cronclave_core::node::request::{Reply, Request, RequestError, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::{Applied, Reject};
 
 use super::linearizability::token;
 use crate::check::model::state::Model;

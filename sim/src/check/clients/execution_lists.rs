@@ -9,11 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::history::query::{Order, Page, Select, Sort};
-use cronclave::id::{JobName, LogIndex};
-use cronclave::jobs::execution::Execution;
-use cronclave::node::request::{Consistency, Reply, Request, RequestError};
-use cronclave::time::Mono;
+use cronclave_core::history::query::{Order, Page, Select, Sort};
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
+use cronclave_core::time::Mono;
 
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;

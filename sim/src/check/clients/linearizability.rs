@@ -10,10 +10,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cronclave::id::{JobName, LogIndex, Revision};
-use cronclave::node::request::{Consistency, Reply, Request, View};
-use cronclave::state::State;
-use cronclave::state::command_result::Applied;
+use cronclave_core::id::{JobName, LogIndex, Revision};
+use cronclave_core::node::request::{Consistency, Reply, Request, View};
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::Applied;
 
 use crate::check::model::steps::{Step, WriteKind, WriteResult};
 use crate::check::observations::{Answer, OpId};

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use cronclave::time::Mono;
+use cronclave_core::time::Mono;
 
 /// A working cluster acknowledges at least this many writes, and answers at least this many reads.
 pub(crate) const GRANTED_MIN: usize = 50;

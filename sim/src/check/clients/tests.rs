@@ -5,13 +5,13 @@ mod execution_lists;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave::consensus::{Content, Role};
-use cronclave::id::{JobName, LogIndex, Revision};
-use cronclave::jobs::job::JobSpec;
-use cronclave::node::request::{Consistency, Reply, Request, RequestError, View, Write};
-use cronclave::state::State;
-use cronclave::state::command::{Command, Stamped};
-use cronclave::state::command_result::{Applied, Reject};
+use cronclave_core::consensus::{Content, Role};
+use cronclave_core::id::{JobName, LogIndex, Revision};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::command::{Command, Stamped};
+use cronclave_core::state::command_result::{Applied, Reject};
 
 use crate::check::coverage::Situation;
 use crate::check::observations::{Answer, FinalState};
@@ -200,11 +200,11 @@ fn a_read_may_be_told_before_its_entry_is_known_to_be_committed() {
 fn a_write_before_what_was_known_when_it_was_asked_is_found() {
     let mut run = Run::new();
     let late = put(2, 0, &spec("b", "@manually"), None);
-    run.cluster.append(&Content::Command(cronclave::codec::encode(&late)));
+    run.cluster.append(&Content::Command(cronclave_core::codec::encode(&late)));
     let applied = {
         run.cluster.ask(1, &request(&spec("a", "@manually")));
         let stamped = put(1, 0, &spec("a", "@manually"), None);
-        let content = Content::Command(cronclave::codec::encode(&stamped));
+        let content = Content::Command(cronclave_core::codec::encode(&stamped));
         let index = run.cluster.append(&content);
         run.state.apply(LogIndex(index), &stamped).0
     };
@@ -363,18 +363,18 @@ fn histories_that_differ_are_found() {
     run.put(1, "a");
     let row = |reason: &str| {
         let mut state = State::default();
-        let plan = cronclave::state::claim::Plan::Skip(reason.to_owned());
+        let plan = cronclave_core::state::claim::Plan::Skip(reason.to_owned());
         state.apply(LogIndex(0), &put(1, 0, &spec("a", "@manually"), None));
-        let claim = cronclave::state::claim::Claim {
+        let claim = cronclave_core::state::claim::Claim {
             job: name("a"),
             revision: Revision(0),
-            trigger: cronclave::jobs::execution::Trigger::Manual,
+            trigger: cronclave_core::jobs::execution::Trigger::Manual,
             due: wall(0),
             next: None,
             plan,
         };
         let (_, changes) = state.apply(LogIndex(1), &stamped(0, Command::Claim(vec![claim])));
-        let cronclave::history::change::Change::Put(row) = &changes[0] else {
+        let cronclave_core::history::change::Change::Put(row) = &changes[0] else {
             panic!("a skipped run leaves a row")
         };
         Arc::clone(row)

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::consensus::Role;
-use cronclave::id::{ExecutionId, LogIndex, NodeId, Term};
-use cronclave::jobs::execution::{Outcome, Trigger};
-use cronclave::node::io::Event;
-use cronclave::node::request::{Consistency, Reply, Request, RequestError};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::consensus::Role;
+use cronclave_core::id::{ExecutionId, LogIndex, NodeId, Term};
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::node::io::Event;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
+use cronclave_core::time::{Mono, Wall};
 
 use super::rules::RuleSituations;
 use super::workload::WorkloadSituations;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cronclave::id::{ExecutionId, Term};
-use cronclave::jobs::execution::{Outcome, Trigger};
-use cronclave::jobs::pause_scope::Scope;
+use cronclave_core::id::{ExecutionId, Term};
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::jobs::pause_scope::Scope;
 
 use super::{Coverage, Situation};
 use crate::check::model::run_lifecycle::Blocker;

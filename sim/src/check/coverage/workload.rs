@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cronclave::dispatch::leader::CLAIMS_MAX;
-use cronclave::id::JobName;
-use cronclave::jobs::execution::Trigger;
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::late_times::Span;
-use cronclave::time::Wall;
+use cronclave_core::dispatch::leader::CLAIMS_MAX;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::time::Wall;
 
 use super::{Coverage, Situation};
 use crate::check::model::state::Model;
@@ -90,8 +90,8 @@ impl WorkloadSituations {
 
 #[cfg(test)]
 mod tests {
-    use cronclave::id::{ExecutionId, LogIndex};
-    use cronclave::jobs::execution::Outcome;
+    use cronclave_core::id::{ExecutionId, LogIndex};
+    use cronclave_core::jobs::execution::Outcome;
 
     use super::*;
     use crate::check::model::steps::Track;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cronclave::id::{LogIndex, NodeName};
-use cronclave::jobs::access::{Access, AccessChange, Role, Token};
-use cronclave::time::Wall;
+use cronclave_core::id::{LogIndex, NodeName};
+use cronclave_core::jobs::access::{Access, AccessChange, Role, Token};
+use cronclave_core::time::Wall;
 
 /// The roles that every cluster has.
 const BUILT_IN: [&str; 4] = ["viewer", "operator", "editor", "admin"];

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use cronclave::id::{ExecutionId, JobName, LogIndex, Revision};
-use cronclave::jobs::execution::Trigger;
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::run_status::JobStatus;
-use cronclave::state::command::{Command, Counts, Stamped, Timing};
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, Revision};
+use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::state::command::{Command, Counts, Stamped, Timing};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::job::{Job, Served};
 use super::job_times::retime;

@@ -1,7 +1,7 @@
 //! Batches in the reference model: all edits are carried out, or none.
 
-use cronclave::jobs::definitions::{Definition, Edit};
-use cronclave::state::command::{Command, Timing};
+use cronclave_core::jobs::definitions::{Definition, Edit};
+use cronclave_core::state::command::{Command, Timing};
 
 use super::state::Model;
 use super::steps::EntryContext;

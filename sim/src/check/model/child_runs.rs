@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::{Outcome, Trigger};
-use cronclave::jobs::options::RunOn;
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::jobs::options::RunOn;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::executions::ExpectedExecution;
 use super::joins::{Decision, End, Ending, Join, Parents, Runs, is_shared};

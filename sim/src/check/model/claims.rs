@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cronclave::id::ExecutionId;
-use cronclave::jobs::execution::{Outcome, Trigger};
-use cronclave::jobs::late_times::Span;
-use cronclave::state::claim::{Claim, Plan};
-use cronclave::state::level::Level;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::level::Level;
 
 use super::executions::{NotRun, alone};
 use super::state::Model;

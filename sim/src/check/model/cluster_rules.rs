@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::calendars::Calendar;
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::options::{CatchUp, Misfire};
-use cronclave::jobs::pause_scope::Scope;
-use cronclave::jobs::secrets::Secret;
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::calendars::Calendar;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::options::{CatchUp, Misfire};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::time::{Mono, Wall};
 
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);

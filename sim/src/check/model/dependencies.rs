@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::{Outcome, Trigger};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::options::RunOn;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::options::RunOn;
 
 use super::executions::{NotRun, alone};
 use super::run_counts::Group;

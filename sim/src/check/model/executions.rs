@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::collections::string_map::StringMap;
-use cronclave::id::{ExecutionId, JobName, LogIndex, NodeId, Revision};
-use cronclave::jobs::execution::{Execution, Marks, Outcome, RunResult, Trigger};
-use cronclave::jobs::late_times::Span;
-use cronclave::jobs::options::{Expect, RetryOn};
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeId, Revision};
+use cronclave_core::jobs::execution::{Execution, Marks, Outcome, RunResult, Trigger};
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::jobs::options::{Expect, RetryOn};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::job::Job;
 use super::run_counts::Group;

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::history::change::Change;
-use cronclave::history::retention::Limits;
-use cronclave::id::{ExecutionId, JobName, LogIndex};
-use cronclave::jobs::execution::Execution;
-use cronclave::time::Wall;
+use cronclave_core::history::change::Change;
+use cronclave_core::history::retention::Limits;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::time::Wall;
 
 /// Size of a record besides its texts, in bytes.
 const OVERHEAD: u64 = 512;

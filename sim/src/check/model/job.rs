@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, LogIndex, Revision};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::late_times::Span;
-use cronclave::state::claim::{Claim, Plan};
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::id::{ExecutionId, LogIndex, Revision};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::run_counts::{Group, RunCounts};
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{JobName, Revision};
-use cronclave::jobs::job::JobSpec;
-use cronclave::state::command::Timing;
-use cronclave::time::Wall;
+use cronclave_core::id::{JobName, Revision};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::state::command::Timing;
+use cronclave_core::time::Wall;
 
 use super::executions::{NotRun, alone};
 use super::job::{Job, Served};

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::options::RunOn;
-use cronclave::time::Wall;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::options::RunOn;
+use cronclave_core::time::Wall;
 
 /// One run for each of some first jobs.
 pub(super) type Runs = BTreeMap<JobName, ExecutionId>;

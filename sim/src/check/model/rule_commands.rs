@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use cronclave::id::JobName;
-use cronclave::jobs::calendars::Calendar;
-use cronclave::jobs::execution::Outcome;
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::pause_scope::{PauseEnd, Scope};
-use cronclave::state::command::ClusterRule;
-use cronclave::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::calendars::Calendar;
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::time::Wall;
 
 use super::cluster_rules::{Limit, Pause, has_label};
 use super::job_times::ask_anew;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cronclave::jobs::execution::Outcome;
-use cronclave::state::command::Counts;
-use cronclave::state::run_counts::Day;
-use cronclave::time::Wall;
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::state::command::Counts;
+use cronclave_core::state::run_counts::Day;
+use cronclave_core::time::Wall;
 
 /// Number of ended executions that had a node, by result. It never decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::{Execution, Outcome, RunResult, Target};
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::state::claim::{Claim, Plan};
-use cronclave::state::command::Placement;
-use cronclave::state::level::Level;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Target};
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::command::Placement;
+use cronclave_core::state::level::Level;
 
 use super::executions::{CHANGED, ExpectedExecution};
 use super::job::Job;

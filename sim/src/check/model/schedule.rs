@@ -13,11 +13,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::jobs::calendars::{Calendar, Days};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::late_times::Span;
-use cronclave::schedule::parse_zone;
-use cronclave::time::Wall;
+use cronclave_core::jobs::calendars::{Calendar, Days};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::schedule::parse_zone;
+use cronclave_core::time::Wall;
 
 use crate::plan::CHANGING_ZONE;
 
@@ -511,8 +511,8 @@ mod tests {
 
     #[test]
     fn it_agrees_with_the_product() {
-        use cronclave::id::JobName;
-        use cronclave::schedule::Schedule as Product;
+        use cronclave_core::id::JobName;
+        use cronclave_core::schedule::Schedule as Product;
         let name = JobName::new("a").unwrap();
         let utc = parse_zone("UTC").unwrap();
         let schedules =

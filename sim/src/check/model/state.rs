@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use super::access::ExpectedAccess;
 use super::child_runs::Workflows;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{CommandId, ExecutionId, JobName, LogIndex, NodeId, Revision};
-use cronclave::jobs::execution::{Outcome, Target};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::late_times::Span;
-use cronclave::jobs::pause_scope::Scope;
-use cronclave::state::claim::Claim;
-use cronclave::time::Wall;
+use cronclave_core::id::{CommandId, ExecutionId, JobName, LogIndex, NodeId, Revision};
+use cronclave_core::jobs::execution::{Outcome, Target};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::claim::Claim;
+use cronclave_core::time::Wall;
 
 use super::cluster_rules::Lateness;
 use super::executions::ExpectedExecution;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::id::{CommandId, NodeId};
+use cronclave_core::id::{CommandId, NodeId};
 
 use super::steps::WriteResult;
 

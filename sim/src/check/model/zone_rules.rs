@@ -3,8 +3,8 @@
 //! The model knows what the clocks of the zone have shown: the old time up to an update, and the
 //! new time after it. Its [schedules](super::schedule) watch these clocks second by second.
 
-use cronclave::schedule::{Replaces, ZoneUpdate, Zones};
-use cronclave::time::Wall;
+use cronclave_core::schedule::{Replaces, ZoneUpdate, Zones};
+use cronclave_core::time::Wall;
 
 use super::job_times::ask_anew;
 use super::state::Model;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave::id::{NodeId, NodeName, Term};
-use cronclave::time::Mono;
+use cronclave_core::id::{NodeId, NodeName, Term};
+use cronclave_core::time::Mono;
 
 use crate::check::observations::NodeProfile;
 

@@ -1,7 +1,7 @@
 //! The checker `halts`: a node halts or panics only because of a fault of its machine, and no peer
 //! sends invalid messages.
 
-use cronclave::node::io::Event;
+use cronclave_core::node::io::Event;
 
 use crate::check::setup::Setup;
 use crate::check::violations::{Count, Judge, Verdict};

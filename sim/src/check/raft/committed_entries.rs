@@ -2,7 +2,7 @@
 //! never removed. The commit index and the applied index of a running node never go back. Synced
 //! entries survive a crash, and only entries in a durable snapshot are purged.
 
-use cronclave::id::{LogIndex, NodeId, Term};
+use cronclave_core::id::{LogIndex, NodeId, Term};
 
 use super::committed_log::CommittedLog;
 use super::disks::{Image, Machine, Op, ServerStatus};

@@ -1,6 +1,6 @@
 //! The committed entries: [`CommittedLog`]. There is one for each index, and it never changes.
 
-use cronclave::id::{LogIndex, Term};
+use cronclave_core::id::{LogIndex, Term};
 
 use super::log_entries::Mark;
 

@@ -12,8 +12,8 @@
 
 use std::sync::Arc;
 
-use cronclave::consensus::Role;
-use cronclave::id::{LogIndex, NodeId};
+use cronclave_core::consensus::Role;
+use cronclave_core::id::{LogIndex, NodeId};
 
 use super::committed_log::CommittedLog;
 use super::disks::{Disks, ServerStatus};

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use cronclave::codec::decode;
-use cronclave::codec::record::{Record, Recovered};
-use cronclave::consensus::{LogId, Role, Status, Vote};
-use cronclave::id::{LogIndex, NodeId, Term};
-use cronclave::time::Mono;
+use cronclave_core::codec::decode;
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::consensus::{LogId, Role, Status, Vote};
+use cronclave_core::id::{LogIndex, NodeId, Term};
+use cronclave_core::time::Mono;
 
 use super::log_entries::{Config, LogEntries, Mark, Prev, hash};
 use crate::check::observations::Loss;

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::consensus::Role;
-use cronclave::id::{NodeId, Term};
+use cronclave_core::consensus::Role;
+use cronclave_core::id::{NodeId, Term};
 
 use super::disks::{Ballot, Image, Machine};
 use super::log_entries::Config;

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use cronclave::history::change::Change;
-use cronclave::id::{JobName, LogIndex};
-use cronclave::jobs::execution::Execution;
-use cronclave::state::State;
-use cronclave::state::command::Stamped;
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::state::State;
+use cronclave_core::state::command::Stamped;
 
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;

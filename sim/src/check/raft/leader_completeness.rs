@@ -5,7 +5,7 @@
 //! leader's log is what was written to its disk. The vote that made it the leader was written after
 //! that.
 
-use cronclave::id::{LogIndex, NodeId, Term};
+use cronclave_core::id::{LogIndex, NodeId, Term};
 
 use super::committed_log::CommittedLog;
 use super::disks::Image;

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cronclave::consensus::Content;
-use cronclave::id::{LogIndex, NodeId, Term};
+use cronclave_core::consensus::Content;
+use cronclave_core::id::{LogIndex, NodeId, Term};
 
 /// Term and content of an entry: together with the index they identify it.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 //! index and term: the content, and the term of the entry before it. By induction, the rest is
 //! equal.
 
-use cronclave::id::{LogIndex, NodeId, Term};
+use cronclave_core::id::{LogIndex, NodeId, Term};
 
 use super::log_entries::{Comparison, Mark, say_entry};
 use crate::check::violations::{Count, Judge, Verdict};

@@ -12,9 +12,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::id::NodeId;
-use cronclave::node::request::Request;
-use cronclave::time::Mono;
+use cronclave_core::id::NodeId;
+use cronclave_core::node::request::Request;
+use cronclave_core::time::Mono;
 
 use super::log_entries::Config;
 use crate::check::nodes::availability::Availability;
@@ -136,7 +136,7 @@ impl Membership {
 mod tests {
     use std::time::Duration;
 
-    use cronclave::id::NodeName;
+    use cronclave_core::id::NodeName;
 
     use super::*;
     use crate::check::observations::NodeProfile;

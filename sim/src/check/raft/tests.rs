@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cronclave::codec::record::Record;
-use cronclave::consensus::{Content, Role, Status};
-use cronclave::id::{LogIndex, NodeId, Term};
-use cronclave::node::io::Event;
+use cronclave_core::codec::record::Record;
+use cronclave_core::consensus::{Content, Role, Status};
+use cronclave_core::id::{LogIndex, NodeId, Term};
+use cronclave_core::node::io::Event;
 
 use crate::check::coverage::Situation;
 use crate::check::observations::{FinalState, Load, Loss, Observation};
@@ -288,8 +288,12 @@ fn a_synced_entry_or_vote_that_a_crash_takes_is_found() {
         let disk = cluster.disks.get_mut(&0).unwrap();
         disk.entries.pop();
         disk.vote = None;
-        let cut =
-            cronclave::codec::record::Doubt { next: LogIndex(1), segment: 0, offset: 0, len: 9 };
+        let cut = cronclave_core::codec::record::Doubt {
+            next: LogIndex(1),
+            segment: 0,
+            offset: 0,
+            len: 9,
+        };
         disk.doubt = doubt.then_some(cut);
         cluster.down(0);
         (cluster.found(IMMUTABLE).len(), cluster.found("election").len())
@@ -391,7 +395,7 @@ fn a_majority_of_lost_disks_silences_what_rests_on_one_log() {
 #[test]
 fn disks_of_members_are_compared_in_the_end() {
     let finish = |cluster: &mut TestCluster| {
-        let states = (0..3).map(|host| (host, cronclave::state::State::default())).collect();
+        let states = (0..3).map(|host| (host, cronclave_core::state::State::default())).collect();
         let ending = FinalState { disks: cluster.disks.clone(), states, ..FinalState::default() };
         cluster.finish(ending)
     };

@@ -1,9 +1,9 @@
 //! The checker `clock changes`: when the cluster's clock is set, a retry waits for as long as it
 //! still had to, and a pause in force includes the new time.
 
-use cronclave::jobs::execution::Execution;
-use cronclave::state::State;
-use cronclave::time::Wall;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
 
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::violations::{Count, Judge, Verdict};

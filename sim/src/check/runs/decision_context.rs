@@ -10,8 +10,8 @@
 //! | whether a run starts, is skipped or is missed, and why | [`reasons`](super::reasons) |
 //! | scheduled times | [`ledger`](super::ledger), [`next_run_times`](super::next_run_times) |
 
-use cronclave::id::Term;
-use cronclave::time::Mono;
+use cronclave_core::id::Term;
+use cronclave_core::time::Mono;
 
 use crate::check::nodes::availability::Availability;
 

@@ -2,14 +2,14 @@
 //! and how the last run ended. They are computed from the results in the log, and compared with the
 //! product's after every entry that affects the job. So are the recorded problems of the job.
 
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::Outcome;
-use cronclave::jobs::execution_totals::Totals;
-use cronclave::jobs::job::Job as Shown;
-use cronclave::jobs::run_status::JobStatus;
-use cronclave::state::State;
-use cronclave::state::level::Level;
-use cronclave::state::run_problems::Kind;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::execution_totals::Totals;
+use cronclave_core::jobs::job::Job as Shown;
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
+use cronclave_core::state::run_problems::Kind;
 
 use crate::check::model::job::Job;
 use crate::check::model::run_counts::{Ends, RunCounts};

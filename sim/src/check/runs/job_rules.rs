@@ -13,12 +13,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, JobName, Term};
-use cronclave::jobs::execution::{Execution, Outcome, Trigger};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::pause_scope::Scope;
-use cronclave::state::claim::Plan;
-use cronclave::time::Mono;
+use cronclave_core::id::{ExecutionId, JobName, Term};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::claim::Plan;
+use cronclave_core::time::Mono;
 
 use super::ledger_end::BOOKED_MAX;
 use super::targets::Wants;
@@ -368,7 +368,7 @@ fn has_node(
 
 /// Returns the rule that applies to a run of this job; `None` if there is none.
 fn rule_for(model: &Model, job: &JobName, trigger: Trigger) -> Option<Rule> {
-    use cronclave::jobs::job::Concurrency::{Queue, Replace};
+    use cronclave_core::jobs::job::Concurrency::{Queue, Replace};
     let spec = &model.jobs.get(job)?.spec;
     match trigger {
         Trigger::Parent => Some(Rule::Chain),

@@ -14,11 +14,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cronclave::id::{ExecutionId, JobName, LogIndex, NodeId, Term};
-use cronclave::jobs::execution::{Outcome, RunResult, Trigger};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::late_times::Span;
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeId, Term};
+use cronclave_core::jobs::execution::{Outcome, RunResult, Trigger};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::time::{Mono, Wall};
 
 use crate::check::model::job::Served;
 use crate::check::model::schedule::{Next, Schedule};

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, JobName, LogIndex};
-use cronclave::jobs::execution::{Execution, Outcome};
-use cronclave::time::{Mono, Wall};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::time::{Mono, Wall};
 
 use super::ledger::{End, Ledger, Plan};
 use crate::check::model::executions::ExpectedExecution;

@@ -5,8 +5,8 @@
 //! After a change of the cluster's time zone, the new zone applies to every job without one of its
 //! own, except for a time that was already due.
 
-use cronclave::id::JobName;
-use cronclave::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::time::Wall;
 
 use super::ledger::Ledger;
 use crate::check::model::schedule::{FORESEEN, Next};

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave::history::change::Change;
-use cronclave::id::{ExecutionId, JobName};
-use cronclave::jobs::execution::Outcome;
-use cronclave::jobs::notifications::{Notice, Occasion};
-use cronclave::state::State;
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::notifications::{Notice, Occasion};
+use cronclave_core::state::State;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};

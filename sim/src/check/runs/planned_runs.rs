@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave::dispatch::plan::edits::Plan;
-use cronclave::dispatch::plan::runs::{Durations, JobRuns, compare};
-use cronclave::history::change::Change;
-use cronclave::id::JobName;
-use cronclave::jobs::access::{Rank, Role};
-use cronclave::jobs::definitions::{Edit, Item};
-use cronclave::jobs::execution::Outcome;
-use cronclave::jobs::late_times::Span;
-use cronclave::state::State;
-use cronclave::state::command::{Command, Stamped, Timing};
-use cronclave::time::Wall;
+use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::dispatch::plan::runs::{Durations, JobRuns, compare};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::definitions::{Edit, Item};
+use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::late_times::Span;
+use cronclave_core::state::State;
+use cronclave_core::state::command::{Command, Stamped, Timing};
+use cronclave_core::time::Wall;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::state::Model;

@@ -10,12 +10,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cronclave::id::JobName;
-use cronclave::jobs::execution::Trigger;
-use cronclave::jobs::job::Concurrency;
-use cronclave::jobs::options::CatchUp;
-use cronclave::state::claim::Plan;
-use cronclave::time::Wall;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::options::CatchUp;
+use cronclave_core::state::claim::Plan;
+use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
 use super::targets::Wants;
@@ -252,12 +252,12 @@ fn has_waited(context: &DecisionContext<'_>, decision: &Decision) -> bool {
 mod tests {
     use std::sync::Arc;
 
-    use cronclave::id::{NodeId, NodeName, Revision, Term};
-    use cronclave::jobs::job::JobSpec;
-    use cronclave::jobs::late_times::Span;
-    use cronclave::jobs::options::Rules;
-    use cronclave::state::claim::Claim;
-    use cronclave::time::Mono;
+    use cronclave_core::id::{NodeId, NodeName, Revision, Term};
+    use cronclave_core::jobs::job::JobSpec;
+    use cronclave_core::jobs::late_times::Span;
+    use cronclave_core::jobs::options::Rules;
+    use cronclave_core::state::claim::Claim;
+    use cronclave_core::time::Mono;
 
     use super::*;
     use crate::check::model::cluster_rules::Lateness;

@@ -2,7 +2,7 @@
 //! records and bytes as the log and the limits leave. The run ledger and the checker of lists
 //! compare which records these are.
 
-use cronclave::id::LogIndex;
+use cronclave_core::id::LogIndex;
 
 use crate::check::model::history::KeptRecords;
 use crate::check::violations::{Count, Judge, Verdict};

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use cronclave::executors::secret_refs::names;
-use cronclave::id::{JobName, LogIndex};
-use cronclave::jobs::secrets::Secret;
-use cronclave::jobs::wildcard::matches;
+use cronclave_core::executors::secret_refs::names;
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::jobs::wildcard::matches;
 
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};

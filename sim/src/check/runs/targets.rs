@@ -11,10 +11,10 @@
 
 use std::collections::BTreeSet;
 
-use cronclave::id::NodeId;
-use cronclave::jobs::execution::Target;
-use cronclave::jobs::job::JobSpec;
-use cronclave::state::claim::Plan;
+use cronclave_core::id::NodeId;
+use cronclave_core::jobs::execution::Target;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::state::claim::Plan;
 
 use super::decision_context::DecisionContext;
 use crate::check::model::state::Model;
@@ -203,8 +203,8 @@ fn wrong_with(availability: &Availability, wants: &Wants<'_>, target: &Target) -
 mod tests {
     use std::collections::BTreeMap;
 
-    use cronclave::id::{NodeName, Term};
-    use cronclave::time::Mono;
+    use cronclave_core::id::{NodeName, Term};
+    use cronclave_core::time::Mono;
 
     use super::*;
     use crate::check::test_cluster::spec;

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::collections::string_map::StringMap;
-use cronclave::id::LogIndex;
-use cronclave::jobs::execution::{Outcome, Trigger};
-use cronclave::jobs::job::JobSpec;
-use cronclave::jobs::notifications::{Notice, Notify, Occasion};
-use cronclave::jobs::secrets::Secret;
-use cronclave::state::State;
-use cronclave::state::claim::Plan;
-use cronclave::state::command::{ClusterRule, Command, Stamped};
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::id::LogIndex;
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
+use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::state::State;
+use cronclave_core::state::claim::Plan;
+use cronclave_core::state::command::{ClusterRule, Command, Stamped};
 
 use super::job_counters::JobCounters;
 use crate::check::model::state::Model;

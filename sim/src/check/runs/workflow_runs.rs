@@ -12,13 +12,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave::history::change::Change;
-use cronclave::id::{JobName, LogIndex};
-use cronclave::jobs::execution::{Execution, Outcome, Trigger};
-use cronclave::jobs::options::RunOn;
-use cronclave::state::State;
-use cronclave::state::level::Level;
-use cronclave::time::Wall;
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::options::RunOn;
+use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::violations::{Count, Judge, Verdict};

@@ -4,7 +4,7 @@
 //! is negated. Each consists of insertions around the existing code, so a file holds all of its
 //! faults at once, and each asks its own switch. Constants, patterns, types, macros and tests are
 //! left alone: there a switch cannot be asked, or nothing would be learned. So are the
-//! branches of the known faults in `src/core/planted.rs`.
+//! branches of the known faults in `src/core/src/planted.rs`.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the syntax trees of syn are open to new variants"

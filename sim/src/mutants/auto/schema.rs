@@ -206,11 +206,11 @@ fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf
     let text_of = |changed: &Changed| changed.planted.text.clone().into_bytes();
     let mut files: BTreeMap<PathBuf, Vec<u8>> =
         planted.iter().map(|changed| (PathBuf::from(&changed.file), text_of(changed))).collect();
-    let lib = PathBuf::from("src/core/lib.rs");
+    let lib = PathBuf::from("src/core/src/lib.rs");
     let mut text = fs::read(workspace.join(&lib))?;
     text.extend_from_slice(b"\n#[doc(hidden)]\npub mod switch;\n");
     files.insert(lib, text);
-    files.insert(PathBuf::from("src/core/switch.rs"), SWITCH.as_bytes().to_vec());
+    files.insert(PathBuf::from("src/core/src/switch.rs"), SWITCH.as_bytes().to_vec());
     Ok(files)
 }
 

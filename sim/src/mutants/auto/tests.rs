@@ -7,11 +7,11 @@ use super::*;
 /// A file with these lines in a function, with all faults in it, and their names.
 fn planted(body: &str) -> (String, Vec<String>) {
     let source = format!("fn f() {{ {body} }}");
-    let places = find("src/core/node/a.rs", &source, &mut 1).unwrap();
+    let places = find("src/core/src/node/a.rs", &source, &mut 1).unwrap();
     let planted = apply(&source, &places).text;
     assert!(syn::parse_file(&planted).is_ok(), "{planted}");
     let names =
-        places.iter().map(|place| place.name.replace("src/core/node/a.rs f: ", "")).collect();
+        places.iter().map(|place| place.name.replace("src/core/src/node/a.rs f: ", "")).collect();
     let inner = planted.strip_prefix("fn f() { ").and_then(|text| text.strip_suffix(" }"));
     (inner.unwrap().replace("crate::switch::is", "is"), names)
 }
@@ -70,7 +70,7 @@ fn constants_patterns_and_tests_are_left_alone() {
         mod outside;
         mod inside;
     ";
-    assert_eq!(find("src/core/node/a.rs", source, &mut 1).unwrap(), []);
+    assert_eq!(find("src/core/src/node/a.rs", source, &mut 1).unwrap(), []);
     assert_eq!(test_modules(source).unwrap(), ["outside"]);
 }
 
@@ -108,7 +108,7 @@ fn faults_are_excused_with_a_reason() {
 #[test]
 fn a_table_tells_modules_checkers_and_what_is_missing() {
     let source = "fn f() { a(); b(); c(); d(); e(); }";
-    let places = find("src/core/node/a.rs", source, &mut 1).unwrap();
+    let places = find("src/core/src/node/a.rs", source, &mut 1).unwrap();
     let by = Fate::Simulator("run ledger".to_owned());
     let fates = [Fate::Tests, by, Fate::Unseen, Fate::Unreached, Fate::Unseen];
     let trials: Vec<(&Place, Fate)> = places.iter().zip(fates.clone()).collect();
@@ -119,9 +119,9 @@ all              5      1          1       1        1          1    50 %
 node             5      1          1       1        1          1    50 %
 run ledger: 1
 reached and unseen:
-  src/core/node/a.rs:1 src/core/node/a.rs f: `c();` left out
+  src/core/src/node/a.rs:1 src/core/src/node/a.rs f: `c();` left out
 not reached:
-  src/core/node/a.rs:1 src/core/node/a.rs f: `d();` left out
+  src/core/src/node/a.rs:1 src/core/src/node/a.rs f: `d();` left out
 ";
     assert_eq!(report(&trials, &excuses), expected);
     let lines: Vec<String> =
@@ -136,7 +136,7 @@ fn a_sample_has_a_share_of_every_module() {
     let mut places = Vec::new();
     for module in MODULES {
         let source = "fn f() { a(); b(); c(); d(); e(); f(); g(); h(); i(); j(); }";
-        places.extend(find(&format!("src/core/{module}/a.rs"), source, &mut next).unwrap());
+        places.extend(find(&format!("src/core/src/{module}/a.rs"), source, &mut next).unwrap());
     }
     let options = Options {
         count: Some(10),

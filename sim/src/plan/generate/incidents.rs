@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cronclave::state::level::Level;
+use cronclave_core::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};

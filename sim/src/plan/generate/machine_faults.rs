@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cronclave::state::level::Level;
+use cronclave_core::state::level::Level;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 

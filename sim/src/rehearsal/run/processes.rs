@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use cronclave::dispatch::agent::{LEFT_ALONE, lost};
-use cronclave::dispatch::launch::LaunchSpec;
-use cronclave::id::ExecutionId;
-use cronclave::jobs::execution::{Outcome, RunResult};
-use cronclave::node::io::Input;
-use cronclave::time::Wall;
+use cronclave_core::dispatch::agent::{LEFT_ALONE, lost};
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::node::io::Input;
+use cronclave_core::time::Wall;
 
 use super::{Run, Task};
 use crate::rehearsal::record::Process;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::RequestId;
-use cronclave::jobs::job::JobSpec;
-use cronclave::membership::autopilot::GRACE_DEFAULT;
-use cronclave::node::request::{Reply, Request, Write};
-use cronclave::state::command::ClusterRule;
-use cronclave::state::command_result::Applied;
-use cronclave::state::workflows::in_levels;
-use cronclave::time::Wall;
+use cronclave_core::id::RequestId;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::membership::autopilot::GRACE_DEFAULT;
+use cronclave_core::node::request::{Reply, Request, Write};
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::command_result::Applied;
+use cronclave_core::state::workflows::in_levels;
+use cronclave_core::time::Wall;
 
 use super::Run;
 use crate::cluster::rehearsed::Cluster;

@@ -1,7 +1,7 @@
 //! Tests of the page that need no browser.
 
-use cronclave::consensus::Role;
-use cronclave::id::{LogIndex, Term};
+use cronclave_core::consensus::Role;
+use cronclave_core::id::{LogIndex, Term};
 
 use super::why::{LEAD_LEN, lead};
 use super::*;

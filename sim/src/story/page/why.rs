@@ -1,8 +1,8 @@
 //! The state at the first violation, and the events that led to it. This part of the page is read
 //! first and needs no script.
 
-use cronclave::consensus::Role;
-use cronclave::time::Mono;
+use cronclave_core::consensus::Role;
+use cronclave_core::time::Mono;
 
 use super::super::faults::Fault;
 use super::super::machine_status::{MachineStatus, StatusBoard};

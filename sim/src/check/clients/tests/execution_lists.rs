@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cronclave::history::query::{Order, Page, Select, Sort};
-use cronclave::jobs::execution::{Execution, Outcome};
-use cronclave::node::request::{Consistency, Reply, Request, RequestError, View};
+use cronclave_core::history::query::{Order, Page, Select, Sort};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View};
 
 use crate::check::observations::Answer;
 use crate::check::test_cluster::*;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave::id::{ExecutionId, JobName, LogIndex, Revision, Term};
-use cronclave::jobs::execution::{Outcome, RunResult, Trigger};
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::jobs::options::{Retry, RetryOn, Rules, RunOn};
-use cronclave::jobs::pause_scope::Scope;
-use cronclave::state::State;
-use cronclave::state::claim::{Claim, Plan};
-use cronclave::state::command::{ClusterRule, Command, Placement, Timing};
-use cronclave::state::level::Level;
-use cronclave::time::Mono;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex, Revision, Term};
+use cronclave_core::jobs::execution::{Outcome, RunResult, Trigger};
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::options::{Retry, RetryOn, Rules, RunOn};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::State;
+use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::command::{ClusterRule, Command, Placement, Timing};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Mono;
 
 use super::super::job_rules::JobRules;
 use crate::check::applied_entry::AppliedEntry;

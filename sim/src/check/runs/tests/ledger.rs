@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave::id::{ExecutionId, Term};
-use cronclave::jobs::execution::{Execution, Outcome, Trigger};
-use cronclave::jobs::job::{Concurrency, JobSpec};
-use cronclave::state::claim::Plan;
-use cronclave::state::command::Command;
-use cronclave::state::level::Level;
+use cronclave_core::id::{ExecutionId, Term};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::state::claim::Plan;
+use cronclave_core::state::command::Command;
+use cronclave_core::state::level::Level;
 
 use super::super::ledger::Ledger;
 use crate::check::coverage::Situation;

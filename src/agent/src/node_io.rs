@@ -1,0 +1,493 @@
+//! Connects a node to tokio: inputs from channels, outputs to the network, disk and processes, and
+//! the two clocks.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use cronclave_disk::history::{Archive, ArchiveEvent, ArchiveStopped, Room};
+use cronclave_disk::{Completion, Disk, DiskEvent, SnapshotEvent, Snapshots};
+use cronclave_exec::{ExecEvent, Executor};
+use cronclave_handle::client::Call;
+use cronclave_handle::counters::Counters;
+use cronclave_handle::event_feed::Feed;
+use cronclave_handle::http_auth::HttpAuth;
+use cronclave_net::peers::{Net, NetEvent};
+use cronclave_net::trust::Vault;
+use cronclave_notify::Notifier;
+use cronclave_providers::discovery::Finder;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::order_secrets;
+use crate::run_event_batches::RunEventBatches;
+use cronclave_core::consensus::Settled;
+use cronclave_core::driver::World;
+use cronclave_core::id::{ClusterId, LogIndex, RequestId};
+use cronclave_core::node::io::{Event, Input, Output};
+use cronclave_core::node::request::Reply;
+use cronclave_core::time::{Mono, Now, Wall};
+
+/// How a node ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum End {
+    /// It stopped in order.
+    Stopped,
+    /// Its disk holds an older state than before, and it has to start again with a new incarnation.
+    Reborn {
+        /// How this was found out.
+        reason: String,
+        /// The only cluster that it may join.
+        cluster: ClusterId,
+        /// Addresses where the other nodes can be found.
+        join: Vec<String>,
+    },
+    /// The node could not continue, for this reason.
+    Halted(String),
+}
+
+/// Channels that bring the node's inputs.
+#[derive(Debug)]
+pub struct InputChannels {
+    /// Finished and failed writes of the log, and whether the disk is full.
+    pub disk: mpsc::Receiver<DiskEvent>,
+    /// Results of tasks on snapshot files.
+    pub snapshots: mpsc::Receiver<SnapshotEvent>,
+    /// Results of the execution history.
+    pub archive: mpsc::Receiver<ArchiveEvent>,
+    /// Events of the network.
+    pub net: mpsc::Receiver<NetEvent>,
+    /// Executions that started or ended.
+    pub exec: mpsc::Receiver<ExecEvent>,
+    /// Requests of clients.
+    pub calls: mpsc::Receiver<Call>,
+    /// Inputs from the operator, such as a shutdown.
+    pub control: mpsc::Receiver<Input>,
+}
+
+/// Threads that keep a server's execution history and its snapshots.
+#[derive(Debug)]
+pub struct ServerStorage {
+    /// The execution history.
+    pub archive: Archive,
+    /// The snapshot files.
+    pub snapshots: Snapshots,
+}
+
+impl ServerStorage {
+    fn stop(self) {
+        let Self { archive, snapshots } = self;
+        snapshots.stop(|| archive.stop());
+    }
+}
+
+/// The [`World`] of one node, on tokio. See the [module](self).
+#[derive(Debug)]
+pub struct TokioWorld {
+    started: Instant,
+    inputs: InputChannels,
+    /// Inputs that were received while waiting. They are taken first.
+    ready: VecDeque<Input>,
+    net: Net,
+    disk: Option<Disk>,
+    storage: Option<ServerStorage>,
+    exec: Executor,
+    replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
+    request_last: u64,
+    run_events: RunEventBatches<Input>,
+    counters: Arc<Counters>,
+    feed: Feed,
+    auth: Arc<HttpAuth>,
+    notifier: Option<Notifier>,
+    /// The keys for secrets, if the node has a second one.
+    changing_keys: Option<Vault>,
+    finders: BTreeMap<String, Finder>,
+    /// Whether an event was published since the last turn.
+    has_told: bool,
+    end: Option<End>,
+}
+
+impl TokioWorld {
+    /// Returns a world of these parts, which counts in `counters`. An agent has no storage.
+    pub fn new(
+        inputs: InputChannels,
+        net: Net,
+        disk: Disk,
+        storage: Option<ServerStorage>,
+        exec: Executor,
+        counters: Arc<Counters>,
+    ) -> Self {
+        Self {
+            started: Instant::now(),
+            inputs,
+            ready: VecDeque::new(),
+            net,
+            disk: Some(disk),
+            storage,
+            exec,
+            replies: BTreeMap::new(),
+            request_last: 0,
+            run_events: RunEventBatches::new(Instant::now().into()),
+            counters,
+            feed: Feed::default(),
+            auth: Arc::default(),
+            notifier: None,
+            changing_keys: None,
+            finders: BTreeMap::new(),
+            has_told: false,
+            end: None,
+        }
+    }
+
+    /// Publishes the node's events to `feed` from now on.
+    #[must_use]
+    pub fn with_feed(self, feed: Feed) -> Self {
+        Self { feed, ..self }
+    }
+
+    /// Reports changes of tokens and roles to `auth` from now on.
+    #[must_use]
+    pub fn with_auth(self, auth: Arc<HttpAuth>) -> Self {
+        Self { auth, ..self }
+    }
+
+    /// Sends notifications about runs through `notifier`.
+    #[must_use]
+    pub fn with_notifier(self, notifier: Notifier) -> Self {
+        Self { notifier: Some(notifier), ..self }
+    }
+
+    /// Sends the secrets of runs with the current key of `vault`, even if they have its other key.
+    pub(super) fn with_vault(self, vault: Option<&Vault>) -> Self {
+        Self { changing_keys: vault.filter(|it| it.has_second_key()).cloned(), ..self }
+    }
+
+    /// Resolves the names in `finders` with their finder, and all others with DNS.
+    #[must_use]
+    pub fn with_finders(self, finders: BTreeMap<String, Finder>) -> Self {
+        Self { finders, ..self }
+    }
+
+    /// Returns the counters.
+    pub fn counters(&self) -> &Counters {
+        &self.counters
+    }
+
+    /// Marks the events of the last turn with the last log entry that the node has applied.
+    pub fn note_applied(&mut self, applied: Option<LogIndex>) {
+        if std::mem::take(&mut self.has_told) {
+            self.feed.note(applied.unwrap_or_default());
+        }
+    }
+
+    /// Returns how the node ended, or `None` while it runs.
+    pub fn end(&self) -> Option<&End> {
+        self.end.as_ref()
+    }
+
+    /// Waits until an input is ready or the deadline has passed.
+    pub async fn wait(&mut self, deadline: Option<Mono>) {
+        let now = self.mono();
+        // Without a deadline, only an input wakes the node. An hour stands for "for ever".
+        let patience = deadline.map_or(Duration::from_secs(3_600), |at| at.saturating_since(now));
+        let until = tokio::time::Instant::now() + patience;
+        while !self.take_one(until).await {}
+        self.note_waiting();
+    }
+
+    /// Waits for one event. Returns false if the node has nothing to do because of it.
+    async fn take_one(&mut self, until: tokio::time::Instant) -> bool {
+        let now = tokio::time::Instant::now();
+        let opens = self.run_events.opens_at(now, self.exec.starting());
+        if opens.is_some_and(|at| at <= now) {
+            return true;
+        }
+        let inputs = &mut self.inputs;
+        let input = tokio::select! {
+            biased;
+            done = inputs.disk.recv() => Some(done.map_or_else(disk_ended, from_disk)),
+            Some(event) = inputs.snapshots.recv() => Some(from_snapshots(event)),
+            Some(event) = inputs.archive.recv() => Some(from_archive(event)),
+            Some(event) = inputs.net.recv() => Some(from_net(event)),
+            Some(event) = inputs.exec.recv() => {
+                self.take_run(event);
+                return !self.ready.is_empty();
+            }
+            Some(input) = inputs.control.recv() => Some(input),
+            Some(call) = inputs.calls.recv() => Some(self.take_call(call)),
+            () = tokio::time::sleep_until(opens.map_or(until, |at| at.min(until))) => None,
+        };
+        let is_over = input.is_some() || tokio::time::Instant::now() >= until;
+        self.ready.extend(input);
+        is_over
+    }
+
+    fn take_run(&mut self, event: ExecEvent) {
+        let now = tokio::time::Instant::now();
+        match event {
+            ExecEvent::Started { execution } => {
+                self.run_events.push(now, Input::RunStarted { execution, at: wall() });
+            }
+            ExecEvent::Finished { execution, result } => {
+                self.run_events.push_end(now, Input::RunFinished { execution, result });
+            }
+            ExecEvent::Output { reader, answer } => {
+                self.ready.push_back(Input::OutputRead { reader, answer });
+            }
+        }
+    }
+
+    fn note_waiting(&self) {
+        let (InputChannels { disk, snapshots, archive, net, exec, calls, .. }, waiting) =
+            (&self.inputs, &self.counters.waiting);
+        waiting.requests.set(calls.len());
+        waiting.peers.set(net.len());
+        waiting.runs.set(exec.len() + self.run_events.len());
+        waiting.disks.set(disk.len() + snapshots.len() + archive.len());
+    }
+
+    /// Writes what is queued for the disk and the network, then closes both.
+    pub async fn close(mut self) {
+        self.net.clone().shutdown().await;
+        let (disk, storage) = (self.disk.take(), self.storage.take());
+        // Results that come later have no receiver, so their senders never wait for room in a
+        // queue.
+        drop(self.inputs);
+        let stopped = tokio::task::spawn_blocking(|| {
+            disk.into_iter().for_each(Disk::stop);
+            storage.into_iter().for_each(ServerStorage::stop);
+        });
+        if let Err(error) = stopped.await {
+            tracing::error!(%error, "a disk thread has failed");
+        }
+    }
+
+    /// Stores the node's cluster in the log and in the snapshots.
+    pub fn set_cluster(&mut self, cluster: ClusterId) {
+        let log = self.disk.as_ref().map(|disk| disk.set_cluster(cluster));
+        let log = log.and_then(Result::err).map(|error| error.to_string());
+        let kept = self.storage.as_ref().map(|storage| storage.snapshots.set_cluster(cluster));
+        let kept = kept.and_then(Result::err).map(|error| error.to_string());
+        let failed = log.into_iter().chain(kept).map(|reason| Input::DiskFailed { reason });
+        self.ready.extend(failed);
+    }
+
+    fn mono(&self) -> Mono {
+        let micros = self.started.elapsed().as_micros();
+        // Starts at 1 s, so that a deadline before the start differs from no deadline.
+        Mono::from_micros(u64::try_from(micros).unwrap_or(u64::MAX).saturating_add(1_000_000))
+    }
+
+    /// Sends a task to the archive. Only servers have one, and only servers have tasks for it.
+    fn ask(&mut self, tell: impl FnOnce(&Archive) -> Result<(), ArchiveStopped>) {
+        let told =
+            self.storage.as_ref().map_or(Err(ArchiveStopped), |storage| tell(&storage.archive));
+        if let Err(error) = told {
+            self.ready.push_back(Input::DiskFailed { reason: error.to_string() });
+        }
+    }
+
+    fn take_call(&mut self, (request, reply): Call) -> Input {
+        self.request_last += 1;
+        self.counters.node.requests.add(1);
+        let id = RequestId(self.request_last);
+        self.replies.insert(id, reply);
+        Input::Request { id, request }
+    }
+
+    fn receive(&mut self) -> Option<Input> {
+        if let Ok(done) = self.inputs.disk.try_recv() {
+            return Some(from_disk(done));
+        }
+        if let Ok(event) = self.inputs.snapshots.try_recv() {
+            return Some(from_snapshots(event));
+        }
+        if let Ok(event) = self.inputs.archive.try_recv() {
+            return Some(from_archive(event));
+        }
+        if let Ok(event) = self.inputs.net.try_recv() {
+            return Some(from_net(event));
+        }
+        while let Ok(event) = self.inputs.exec.try_recv() {
+            self.take_run(event);
+        }
+        if !self.run_events.is_empty() {
+            let event = self.run_events.pop(Instant::now().into(), self.exec.starting());
+            if event.is_some() {
+                return event;
+            }
+        }
+        // Answers about outputs came through the same channel and are in `ready`.
+        if let Some(input) = self.ready.pop_front() {
+            return Some(input);
+        }
+        if let Ok(input) = self.inputs.control.try_recv() {
+            return Some(input);
+        }
+        let call = self.inputs.calls.try_recv().ok()?;
+        Some(self.take_call(call))
+    }
+}
+
+impl World for TokioWorld {
+    fn now(&mut self) -> Now {
+        Now { mono: self.mono(), wall: wall() }
+    }
+
+    fn next_input(&mut self) -> Option<Input> {
+        let input = self.ready.pop_front().or_else(|| self.receive());
+        self.counters.node.inputs.add(u64::from(input.is_some()));
+        input
+    }
+
+    fn perform(&mut self, mut output: Output) {
+        if let Some(vault) = &self.changing_keys {
+            order_secrets::use_current_key(vault, &mut output);
+        }
+        match output {
+            Output::Dial { dial, addr } => self.net.dial(dial, addr),
+            Output::Send { session, lane, payload } => self.net.send(session, lane, payload),
+            Output::Close { session } => self.net.close(session),
+            Output::Datagram { to, payload } => self.net.datagram(to, payload),
+            Output::Resolve { name } => match self.finders.get(&name).cloned() {
+                Some(finder) => self.net.resolve_by(name, async move { finder.addrs().await }),
+                None => self.net.resolve(name),
+            },
+            Output::Persist { write, records } => {
+                self.counters.log.count_group(&records);
+                let submitted = self.disk.as_ref().map(|disk| disk.submit(write, records));
+                if let Some(Err(error)) = submitted {
+                    self.ready.push_back(Input::DiskFailed { reason: error.to_string() });
+                }
+            }
+            Output::Snapshot { id, task } => {
+                let submit = |storage: &ServerStorage| storage.snapshots.submit(id, task);
+                let submitted = self.storage.as_ref().map(submit);
+                if let Some(Err(error)) = submitted {
+                    self.ready.push_back(Input::DiskFailed { reason: error.to_string() });
+                }
+            }
+            Output::History { upto, changes } => self.ask(|archive| archive.apply(upto, changes)),
+            Output::ReadHistory { id, query } => self.ask(|archive| archive.read(id, query)),
+            Output::Launch(spec) => self.exec.launch(spec),
+            Output::EndLeftover(execution) => self.exec.end_leftover(execution),
+            Output::Kill { execution, reason } => self.exec.kill(execution, reason),
+            Output::Tell(telling) => match &self.notifier {
+                Some(notifier) => notifier.tell(*telling),
+                None => tracing::warn!(rule = telling.name, "this node cannot send notifications"),
+            },
+            Output::ReadOutput { reader, question } => self.exec.read(reader, question),
+            Output::Reply { id, reply } => {
+                if let Some(caller) = self.replies.remove(&id) {
+                    // Sending fails only if the caller has gone, and then needs no answer.
+                    let _ = caller.send(reply);
+                }
+            }
+            Output::Event(event) => {
+                log(&event);
+                if let Event::AccessKnown(access) = &event {
+                    self.auth.learn(access);
+                    self.net.learn(access);
+                }
+                self.feed.publish(event);
+                self.has_told = true;
+            }
+            Output::Stopped => self.end = Some(End::Stopped),
+            Output::Reincarnate { reason, cluster, join } => {
+                self.end = Some(End::Reborn { reason, cluster, join });
+            }
+            Output::Halt { reason } => self.end = Some(End::Halted(reason)),
+        }
+    }
+}
+
+/// Returns the input for a disk thread that ended before the node, which only a bug can cause.
+fn disk_ended() -> Input {
+    Input::DiskFailed { reason: "the disk thread has ended".into() }
+}
+
+fn from_disk(event: DiskEvent) -> Input {
+    match event {
+        DiskEvent::Written(Completion { write, result: Ok(()) }) => Input::Persisted { write },
+        DiskEvent::Written(Completion { result: Err(error), .. }) => {
+            Input::DiskFailed { reason: error.to_string() }
+        }
+        DiskEvent::Full { reason } => Input::DiskFull { reason },
+        DiskEvent::Free => Input::DiskFree,
+    }
+}
+
+fn from_snapshots(event: SnapshotEvent) -> Input {
+    match event {
+        SnapshotEvent::Done { id, done } => Input::SnapshotDone { id, done },
+        SnapshotEvent::Failed { reason } => Input::DiskFailed { reason },
+    }
+}
+
+fn from_archive(event: ArchiveEvent) -> Input {
+    match event {
+        ArchiveEvent::Kept { upto } => Input::HistoryKept { upto },
+        ArchiveEvent::Read { id, page } => Input::HistoryRead { id, page },
+        ArchiveEvent::Room(Room::Enough) => Input::HistoryRoom(None),
+        ArchiveEvent::Room(Room::Short(reason)) => Input::HistoryRoom(Some(reason)),
+        ArchiveEvent::Failed { reason } => {
+            Input::DiskFailed { reason: format!("execution history: {reason}") }
+        }
+    }
+}
+
+fn from_net(event: NetEvent) -> Input {
+    match event {
+        NetEvent::Connected { session, remote, dialed: dial, identity } => {
+            Input::Connected { session, dial, remote, identity }
+        }
+        NetEvent::ConnectFailed { dial, reason } => Input::ConnectFailed { dial, reason },
+        NetEvent::Frame { session, bytes } => Input::Frame { session, payload: bytes },
+        NetEvent::Disconnected { session, reason } => Input::Disconnected { session, reason },
+        NetEvent::Datagram { from, bytes } => Input::Datagram { from, payload: bytes },
+        NetEvent::Resolved { name, result } => Input::Resolved { name, result },
+    }
+}
+
+/// Returns the time of the system clock.
+fn wall() -> Wall {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Wall::from_micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
+}
+
+/// Logs an event for the operator: leadership and membership at info, problems at warn, each run at
+/// debug.
+fn log(event: &Event) {
+    match event {
+        Event::ClusterJoined(_)
+        | Event::Settled { how: Settled::ByLeader, .. }
+        | Event::LeadershipWon(_)
+        | Event::LeadershipLost(_)
+        | Event::LeaderKnown { .. }
+        | Event::MemberUp { .. }
+        | Event::MemberDown { .. }
+        | Event::MemberLeft { .. }
+        | Event::VotersChanged { .. }
+        | Event::HistoryCaughtUp
+        | Event::TimeoutsChanged { .. }
+        | Event::LevelRaised { .. }
+        | Event::DiskFree => tracing::info!("{event}"),
+        Event::NoLeader(_)
+        | Event::InDoubt(_)
+        | Event::Settled { how: Settled::WithoutQuorum, .. }
+        | Event::Rejected { .. }
+        | Event::Refused(_)
+        | Event::ClockOff { .. }
+        | Event::JobTrouble(_)
+        | Event::HistoryBehind { .. }
+        | Event::ClockSet { .. }
+        | Event::SettingNotice(_)
+        | Event::RunMarked(_)
+        | Event::DiskFull(_) => tracing::warn!("{event}"),
+        Event::Launching(_)
+        | Event::RunStarted(_)
+        | Event::RunEnded(_)
+        | Event::JobStored(_)
+        | Event::JobDeleted(_)
+        | Event::AccessKnown(_) => tracing::debug!("{event}"),
+    }
+}

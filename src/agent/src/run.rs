@@ -1,0 +1,586 @@
+//! Runs a node in production, from reading its data directory to shutdown.
+
+mod disk_space;
+mod server_storage;
+mod signals;
+mod sockets;
+mod zone_rules;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cronclave_config::{AgentConfig, Mode};
+use cronclave_disk::{
+    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
+};
+use cronclave_exec as exec;
+use cronclave_exec::{Engine, ExecEvent, Executor, OutputFiles, PluginDirs, Secrets, Terms};
+use cronclave_handle::client::{Client, QUEUE_LEN_MAX};
+use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_handle::event_feed::Feed;
+use cronclave_handle::http_auth::HttpAuth;
+use cronclave_http::HttpConfig;
+use cronclave_net::peers::{Net, NetLimits};
+use cronclave_net::tls;
+use cronclave_net::tls::HttpCert;
+use cronclave_net::trust::{Role, Trust, Vault};
+use cronclave_notify::Notifier;
+use cronclave_process::exit::ExitError;
+use cronclave_process::process_limits::{First, Inherited};
+use cronclave_process::{inherited_state, process_limits, unused_signals};
+#[cfg(feature = "aws")]
+use cronclave_providers::aws::AwsConfig;
+use cronclave_providers::kube::Kube;
+use cronclave_providers::oidc::Provider;
+use cronclave_telemetry::limited_resources::{HistorySize, LimitedResources};
+#[cfg(feature = "grpc")]
+use cronclave_telemetry::traces;
+use cronclave_telemetry::{Observed, TelemetryConfig, statsd, systemd};
+use rand::RngExt;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use self::disk_space::{FULL_PAUSE, StepError, keep_filled, with_space};
+use self::signals::{Signals, Stop, patience};
+use self::sockets::{HttpServers, Sockets};
+use crate::node_io::{End, InputChannels, ServerStorage, TokioWorld};
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::dispatch::leader::Patience;
+use cronclave_core::driver::{Turn, turn};
+use cronclave_core::id::{Boot, LogIndex, NodeId};
+use cronclave_core::node::config::{NodeConfig, NodeRole};
+use cronclave_core::node::io::Input;
+use cronclave_core::node::policy::Policy;
+use cronclave_core::node::rescue::Position;
+use cronclave_core::node::{BootError, Node};
+use cronclave_core::time::Now;
+
+/// Number of threads that answer HTTP and watch processes, beside the thread that owns the node.
+const WORKER_THREADS: usize = 2;
+
+/// Directory in the data directory for the full outputs of runs with `output: keep`.
+const OUTPUTS_DIR: &str = "outputs";
+
+/// Directory in the data directory with a note for each running execution.
+const NOTES_DIR: &str = "running";
+
+/// The boot number when a data directory is opened for the first time.
+const FIRST_BOOT: Boot = Boot(1);
+
+/// How often a node checks whether its certificate needs renewal.
+const RENEW_EVERY: Duration = Duration::from_secs(12 * 3_600);
+
+/// Runs a server or an agent until it is stopped, or cannot go on.
+///
+/// # Errors
+/// If something that it needs is missing: a free port, a directory, a working disk, undamaged data.
+pub fn run(config: AgentConfig) -> Result<(), ExitError> {
+    inherited_state::unblock_signals();
+    let no_threads = |error| ExitError::Environment(format!("cannot start threads: {error}"));
+    let workers = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(WORKER_THREADS)
+        .thread_name("cronclave-http")
+        .enable_all()
+        .build()
+        .map_err(no_threads)?;
+    // The sessions with the peers are on the node's own thread: handing a frame over to another
+    // thread would cost more than reading it.
+    let node = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    node.map_err(no_threads)?.block_on(serve(config, workers.handle()))
+}
+
+async fn serve(config: AgentConfig, workers: &Handle) -> Result<(), ExitError> {
+    unused_signals::catch();
+    inherited_state::reset();
+    greet(&config);
+    let limits = process_limits::raise();
+    workers.spawn(exec::reap_orphans());
+    let mut signals = Signals::new()?;
+    let mut known = Vec::new();
+    loop {
+        match live(&config, workers, signals, &known, &limits).await? {
+            Life::Over => return Ok(()),
+            Life::Again(next, join) => (signals, known) = (next, join),
+        }
+    }
+}
+
+/// What follows after a node ended without an error.
+enum Life {
+    /// The process ends.
+    Over,
+    /// The node starts again with a new incarnation, these signal handlers, and these addresses to
+    /// join.
+    Again(Signals, Vec<String>),
+}
+
+/// Runs the node once, from opening its data directory to its end. `known` are addresses where
+/// other nodes were found before, in addition to the configured ones; `limits` are the resource
+/// limits that jobs start with.
+async fn live(
+    config: &AgentConfig,
+    workers: &Handle,
+    mut signals: Signals,
+    known: &[String],
+    limits: &Inherited,
+) -> Result<Life, ExitError> {
+    let sockets = Sockets::bind(config).await?;
+    let reserve = Reserve::of(&config.data_dir);
+    let (mut data, recovered, files) = open_data(config, &reserve, &mut signals).await?;
+    let counters = files.counters();
+    let (disk_done, disk) = mpsc::channel(QUEUE_LEN_MAX);
+    let (net_events, net) = mpsc::channel(QUEUE_LEN_MAX);
+    let (exec_events, exec) = mpsc::channel(QUEUE_LEN_MAX);
+    let (calls_in, calls) = mpsc::channel(QUEUE_LEN_MAX);
+    let (control_in, control) = mpsc::channel(16);
+    let writer = start_disk(files, disk_done)?;
+    let (archive_events, archive) = mpsc::channel(QUEUE_LEN_MAX);
+    let (snapshot_events, snapshots) = mpsc::channel(QUEUE_LEN_MAX);
+    let (kept, dir, log) = (config.history, &data, &recovered);
+    let start = move || server_storage::start(dir, kept, log, &archive_events, &snapshot_events);
+    let start = move || config.server.then(&start).transpose();
+    let storage = with_space(&reserve, &mut signals, start).await?;
+    let history = storage.as_ref().and_then(|storage| storage.archive.found());
+    let trust = Arc::new(trust(config, &data).await?);
+    let resources = Arc::new(resources(config, &trust, storage.as_ref())?);
+    let (limits_of_net, seals) = (NetLimits::default(), Arc::clone(&trust));
+    let links = Net::start_with(sockets.peers, sockets.gossip, net_events, limits_of_net, seals);
+    let renewal = tokio::spawn(renew(Arc::clone(&trust), data.path().to_owned(), config.clone()));
+    let vault = vault(config, &trust);
+    let terms = terms(config, data.id(), limits, vault.clone());
+    let executor = executor(config, &data, terms, exec_events, workers).await;
+    let inputs = InputChannels { disk, archive, snapshots, net, exec, calls, control };
+    let running = executor.clone();
+    let world = TokioWorld::new(inputs, links, writer, storage, executor, Arc::clone(&counters));
+    let (node, feed) = (Client::new(calls_in), Feed::default());
+    let auth = Arc::new(with_space(&reserve, &mut signals, || http_auth(config, &data)).await?);
+    let notifier = notifier(config, vault.clone(), node.clone(), control_in.clone(), workers)?;
+    let mut world = world
+        .with_feed(feed.clone())
+        .with_auth(Arc::clone(&auth))
+        .with_notifier(notifier.clone())
+        .with_vault(vault.as_ref())
+        .with_finders(config.finders.clone());
+    let observed =
+        Observed { node: node.clone(), feed, counters, resources: Arc::clone(&resources) };
+    let http = http_config(config, &observed, auth, vault, notifier)?;
+    let node_config = node_config(config, &data, known);
+    tell_start(config, &node_config, &data);
+    let now = cronclave_core::driver::World::now(&mut world);
+    let policy = policy(config);
+    let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
+    let mut machine = boot(node_config, &recovered, history, policy, now)?;
+    drop(recovered);
+    let tls = resources.https.clone().map(tls::acceptor);
+    sockets.http.publish(config);
+    let servers = HttpServers::start(sockets.http, tls, node, http, workers);
+    // Dropping this set aborts all its tasks.
+    let mut reports = report_to_others(config, observed, workers);
+    reports.spawn_on(keep_filled(reserve), workers);
+    if let Some((node, rules)) = offer {
+        reports.spawn_on(zone_rules::keep_offering(node, config.node_name.clone(), rules), workers);
+    }
+    // Signal handlers for a next incarnation. They record signals from here on, so that none is
+    // missed.
+    let next = Signals::new()?;
+    let cert = resources.https.clone();
+    let watcher = tokio::spawn(signals.watch(config.clone(), trust, cert, running, control_in));
+    let first = First::take();
+    let end = drive(&mut machine, &mut world, &mut data).await;
+    drop(first);
+    servers.end().await;
+    drop(reports);
+    world.close().await;
+    watcher.abort();
+    renewal.abort();
+    // A watcher that is aborted here has seen no second signal.
+    let stop = watcher.await.unwrap_or(Stop::Patient);
+    what_follows(end, stop, data, next)
+}
+
+/// Locks the data directory, and reads its log.
+async fn open_data(
+    config: &AgentConfig,
+    reserve: &Reserve,
+    signals: &mut Signals,
+) -> Result<(DataDir, Recovered, LogFiles), ExitError> {
+    recover_if_told(config)?;
+    let open = || {
+        DataDir::open(&config.data_dir, &config.node_name).map_err(|error| StepError {
+            is_full: error.is_full(),
+            error: open_error(config, error),
+        })
+    };
+    let data = with_space(reserve, signals, open).await?.with_log_limits(config.log_limits);
+    let (recovered, files) = with_space(reserve, signals, || Ok(data.recover()?)).await?;
+    Ok((data, recovered, files))
+}
+
+/// Starts the tasks that report to other systems: the service manager, statsd, and a trace
+/// collector.
+fn report_to_others(config: &AgentConfig, observed: Observed, workers: &Handle) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    let TelemetryConfig { has_dkron_names, statsd, traces, .. } = &config.services.telemetry;
+    if *has_dkron_names {
+        DKRON.enable();
+    }
+    tasks.spawn_on(systemd::report(observed.clone()), workers);
+    if !statsd.is_empty() {
+        let sent = statsd::report(observed.clone(), statsd.clone(), *has_dkron_names);
+        tasks.spawn_on(sent, workers);
+    }
+    if let Some(endpoint) = traces.clone().filter(|_| config.server) {
+        #[cfg(feature = "grpc")]
+        tasks.spawn_on(traces::export(observed.node, observed.feed, endpoint), workers);
+        #[cfg(not(feature = "grpc"))]
+        tracing::warn!(
+            endpoint,
+            "traces are not sent, because this program was built without gRPC"
+        );
+    }
+    tasks
+}
+
+fn tell_start(config: &AgentConfig, node: &NodeConfig, data: &DataDir) {
+    tracing::info!(
+        node = %node.name,
+        id = %node.id(),
+        boot = %node.boot,
+        data_dir = %data.path().display(),
+        gossip = %config.advertise,
+        peers = %node.peer_addr,
+        "node started"
+    );
+}
+
+fn policy(config: &AgentConfig) -> Policy {
+    let mut policy = Policy::default();
+    policy.holds_level = config.upgrade_hold;
+    policy.leave_drain = patience(config.drain_timeout);
+    policy.zone = config.zone_origin.clone();
+    policy.notify = config.services.notify.clone();
+    policy.zone_rules = config.server.then(|| zone_rules::newest(&config.node_name));
+    policy
+}
+
+/// Collects the resources that can run out, and opens the certificate for HTTPS if one is
+/// configured.
+fn resources(
+    config: &AgentConfig,
+    trust: &Arc<Trust>,
+    storage: Option<&ServerStorage>,
+) -> Result<LimitedResources, ExitError> {
+    let files = config.http_cert.as_ref();
+    let https = files.map(|(cert, key)| HttpCert::open(cert, key)).transpose();
+    let https = https.map_err(ExitError::Environment)?.map(Arc::new);
+    let size = |bytes| HistorySize { bytes, bytes_max: config.history.bytes };
+    let history = storage.map(|storage| size(storage.archive.bytes()));
+    Ok(LimitedResources { peers: Arc::clone(trust), https, history })
+}
+
+/// Builds the configuration of the HTTP API.
+fn http_config(
+    config: &AgentConfig,
+    observed: &Observed,
+    auth: Arc<HttpAuth>,
+    vault: Option<Vault>,
+    notifier: Notifier,
+) -> Result<HttpConfig, ExitError> {
+    let provider = config.services.provider.clone().map(Provider::new).transpose();
+    let scopes = config.integrations().oidc_scopes.clone();
+    let scoped = |provider: Provider| {
+        Arc::new(provider.with_scopes(scopes).with_separator(config.group_separator()))
+    };
+    let Observed { feed, counters, resources, .. } = observed.clone();
+    Ok(HttpConfig {
+        counters,
+        resources,
+        origins: config.http_origins.clone(),
+        feed,
+        auth,
+        vault,
+        notifier: Some(notifier),
+        provider: provider.map_err(ExitError::Environment)?.map(scoped),
+        has_dkron_names: config.services.telemetry.has_dkron_names,
+        ..HttpConfig::new(config.node_name.clone())
+    })
+}
+
+/// Creates the notifier, which sends notifications about runs.
+fn notifier(
+    config: &AgentConfig,
+    vault: Option<Vault>,
+    node: Client,
+    answers: mpsc::Sender<Input>,
+    workers: &Handle,
+) -> Result<Notifier, ExitError> {
+    let (name, mail) = (config.node_name.clone(), config.services.mail.clone());
+    let notifier = Notifier::of_server(name, mail, vault, node, answers, workers.clone());
+    let more = config.integrations().clone();
+    let notifier = notifier.map_err(ExitError::Environment)?;
+    let notifier = if config.is_mail_tls_off() { notifier.without_mail_tls() } else { notifier };
+    Ok(notifier.with(more.page_url, more.secret_stores))
+}
+
+/// Opens the keys and certificates with which this node proves its identity to its peers.
+async fn trust(config: &AgentConfig, data: &DataDir) -> Result<Trust, ExitError> {
+    let role = if config.server { Role::Server } else { Role::Agent };
+    let second = config.integrations().second_key.as_ref();
+    let opened =
+        Trust::open_with(&config.trust, second, data.path(), &config.node_name, role).await;
+    let trust = opened.map_err(|error| ExitError::Environment(error.to_string()))?;
+    if !(config.bind.ip().is_loopback() || trust.is_there() && trust.seals()) {
+        let what =
+            if trust.is_there() { "gossip is" } else { "connections between nodes and gossip are" };
+        tracing::warn!(
+            "{what} not encrypted, and everybody who can reach their ports can join the cluster: \
+             set encrypt to the output of cronclave keygen, on all nodes"
+        );
+    }
+    if let Some((effect, next)) = trust.unfinished_step() {
+        tracing::warn!("this node {effect}: {next}");
+    }
+    Ok(trust)
+}
+
+/// Collects what applies to all runs on this node: limits, allowed users, secrets, container
+/// engines.
+fn terms(config: &AgentConfig, id: NodeId, limits: &Inherited, vault: Option<Vault>) -> Terms {
+    let secrets = Secrets { vault, dir: config.secrets_dir.clone() };
+    let dir = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+    let agent = format!("{} {}", config.node_name, dir.display());
+    // Nodes of two clusters may have the same name, and share an account or namespace.
+    let id = id.to_string();
+    #[cfg(feature = "aws")]
+    let ecs = Arc::new(exec::Ecs::new(AwsConfig::default(), &id));
+    let pods = Arc::new(exec::Pods::new(Kube::default(), &id));
+    let engine = Engine::new(std::env::var("DOCKER_HOST").ok(), agent.clone());
+    let has_traces = config.services.telemetry.traces.is_some();
+    Terms {
+        limits: limits.clone(),
+        allowed: config.allowed.clone(),
+        secrets,
+        engine,
+        #[cfg(feature = "aws")]
+        ecs,
+        pods,
+        has_traces,
+        agent,
+        notes: Some(config.data_dir.join(NOTES_DIR)),
+        plugins: PluginDirs::new(config.config_file.as_deref()),
+        node: config.node_name.to_string(),
+    }
+}
+
+/// Creates the executor, which runs jobs on this node. A new data directory knows no executions, so
+/// processes that are left over from an earlier one are ended first.
+async fn executor(
+    config: &AgentConfig,
+    data: &DataDir,
+    terms: Terms,
+    events: mpsc::Sender<ExecEvent>,
+    workers: &Handle,
+) -> Executor {
+    let kept = OutputFiles::open(data.path().join(OUTPUTS_DIR), config.outputs);
+    let executor = Executor::keeping(events, workers.clone(), terms, kept);
+    let executor = executor.with_secret_stores(&config.integrations().secret_stores);
+    if data.boot() == FIRST_BOOT {
+        executor.end_unknown().await;
+    }
+    executor
+}
+
+/// Returns the key that encrypts the secrets of jobs. A `--dev` server without one draws a key that
+/// lasts until it stops.
+fn vault(config: &AgentConfig, trust: &Trust) -> Option<Vault> {
+    let own = || (config.mode == Mode::Dev).then(Vault::draw);
+    trust.vault().cloned().or_else(own)
+}
+
+/// Renews the certificate of this node for as long as it runs.
+async fn renew(trust: Arc<Trust>, data_dir: std::path::PathBuf, config: AgentConfig) {
+    loop {
+        if let Err(error) = trust.renew(&data_dir, &config.node_name).await {
+            tracing::warn!(%error, "cannot renew the certificate of this node yet");
+        }
+        tokio::time::sleep(RENEW_EVERY).await;
+    }
+}
+
+/// Creates the check of HTTP callers. Agents serve no HTTP API.
+fn http_auth(config: &AgentConfig, data: &DataDir) -> Result<HttpAuth, StepError> {
+    if !config.server || config.http_open {
+        return Ok(HttpAuth::default());
+    }
+    HttpAuth::guarded(data.path()).map_err(|error| StepError {
+        is_full: is_full(&error),
+        error: ExitError::Environment(format!("data-dir {}: {error}", data.path().display())),
+    })
+}
+
+/// Cleans up after a node has ended, and returns what follows. `next` are the signal handlers for
+/// the next incarnation.
+fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Life, ExitError> {
+    match end {
+        End::Stopped if stop == Stop::Hurried => Err(ExitError::Environment(
+            "stopped by a second signal before all runs had ended".to_owned(),
+        )),
+        End::Stopped => {
+            tracing::info!("node stopped");
+            Ok(Life::Over)
+        }
+        End::Reborn { reason, cluster, join } => {
+            let aside = data.put_aside(cluster)?;
+            tracing::warn!(
+                reason,
+                kept = %aside.display(),
+                "this node rejoins as a new one, and fetches its data from the other servers"
+            );
+            Ok(Life::Again(next, join))
+        }
+        End::Halted(reason) => Err(ExitError::Environment(format!(
+            "the node has stopped because of an error: {reason}"
+        ))),
+    }
+}
+
+fn start_disk(files: LogFiles, events: mpsc::Sender<DiskEvent>) -> Result<Disk, ExitError> {
+    let report = Box::new(move |event| {
+        // It fails only if the node is gone, and then nobody waits for the result.
+        let _ = events.blocking_send(event);
+    });
+    Disk::start(files, report)
+        .map_err(|error| ExitError::Environment(format!("cannot start the disk thread: {error}")))
+}
+
+/// Runs the driver's loop until the node ends. This task alone owns the node.
+async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir) -> End {
+    let mut found_full: Option<Instant> = None;
+    loop {
+        let next = turn(node, world);
+        world.counters().node.turns.add(1);
+        world.note_applied(node.raft().applied);
+        if let Some(end) = world.end() {
+            return end.clone();
+        }
+        if found_full.is_none_or(|at| at.elapsed() >= FULL_PAUSE) {
+            found_full = match save_facts(node, world, data) {
+                Ok(()) => None,
+                // The log has both facts as well, so they can wait for space.
+                Err(error) if error.is_full() => Some(Instant::now()),
+                Err(error) => return End::Halted(error.to_string()),
+            };
+        }
+        match next {
+            Turn::Again => tokio::task::yield_now().await,
+            Turn::Wait(deadline) => {
+                if let Some((at, timer)) = deadline {
+                    tracing::trace!(%at, ?timer, "waits");
+                }
+                world.wait(deadline.map(|(at, _)| at)).await;
+            }
+        }
+    }
+}
+
+/// Saves the cluster of the node and its level in the data directory, if they are new.
+fn save_facts(node: &Node, world: &mut TokioWorld, data: &mut DataDir) -> Result<(), DataDirError> {
+    if let (None, Some(cluster)) = (data.cluster(), node.cluster()) {
+        data.set_cluster(cluster)?;
+        world.set_cluster(cluster);
+    }
+    node.level().map_or(Ok(()), |level| data.set_level(level))
+}
+
+fn greet(config: &AgentConfig) {
+    let tz = cronclave_core::schedule::TZ_VERSION;
+    tracing::info!(version = env!("CARGO_PKG_VERSION"), time_zones = tz, "cronclave");
+    match &config.config_file {
+        Some(file) => tracing::info!(file = %file.display(), "read the configuration"),
+        None => tracing::info!(
+            "no configuration file found: using flags, environment variables and defaults"
+        ),
+    }
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// Recovers from a lost quorum with Dkron's `raft/peers.json`, if the operator has left that file.
+fn recover_if_told(config: &AgentConfig) -> Result<(), ExitError> {
+    let told = recover_by_peers_file(&config.data_dir, &config.node_name)?;
+    if let Some((survey, cluster, aside)) = told {
+        let index = |at: Option<Position>| at.map_or(0, |at| at.index.0);
+        tracing::warn!(
+            %cluster,
+            certain_upto = index(survey.raft.committed),
+            kept_upto = index(survey.raft.last),
+            old_log = %aside.display(),
+            "raft/peers.json: this server continues alone as a new cluster; entries that only the \
+             other servers had are lost"
+        );
+    }
+    Ok(())
+}
+
+/// Boots the node from what was recovered from its disk. `history` is the last log entry that the
+/// execution history contains.
+fn boot(
+    config: NodeConfig,
+    recovered: &Recovered,
+    history: Option<LogIndex>,
+    policy: Policy,
+    now: Now,
+) -> Result<Node, ExitError> {
+    let node = Node::boot_beside(config, rand::rng().random(), recovered, history, now);
+    let mut node = node.map_err(|error| match error {
+        BootError::Local(_) | BootError::Consensus(_) => ExitError::Damaged(error.to_string()),
+    })?;
+    node.set_policy(policy);
+    Ok(node)
+}
+
+/// Turns an error of opening the data directory into an exit error. If the node is named by its
+/// host, the message says that a new container has a new host name, and so another node name.
+fn open_error(config: &AgentConfig, error: DataDirError) -> ExitError {
+    let is_renamed = matches!(error, DataDirError::OtherName { .. });
+    if !is_renamed || !config.is_named_by_host {
+        return error.into();
+    }
+    ExitError::Environment(format!(
+        "{error}. node-name is not set, so the node uses its host name, which has changed, as in \
+         each new container"
+    ))
+}
+
+fn node_config(config: &AgentConfig, data: &DataDir, known: &[String]) -> NodeConfig {
+    let bootstrap_expect = config.bootstrap_expect.map_or(0, std::num::NonZeroU32::get);
+    let role = match config.server {
+        true => NodeRole::Server { bootstrap_expect },
+        false => NodeRole::Agent,
+    };
+    let join = if config.retry_join.is_empty() { &config.join } else { &config.retry_join };
+    let join = join.iter().chain(known).cloned().collect();
+    NodeConfig {
+        name: config.node_name.clone(),
+        incarnation: data.incarnation(),
+        boot: data.boot(),
+        role,
+        gossip_addr: config.advertise,
+        peer_addr: SocketAddr::new(config.advertise.ip(), config.advertise_rpc_port),
+        tags: PluginDirs::new(config.config_file.as_deref()).tagged(config.tags.clone()),
+        joins: data.joins(),
+        join,
+        retry_interval: config.retry_interval,
+        reconnect_timeout: config.reconnect_timeout,
+        dead_server_grace: config.dead_server_grace,
+        profile: config.profile,
+        raft_multiplier: config.raft_multiplier,
+        log: config.log_bounds,
+        patience: Patience { misfire_grace: config.misfire_grace, ..Patience::default() },
+        timezone: config.timezone.name().to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+    }
+}

@@ -1,0 +1,182 @@
+//! Signals from the operator, which stop a node or make it read its settings again: [`Signals`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_config::{AgentConfig, Reloaded};
+use cronclave_exec::{Executor, KILL_GRACE, PluginDirs};
+use cronclave_net::tls::HttpCert;
+use cronclave_net::trust::Trust;
+use cronclave_process::exit::ExitError;
+use cronclave_process::stderr;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::mpsc;
+
+use cronclave_core::node::io::Input;
+use cronclave_core::schedule::format_go_duration;
+
+/// The part of `drain-timeout` that is reserved for executions to end after they were asked to, and
+/// for writing what is left then.
+const END_TIME: Duration = KILL_GRACE.saturating_add(Duration::from_secs(1));
+
+/// Longest time that a process may take to end after a second signal.
+const HURRY_MAX: Duration = Duration::from_secs(5);
+
+/// Signals from the operator.
+pub(super) struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+}
+
+impl Signals {
+    /// Listens for the signals from now on.
+    pub(super) fn new() -> Result<Self, ExitError> {
+        let listen = |kind| {
+            signal(kind)
+                .map_err(|error| ExitError::Environment(format!("cannot handle signals: {error}")))
+        };
+        Ok(Self {
+            terminate: listen(SignalKind::terminate())?,
+            interrupt: listen(SignalKind::interrupt())?,
+            hangup: listen(SignalKind::hangup())?,
+        })
+    }
+
+    /// The first SIGTERM or SIGINT stops the node once its executions have ended, the second ends
+    /// them, and the third ends the process at once.
+    pub(super) async fn watch(
+        mut self,
+        config: AgentConfig,
+        trust: Arc<Trust>,
+        cert: Option<Arc<HttpCert>>,
+        executor: Executor,
+        control: mpsc::Sender<Input>,
+    ) -> Stop {
+        let mut stopping = false;
+        loop {
+            let input = tokio::select! {
+                _ = self.hangup.recv() => {
+                    let peers = trust.reload().map_err(|error| error.to_string());
+                    let http = cert.as_ref().map_or(Ok(()), |cert| cert.reload());
+                    if let Err(error) = peers.and(http) {
+                        tracing::error!(
+                            error,
+                            "cannot read the new certificate: the old one stays in use"
+                        );
+                    }
+                    reload(&config).await
+                }
+                _ = self.terminate.recv() => None,
+                _ = self.interrupt.recv() => None,
+            };
+            let input = match input {
+                Some(Ok(input)) => input,
+                Some(Err(())) => continue,
+                None if stopping => {
+                    tracing::warn!("second signal: ending the remaining runs");
+                    // Sending fails only if the node has just stopped.
+                    let _ = control.send(Input::Shutdown { drain: Duration::ZERO }).await;
+                    tokio::spawn(self.insist());
+                    return Stop::Hurried;
+                }
+                None => {
+                    stopping = true;
+                    let running = executor.running();
+                    let limit = match config.drain_timeout {
+                        Duration::MAX => "unlimited".to_owned(),
+                        limit => format_go_duration(limit),
+                    };
+                    tracing::info!(
+                        running,
+                        drain_timeout = limit,
+                        "stopping: waiting for the runs on this node; a second signal ends them"
+                    );
+                    let drain = patience(config.drain_timeout);
+                    executor.prepare_stop(drain);
+                    Input::Shutdown { drain }
+                }
+            };
+            if control.send(input).await.is_err() {
+                return Stop::Patient;
+            }
+        }
+    }
+
+    /// Waits for SIGTERM or SIGINT.
+    pub(super) async fn stop(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
+    /// Ends the process at one more signal, or if it is still there after [`HURRY_MAX`].
+    async fn insist(mut self) {
+        tokio::select! {
+            () = self.stop() => {}
+            () = tokio::time::sleep(HURRY_MAX) => {}
+        }
+        tracing::warn!("exiting at once");
+        stderr::flush(stderr::LAST_LINES_MAX);
+        std::process::exit(1);
+    }
+}
+
+/// How the node stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stop {
+    /// After the running executions have ended.
+    Patient,
+    /// At once: running executions are ended.
+    Hurried,
+}
+
+/// Returns how long executions may go on, so that the whole stop takes no longer than
+/// `drain_timeout`. After that time, a service manager would kill the process.
+pub(super) fn patience(drain_timeout: Duration) -> Duration {
+    match drain_timeout {
+        Duration::MAX => Duration::MAX,
+        limit => limit - END_TIME.min(limit / 2),
+    }
+}
+
+/// Reads tags and log level again. The files are read on a blocking thread, not on those that move
+/// bytes.
+async fn reload(config: &AgentConfig) -> Option<Result<Input, ()>> {
+    let reload = config.reload.clone();
+    let plugins = PluginDirs::new(config.config_file.as_deref());
+    let tagged = move |read: Reloaded| Reloaded { tags: plugins.tagged(read.tags), ..read };
+    let read = tokio::task::spawn_blocking(move || reload.read().map(tagged)).await;
+    Some(match read {
+        Ok(Ok(reloaded)) => {
+            for warning in &reloaded.warnings {
+                tracing::warn!("{warning}");
+            }
+            tracing::info!(log_level = %reloaded.log_level, "read tags and log level again");
+            Ok(Input::Retag(reloaded.tags))
+        }
+        Ok(Err(error)) => {
+            tracing::error!(%error, "cannot read the configuration again");
+            Err(())
+        }
+        Err(error) => {
+            tracing::error!(%error, "cannot read the configuration again");
+            Err(())
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stop_is_over_when_its_time_is() {
+        let secs = Duration::from_secs;
+        assert_eq!(patience(Duration::MAX), Duration::MAX);
+        assert_eq!(patience(secs(10)), secs(7), "the rest is for those that are asked to end");
+        assert_eq!(patience(secs(2)), secs(1));
+        assert_eq!(patience(Duration::ZERO), Duration::ZERO);
+    }
+}

@@ -1,0 +1,156 @@
+//! `cronclave running`, `forecast`, `stats`, `events` and `whoami`: commands that only read.
+
+use std::io::{self, Write as _};
+use std::time::Duration;
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use clap::{Args, Subcommand};
+use cronclave_core::schedule::format_go_duration;
+use cronclave_formats::job_definition::yaml;
+use cronclave_process::exit::ExitError;
+use serde_json::Value;
+
+use crate::cluster_client::{Asking, Format, plain, rows, table, text};
+use crate::complain;
+use crate::terminal::printable;
+
+/// The commands that show what a cluster does.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum ActivityCommand {
+    /// List the executions that run now, longest first
+    Running(Asking),
+    /// List the next scheduled times of all jobs that are neither disabled nor paused on their
+    /// own
+    Forecast(ForecastArgs),
+    /// Count the executions that succeeded and failed on each day
+    Stats {
+        /// Number of days, up to 365
+        #[arg(long, default_value_t = 7)]
+        days: u32,
+        #[command(flatten)]
+        asking: Asking,
+    },
+    /// Print events as they happen: runs, changes of jobs, members and the leader
+    Events(EventsArgs),
+    /// Show the name and the role of the token in use
+    Whoami(Asking),
+}
+
+/// The arguments of `cronclave forecast`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ForecastArgs {
+    /// Start, such as 2026-12-24T18:00:00Z (default: now)
+    #[arg(long, value_name = "TIME")]
+    from: Option<String>,
+    /// End (default: a day after the start)
+    #[arg(long, value_name = "TIME")]
+    to: Option<String>,
+    /// Maximum number of scheduled times
+    #[arg(long, short = 'n', default_value_t = 50)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    count: u16,
+    #[command(flatten)]
+    asking: Asking,
+}
+
+/// The arguments of `cronclave events`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct EventsArgs {
+    /// Only events about this job
+    #[arg(long, value_name = "NAME")]
+    job: Option<String>,
+    /// Only events with these names, such as run,late,leader
+    #[arg(long, value_name = "EVENT,...")]
+    only: Option<String>,
+    #[command(flatten)]
+    asking: Asking,
+}
+
+/// Runs one of the commands.
+pub(crate) fn run(command: &ActivityCommand) -> Result<(), ExitError> {
+    match command {
+        ActivityCommand::Running(asking) => running(asking)?,
+        ActivityCommand::Forecast(args) => forecast(args)?,
+        ActivityCommand::Stats { days, asking } => {
+            let stats = asking.get(&["v1", "stats"], &[("days", &days.to_string())])?;
+            let rows = rows(&stats["stats"], &["date", "success_count", "failed_count"]);
+            asking.show(&stats, || table(&["DAY", "SUCCEEDED", "FAILED"], rows));
+        }
+        ActivityCommand::Events(args) => events(args)?,
+        ActivityCommand::Whoami(asking) => {
+            let caller = asking.get(&["v1", "whoami"], &[])?;
+            asking.show(&caller, || yaml(&caller));
+        }
+    }
+    Ok(())
+}
+
+fn running(asking: &Asking) -> Result<(), ExitError> {
+    let all = asking.get(&["v1", "busy"], &[])?;
+    let rows = all.as_array().into_iter().flatten().map(|row| {
+        let [job, id, node, started] =
+            ["job_name", "id", "node_name", "started_at"].map(|field| text(row, field));
+        let secs = DateTime::parse_from_rfc3339(&started)
+            .map_or(0, |at| (Utc::now() - at.to_utc()).num_seconds());
+        let elapsed = format_go_duration(Duration::from_secs(secs.try_into().unwrap_or(0)));
+        let mark = ["cancelled", "overdue"].into_iter().find(|mark| row[*mark] == true);
+        vec![job, id, node, started, elapsed, mark.unwrap_or("running").to_owned()]
+    });
+    asking.show(&all, || table(&["JOB", "ID", "NODE", "STARTED", "RUNNING FOR", "STATUS"], rows));
+    Ok(())
+}
+
+fn forecast(args: &ForecastArgs) -> Result<(), ExitError> {
+    let count = args.count.to_string();
+    let mut query = vec![("limit", count.as_str())];
+    query.extend(args.from.as_deref().map(|from| ("from", from)));
+    query.extend(args.to.as_deref().map(|to| ("to", to)));
+    let forecast = args.asking.get(&["v1", "forecast"], &query)?;
+    let due = forecast["due"].as_array().map_or(&[][..], Vec::as_slice);
+    let rows = due.iter().map(|due| {
+        let status = if due["paused"] == true { "paused" } else { "" };
+        vec![text(due, "due"), text(due, "job"), status.to_owned(), text(due, "note")]
+    });
+    args.asking.show(&forecast, || table(&["TIME", "JOB", "STATUS", "NOTE"], rows));
+    if args.asking.format() == Format::Table {
+        let end = text(&forecast, "to");
+        complain(&format!("the list ends at {end}; --count and --to extend it\n"));
+    }
+    Ok(())
+}
+
+/// Prints server-sent events until the stream ends. Each has its JSON in one line.
+fn events(args: &EventsArgs) -> Result<(), ExitError> {
+    let mut query = Vec::from_iter(args.job.as_deref().map(|job| ("job", job)));
+    query.extend(args.only.as_deref().map(|only| ("only", only)));
+    let (mut pending, mut name) = (Vec::new(), String::new());
+    args.asking.receive(&["v1", "events"], &query, &mut |chunk| {
+        for piece in chunk.split_inclusive(|byte| *byte == b'\n') {
+            pending.extend_from_slice(piece);
+            if !piece.ends_with(b"\n") {
+                break;
+            }
+            match String::from_utf8_lossy(&pending).split_once(':') {
+                Some(("event", value)) => value.trim().clone_into(&mut name),
+                Some(("data", data)) => print_event(args.asking.format(), &name, data)?,
+                Some(_) | None => {}
+            }
+            pending.clear();
+        }
+        Ok(())
+    })?;
+    Err(ExitError::Environment("the server has ended the stream of events".to_owned()))
+}
+
+fn print_event(format: Format, name: &str, data: &str) -> io::Result<()> {
+    let mut event = Value::Object(serde_json::from_str(data)?);
+    event["event"] = name.into();
+    let now = Utc::now().to_rfc3339_opts(SecondsFormat::Secs, true);
+    match format {
+        Format::Table => {
+            writeln!(io::stdout(), "{now}  {name:10} {}", plain(&text(&event, "text")))
+        }
+        Format::Json => writeln!(io::stdout(), "{}", printable(&event.to_string())),
+        Format::Yaml => write!(io::stdout(), "---\n{}", yaml(&event)),
+    }
+}

@@ -1,0 +1,230 @@
+//! `cronclave export`: writes the jobs and settings of a cluster to a folder.
+//!
+//! An entry that the folder already has stays in its file, and is changed only if it means
+//! something else than the cluster has. New jobs get a file each, and new settings share one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use clap::Args;
+use cronclave_formats::cluster_file::{HIDDEN, LISTS, SINGLE, entry_name};
+use cronclave_formats::wording::counted;
+use cronclave_process::exit::ExitError;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::TIMEOUT;
+use super::files::{EntryKey, File, Files, Place, key_of};
+use super::plan_text::list;
+use super::yaml_edit::edited;
+use crate::cluster_client::{Asking, plain};
+use crate::complain;
+use crate::config_file::ending;
+use crate::job_definitions::check_owner;
+
+/// Maximum length of a new file's name without its extension, in bytes. File systems allow 255.
+const STEM_LEN_MAX: usize = 200;
+
+/// The arguments of `cronclave export`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// The folder; - is standard output
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// Add only the entries of this owner
+    #[arg(long, value_name = "NAME")]
+    owner: Option<String>,
+    /// Remove entries from the files that the cluster does not have
+    #[arg(long)]
+    prune: bool,
+}
+
+/// Runs `cronclave export`.
+pub(crate) fn run(args: &ExportArgs, asking: &Asking) -> Result<(), ExitError> {
+    let owner = args.owner.as_deref().map(check_owner).transpose()?;
+    let query = Vec::from_iter(owner.map(|owner| ("owner", owner)));
+    let all = asking.call(&Method::GET, &["v1", "export"], &query, None, TIMEOUT)?.good()?.body;
+    if args.folder.as_os_str() == "-" {
+        asking.show(&all, || edited("", &[], std::slice::from_ref(&all)));
+        return Ok(());
+    }
+    fs::create_dir_all(&args.folder).map_err(|cause| unwritable(&args.folder, &cause))?;
+    let mut entries: BTreeMap<EntryKey, &Value> = BTreeMap::new();
+    entries.extend(SINGLE.iter().filter_map(|key| Some(((*key, String::new()), all.get(key)?))));
+    for section in LISTS {
+        entries
+            .extend(list(&all[section]).iter().map(|it| ((section, entry_name(section, it)), it)));
+    }
+    let files = Files::read(std::slice::from_ref(&args.folder))?;
+    let mut body = files.body();
+    body["take_over"] = json!(true);
+    let query = [("days", "0"), ("as", "admin")];
+    let plan = asking.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?.good()?;
+    let mut folder = Folder::new(&args.folder, files);
+    folder.update(&plan.body, &entries, args.prune);
+    for (key, entry) in &entries {
+        if !folder.files.entries.contains_key(key) {
+            folder.add(key, entry);
+        }
+    }
+    let changed = folder.write()?;
+    asking.show(&json!({ "entries": entries.len(), "changed": changed }), || {
+        let files = counted(changed.len(), "file", "files");
+        format!("{} exported, {files} changed\n", counted(entries.len(), "entry", "entries"))
+    });
+    Ok(())
+}
+
+/// The files of a folder, and the content that they will get.
+struct Folder<'a> {
+    path: &'a Path,
+    files: Files,
+    /// The new documents of each file. An entry that is removed is `null`.
+    new: Vec<Vec<Value>>,
+    /// The paths of all files in lower case, because some file systems ignore case.
+    taken: BTreeSet<String>,
+    /// The document for settings of a kind that no file has yet.
+    settings: Option<Place>,
+}
+
+impl<'a> Folder<'a> {
+    fn new(path: &'a Path, files: Files) -> Self {
+        let new = files.files.iter().map(|file| file.documents.clone()).collect();
+        let taken = files.files.iter().map(|it| it.path.to_string_lossy().to_lowercase()).collect();
+        let settings = files.entries.iter().rfind(|(key, _)| key.0 != "jobs");
+        let settings = settings.map(|(_, place)| Place { pointer: String::new(), ..*place });
+        Self { path, files, new, taken, settings }
+    }
+
+    fn at(&mut self, place: &Place) -> &mut Value {
+        let document = &mut self.new[place.file][place.document];
+        document.pointer_mut(&place.pointer).expect("entries move only after the last update")
+    }
+
+    /// Changes the entries for which a plan of the folder has a change or an error.
+    fn update(&mut self, plan: &Value, entries: &BTreeMap<EntryKey, &Value>, prunes: bool) {
+        let differing = list(&plan["errors"]).iter().chain(list(&plan["changes"]));
+        let differing: BTreeMap<_, _> =
+            differing.filter_map(|it| Some((key_of(it)?, it))).collect();
+        for (key, found) in differing {
+            let Some(place) = self.files.entries.get(&key).cloned() else { continue };
+            let stored = entries.get(&key).copied().unwrap_or(&found["before"]);
+            let is_extra = found["action"] == "create" || key.0 == "secrets";
+            if stored.is_null() && !(is_extra && prunes) {
+                let text =
+                    found["text"].as_str().unwrap_or("not in the cluster; --prune removes it");
+                let text = format!("warning: {}: {}: {text}", self.files.position(&place), key.1);
+                complain(&(plain(&text) + "\n"));
+                continue;
+            }
+            let entry = self.at(&place);
+            let mut stored = with_spelling(stored, entry, &found["after"]);
+            if let (Some(fields), None) = (stored.as_object_mut(), entry.get("managed_by")) {
+                fields.remove("managed_by");
+            }
+            *entry = stored;
+        }
+    }
+
+    fn add(&mut self, (section, name): &EntryKey, entry: &Value) {
+        if *section == "jobs" {
+            self.create(&self.path.join("jobs"), name, entry.clone());
+            return;
+        }
+        let value = match self.files.lists.get(section).cloned() {
+            Some(place) => self.at(&place),
+            None => {
+                let place = self.settings.take();
+                let place = place.unwrap_or_else(|| self.create(self.path, "settings", json!({})));
+                self.settings = Some(place.clone());
+                &mut self.at(&place)[section]
+            }
+        };
+        match value.as_array_mut() {
+            Some(list) => {
+                let last =
+                    list.iter().rposition(|it| !it.is_null() && entry_name(section, it) < *name);
+                list.insert(last.map_or(0, |last| last + 1), entry.clone());
+            }
+            None if SINGLE.contains(section) => *value = entry.clone(),
+            None => *value = json!([entry]),
+        }
+    }
+
+    /// Adds a file whose name is as near to `name` as is safe and free.
+    fn create(&mut self, folder: &Path, name: &str, document: Value) -> Place {
+        let stem = name.replace(|c: char| !c.is_alphanumeric() && c != '-', "_");
+        let stem = &stem[..stem.floor_char_boundary(STEM_LEN_MAX)];
+        let (mut path, mut number) = (folder.join(format!("{stem}.yaml")), 1);
+        while !self.taken.insert(path.to_string_lossy().to_lowercase()) {
+            number += 1;
+            path = folder.join(format!("{stem}.{number}.yaml"));
+        }
+        self.files.files.push(File::new(path));
+        self.new.push(vec![document]);
+        Place { file: self.new.len() - 1, document: 0, pointer: String::new() }
+    }
+
+    /// Writes the files whose content has changed, and returns their paths.
+    fn write(self) -> Result<Vec<String>, ExitError> {
+        let mut changed = Vec::new();
+        for (file, mut new) in self.files.files.iter().zip(self.new) {
+            if file.documents != new {
+                new.iter_mut().for_each(remove_nulls);
+                write(file, &new).map_err(|cause| unwritable(&file.path, &cause))?;
+                changed.push(file.path.display().to_string());
+            }
+        }
+        Ok(changed)
+    }
+}
+
+/// Returns `stored` with each value that has not changed as it is `written` in the file. `read` is
+/// the entry of the file as the server writes it.
+fn with_spelling(stored: &Value, written: &Value, read: &Value) -> Value {
+    if let Value::Object(fields) = stored {
+        let field =
+            |key: &String, value| (key.clone(), with_spelling(value, &written[key], &read[key]));
+        return fields.iter().map(|(key, value)| field(key, value)).collect();
+    }
+    let is_same = stored == read && stored != HIDDEN && list(stored).len() == list(written).len();
+    if is_same && !stored.is_null() && !written.is_null() { written } else { stored }.clone()
+}
+
+/// Removes the entries that are `null` from the lists of a document.
+fn remove_nulls(value: &mut Value) {
+    if let Value::Array(entries) = value {
+        entries.retain(|entry| !entry.is_null());
+    } else if let Value::Object(fields) = value {
+        fields.values_mut().for_each(remove_nulls);
+    }
+}
+
+fn write(file: &File, documents: &[Value]) -> io::Result<()> {
+    let Some(first) = documents.iter().find(|document| !document.is_null()) else {
+        return fs::remove_file(&file.path);
+    };
+    let text = match ending(&file.path).as_str() {
+        "json" => format!("{first:#}\n"),
+        "toml" => {
+            let comments = file.text.split_inclusive('\n').filter(|it| it.trim().starts_with('#'));
+            let comments = comments.map(|comment| comment.trim().to_owned() + "\n");
+            comments.chain([toml::to_string(first).map_err(io::Error::other)?]).collect()
+        }
+        _ => edited(&file.text, &file.documents, documents),
+    };
+    let Ok(path) = file.path.canonicalize() else {
+        file.path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        return fs::write(&file.path, text);
+    };
+    // An existing file is replaced as a whole, so that a full disk does not destroy it.
+    let new = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
+    fs::write(&new, text)?;
+    fs::set_permissions(&new, fs::metadata(&path)?.permissions())?;
+    new.persist(path).map(drop).map_err(|failed| failed.error)
+}
+
+fn unwritable(path: &Path, cause: &io::Error) -> ExitError {
+    ExitError::Environment(format!("cannot write {}: {cause}", path.display()))
+}

@@ -1,0 +1,107 @@
+//! Writes the answer to a plan or a diff as text for a terminal.
+
+use std::fmt::Display;
+
+use cronclave_formats::job_definition::yaml;
+use cronclave_formats::wording::counted;
+use serde_json::Value;
+use similar::{ChangeTag, TextDiff};
+
+use crate::cluster_client::{plain, text};
+use crate::terminal::{Tone, paint};
+
+/// Maximum number of lines about runs, collisions, errors and warnings, each.
+const LINES_MAX: usize = 50;
+
+/// Returns the entries of a list; none for any other value.
+pub(super) fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns the changes, the runs, the collisions and the summary of a plan.
+pub(super) fn plan(plan: &Value) -> String {
+    let mut all = changes(plan, "will be deleted");
+    for (kind, count) in plan["kept"].as_object().into_iter().flatten() {
+        let (is, has) = if *count == 1 { ("is", "has") } else { ("are", "have") };
+        let kept = number_of(count, kind);
+        all += &format!("{kept} {is} in none of the files, but {has} another owner: kept\n");
+    }
+    let of_job = |it: &Value| format!("    {}: {}", text(it, "job"), text(it, "text"));
+    let runs = lines(&plan["runs"]["jobs"], of_job);
+    let collisions = lines(&plan["collisions"], |it| format!("  ! {}", text(it, "text")));
+    for (title, lines) in [("Runs", runs), ("Collisions", collisions)] {
+        if !lines.is_empty() {
+            all += &format!("\n{title}:\n{lines}");
+        }
+    }
+    if let (Some(summary), [_, ..]) = (plan["summary"].as_str(), list(&plan["changes"])) {
+        all += &format!("\nPlan: {}\n", plain(summary));
+    }
+    all
+}
+
+/// Returns each job and setting that changes. `deleted` is said of those that are deleted.
+pub(super) fn changes(plan: &Value, deleted: &str) -> String {
+    let mut all = String::new();
+    for change in list(&plan["changes"]) {
+        let is_job = change["kind"] == "job";
+        let title = plain(&if is_job { text(change, "name") } else { title(change) });
+        let last =
+            change["last"].as_str().map(|it| format!(" ({})", plain(it))).unwrap_or_default();
+        all += &match change["action"].as_str() {
+            Some("create") if is_job => format!("+ {title} is new{last}\n"),
+            Some("create") => format!("+ {title} is new{last}\n{}", difference(change)),
+            Some("delete") => format!("- {title} {deleted}{last}\n"),
+            _ => format!("~ {title}{last}\n{}", difference(change)),
+        };
+    }
+    all
+}
+
+/// Returns errors or warnings, one in a line that begins with `level`.
+pub(super) fn remarks(remarks: &Value, level: &str) -> String {
+    lines(remarks, |it| {
+        let mut parts = vec![level.to_owned(), text(it, "position"), title(it), text(it, "text")];
+        parts.retain(|part| !part.is_empty());
+        parts.join(": ")
+    })
+}
+
+/// Returns a number of entries or of one kind of them, such as `jobs`; in the singular for one.
+pub(super) fn number_of(count: impl Display, plural: &str) -> String {
+    let one = if plural == "entries" { "entry" } else { plural.trim_end_matches('s') };
+    counted(count, one, plural)
+}
+
+fn title(entry: &Value) -> String {
+    format!("{} {}", text(entry, "kind"), text(entry, "name")).trim().to_owned()
+}
+
+fn lines(entries: &Value, line: impl Fn(&Value) -> String) -> String {
+    let entries = list(entries);
+    let mut all: String =
+        entries.iter().take(LINES_MAX).map(|it| plain(&line(it)) + "\n").collect();
+    if entries.len() > LINES_MAX {
+        all += "    and more, which --json shows\n";
+    }
+    all
+}
+
+fn difference(change: &Value) -> String {
+    let [before, after] = [&change["before"], &change["after"]]
+        .map(|entry| if entry.is_null() { String::new() } else { yaml(entry) });
+    if before == after {
+        return "    a value changes that is not shown\n".to_owned();
+    }
+    let mut all = String::new();
+    for change in TextDiff::from_lines(&before, &after).iter_all_changes() {
+        let (sign, tone) = match change.tag() {
+            ChangeTag::Delete => ('-', Tone::Bad),
+            ChangeTag::Insert => ('+', Tone::Good),
+            ChangeTag::Equal => continue,
+        };
+        let line = format!("{sign} {}", plain(change.value().trim_end()));
+        all += &format!("    {}\n", paint(tone, &line));
+    }
+    all
+}

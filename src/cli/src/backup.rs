@@ -1,0 +1,285 @@
+//! `cronclave backup` and `restore`: jobs, settings and counters of a cluster in one file.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use cronclave_formats::wording::counted;
+use cronclave_process::exit::ExitError;
+use hyper::body::{Body, Frame};
+use reqwest::Method;
+use serde_json::Value;
+
+use crate::cluster_client::{Asking, plain, table, text};
+use crate::job_definitions::warn;
+use crate::terminal::{Goal, Progress};
+
+/// Time limit for the restore of a whole file.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// Length of the pieces in which a file is sent, in bytes.
+const PIECE_LEN: usize = 256 << 10;
+
+/// The start of the last line: of a complete backup, and of one that the server aborted.
+const END: &[u8] = b"{\"end\":";
+const ERROR: &[u8] = b"{\"error\":";
+
+/// The arguments of `cronclave backup`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BackupArgs {
+    /// The file to write; without it, or with -, the backup is printed
+    #[arg(default_value = "-", value_name = "FILE")]
+    file: PathBuf,
+    /// Include the execution history and the audit log
+    #[arg(long)]
+    history: bool,
+}
+
+/// The arguments of `cronclave restore`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// The file to restore: a backup, or a saved list of jobs; - reads standard input
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Only show what would happen to each job
+    #[arg(long)]
+    dry_run: bool,
+    /// Run each restored job once if it is new here and a scheduled time has passed since the
+    /// backup
+    #[arg(long)]
+    catch_up: bool,
+}
+
+/// Writes the backup. An existing file is replaced only by a complete backup.
+pub(crate) fn backup(args: &BackupArgs, asking: &Asking) -> Result<(), ExitError> {
+    let history = if args.history { "true" } else { "false" };
+    let query = [("history", history)];
+    let path = ["v1", "backup"];
+    let mut tail = Tail::default();
+    if args.file == Path::new("-") {
+        let received = asking.receive(&path, &query, &mut |chunk| {
+            tail.take(chunk);
+            io::stdout().write_all(chunk)
+        });
+        let missing = tail.check(received)?;
+        if !missing.is_empty() {
+            crate::complain(&lacks(&missing));
+        }
+        return Ok(());
+    }
+    let shown = args.file.display();
+    let fail = |cause: io::Error| ExitError::Environment(format!("cannot write {shown}: {cause}"));
+    let dir = args.file.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let mut file = tempfile::NamedTempFile::new_in(dir.unwrap_or(Path::new("."))).map_err(fail)?;
+    let progress = Progress::start("receiving", Goal::Unknown);
+    let received = asking.receive(&path, &query, &mut |chunk| {
+        tail.take(chunk);
+        progress.bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        file.write_all(chunk)
+    });
+    let len = progress.bytes.load(Ordering::Relaxed);
+    drop(progress);
+    let missing = tail.check(received)?;
+    file.as_file().sync_all().map_err(fail)?;
+    file.persist(&args.file).map_err(|error| fail(error.error))?;
+    crate::complain(&format!("backup written to {shown} ({len} bytes)\n{}", lacks(&missing)));
+    Ok(())
+}
+
+fn lacks(missing: &[String]) -> String {
+    missing.iter().map(|what| format!("not in the backup: {}\n", plain(what))).collect()
+}
+
+/// The last line received so far.
+#[derive(Default)]
+struct Tail(Vec<u8>);
+
+impl Tail {
+    fn take(&mut self, chunk: &[u8]) {
+        let text = chunk.strip_suffix(b"\n").unwrap_or(chunk);
+        if let Some(end) = text.iter().rposition(|byte| *byte == b'\n') {
+            self.0.clear();
+            self.0.extend(&text[end + 1..]);
+        } else {
+            if self.0.ends_with(b"\n") {
+                self.0.clear();
+            }
+            self.0.extend(text);
+        }
+        if text.len() < chunk.len() {
+            self.0.push(b'\n');
+        }
+    }
+
+    /// Returns what is missing from the backup, according to its last line. Fails if the backup is
+    /// not complete. `received` is the result of the transfer.
+    fn check(&self, received: Result<(), ExitError>) -> Result<Vec<String>, ExitError> {
+        let line: Value = serde_json::from_slice(&self.0).unwrap_or_default();
+        if self.0.starts_with(ERROR) {
+            let text = format!(
+                "the backup is incomplete, because the server aborted it: {}",
+                plain(&text(&line, "error"))
+            );
+            return Err(ExitError::Environment(text));
+        }
+        received?;
+        if !self.0.starts_with(END) {
+            return Err(ExitError::Environment(
+                "the backup is incomplete, because the connection was interrupted: try again"
+                    .to_owned(),
+            ));
+        }
+        let missing = line["end"]["missing"].as_array().into_iter().flatten();
+        Ok(missing.filter_map(|what| what.as_str().map(str::to_owned)).collect())
+    }
+}
+
+/// A file as the body of a request. It is read in pieces, so its length does not matter.
+struct FileBody {
+    file: Box<dyn Read + Send + Sync>,
+    sent: Arc<AtomicU64>,
+}
+
+impl Body for FileBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    /// Blocks while it reads, because the command has nothing else to do.
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let mut piece = vec![0; PIECE_LEN];
+        let read = loop {
+            match self.file.read(&mut piece) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => break read,
+            }
+        };
+        Poll::Ready(match read {
+            Ok(0) => None,
+            Ok(len) => {
+                self.sent.fetch_add(len as u64, Ordering::Relaxed);
+                piece.truncate(len);
+                Some(Ok(Frame::data(Bytes::from(piece))))
+            }
+            Err(error) => Some(Err(error)),
+        })
+    }
+}
+
+fn open_file(path: &Path) -> io::Result<File> {
+    let file = File::open(path)?;
+    match file.metadata()?.is_dir() {
+        true => Err(io::ErrorKind::IsADirectory.into()),
+        false => Ok(file),
+    }
+}
+
+/// Restores a backup, and prints the jobs that have changed or failed.
+pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitError> {
+    let shown = args.file.display();
+    let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
+    // Finds a server that accepts the caller first, because a pipe can be read only once.
+    asking.get(&["v1", "whoami"], &[])?;
+    let size = args.file.metadata().ok().filter(|file| file.is_file());
+    let goal = size.map_or(Goal::Unknown, |file| Goal::Bytes(file.len()));
+    let progress = Progress::start("restoring", goal);
+    let mut open = || {
+        let file: Box<dyn Read + Send + Sync> = match args.file == Path::new("-") {
+            true => Box::new(io::stdin()),
+            false => Box::new(open_file(&args.file).map_err(fail)?),
+        };
+        Ok(Some(reqwest::Body::wrap(FileBody { file, sent: Arc::clone(&progress.bytes) })))
+    };
+    let flag = |is_set: bool| if is_set { "true" } else { "false" };
+    let query =
+        [("report", "true"), ("dry_run", flag(args.dry_run)), ("catch_up", flag(args.catch_up))];
+    let path = ["v1", "restore"];
+    let answer = asking.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;
+    drop(progress);
+    let report = answer.good()?.body;
+    let jobs = report["jobs"].as_array().cloned().unwrap_or_default();
+    warn(&jobs);
+    let failed = jobs.iter().filter(|job| job["result"] == "failed").count();
+    asking.show(&report, || {
+        let is_told = |job: &&Value| {
+            job["result"] != "same" || job["caught_up"] == true || job["error"].is_string()
+        };
+        let rows = jobs.iter().filter(is_told).map(|job| {
+            let note = if job["caught_up"] == true { "started now" } else { "" };
+            vec![text(job, "job"), text(job, "result"), format!("{note}{}", text(job, "error"))]
+        });
+        let rows: Vec<_> = rows.collect();
+        let told =
+            if rows.is_empty() { String::new() } else { table(&["JOB", "RESULT", "NOTE"], rows) };
+        let how = if args.dry_run { "can be restored" } else { "restored" };
+        let settings = counted(text(&report, "settings"), "setting", "settings");
+        let rest = left_out(&report);
+        format!(
+            "{told}{} and {settings} {how}\n{rest}",
+            counted(jobs.len() - failed, "job", "jobs")
+        )
+    });
+    match failed {
+        0 => Ok(()),
+        _ => Err(ExitError::Environment(format!(
+            "{} not restored",
+            counted(failed, "job was", "jobs were")
+        ))),
+    }
+}
+
+/// Lists what was not restored.
+fn left_out(report: &Value) -> String {
+    let mut said = String::new();
+    for again in report["set_again"].as_array().into_iter().flatten() {
+        let (setting, reason) = (text(again, "setting"), text(again, "reason"));
+        said.push_str(&format!("set again by hand: {}: {}\n", plain(&setting), plain(&reason)));
+    }
+    for what in report["missing"].as_array().into_iter().flatten() {
+        let what = plain(what.as_str().unwrap_or_default());
+        said.push_str(&format!("not in the backup: {what}\n"));
+    }
+    for (field, one, many) in [
+        ("executions_left_out", "execution", "executions"),
+        ("changes_left_out", "audit log entry", "audit log entries"),
+    ] {
+        if let Some(count @ 1..) = report[field].as_u64() {
+            said.push_str(&format!("not restored: {}\n", counted(count, one, many)));
+        }
+    }
+    said
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_that_breaks_off_is_known_wherever_it_is_cut() {
+        let whole = "{\"cronclave_backup\":1}\n{\"timezone\":\"UTC\"}\n\
+                     {\"end\":{\"lines\":2,\"missing\":[\"a\"]}}\n";
+        for len in 1..=whole.len() {
+            let mut tail = Tail::default();
+            whole.as_bytes().chunks(len).for_each(|chunk| tail.take(chunk));
+            assert_eq!(tail.check(Ok(())), Ok(vec!["a".to_owned()]), "chunks of {len} bytes");
+        }
+        for len in [0, 10, 23, 40, 45] {
+            let mut tail = Tail::default();
+            tail.take(&whole.as_bytes()[..len]);
+            assert!(tail.check(Ok(())).is_err(), "{len} bytes");
+        }
+        let mut tail = Tail::default();
+        tail.take(b"{\"cronclave_backup\":1}\n{\"error\":\"the disk is full\"}\n");
+        let lost = Err(ExitError::Environment("reset".to_owned()));
+        assert!(tail.check(lost).unwrap_err().to_string().contains("the disk is full"));
+    }
+}

@@ -1,0 +1,242 @@
+//! `cronclave members`, `status`, `pause`, `resume` and `schedule`: commands for the whole cluster.
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use cronclave_core::node::problems::runbook;
+use cronclave_core::quorum;
+use cronclave_formats::wording::{counted, servers_answer};
+use cronclave_process::exit::ExitError;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
+use crate::job_problems::{JobProblems, in_seconds};
+use crate::terminal::{Tone, paint};
+
+/// Lists all members.
+pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {
+    let members = asking.get(&["v1", "members"], &[])?;
+    asking.show(&members, || {
+        let rows = members.as_array().into_iter().flatten().map(|member| {
+            let addr = format!("{}:{}", text(member, "Addr"), text(member, "Port"));
+            let version = text(&member["Tags"], "version");
+            vec![
+                text(member, "Name"),
+                addr,
+                text(member, "statusText"),
+                text(member, "raft"),
+                version,
+            ]
+        });
+        table(&["NAME", "ADDRESS", "STATUS", "RAFT", "VERSION"], rows)
+    });
+    Ok(())
+}
+
+/// Shows the leader, missing servers, how many more servers can be lost, and all problems. With
+/// `is_check` it fails if the cluster has a problem; a job that fails is none.
+pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
+    let (node, health) = state_and_health(asking)?;
+    let raft = &node["raft"];
+    let list = |field: &str| {
+        let names = raft[field].as_str().unwrap_or_default().split(',');
+        names.filter(|name| !name.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let (voters, leader) = (list("voters"), text(raft, "leader"));
+    let is_older = raft["missing"].is_null() && !voters.is_empty();
+    let missing = if is_older { gone(asking, &voters)? } else { list("missing") };
+    let voters = voters.len();
+    let alive = voters.saturating_sub(missing.len());
+    let spare = match is_older {
+        true => alive.checked_sub(quorum::size(voters)),
+        false => raft["can_lose"].as_str().and_then(|count| count.parse::<usize>().ok()),
+    };
+    let problems = health["problems"].as_array().cloned().unwrap_or_default();
+    let of_jobs = JobProblems::fetch(asking)?;
+    let value = json!({
+        "leader": leader,
+        "voters": voters,
+        "alive": alive,
+        "missing": missing,
+        "may_be_lost": spare,
+        "timezone_rules": node["agent"]["tzdata"],
+        "problems": problems,
+        "job_problems": of_jobs.listed,
+        "job_problems_total": of_jobs.total,
+    });
+    asking.show(&value, || {
+        let leads =
+            if leader.is_empty() { "no leader".to_owned() } else { format!("leader: {leader}") };
+        let missing = match missing.as_slice() {
+            [] => String::new(),
+            [name] => format!(", {name} is missing"),
+            names => format!(", {} are missing", names.join(", ")),
+        };
+        let spare = match spare {
+            Some(count) => format!("can lose {count} more"),
+            None => {
+                format!("{} needed, so no job runs", counted(quorum::size(voters), "is", "are"))
+            }
+        };
+        let servers = match voters {
+            0 => "this server does not know the voters yet".to_owned(),
+            _ => format!("{}{missing}; {spare}", servers_answer(alive, voters)),
+        };
+        let rules = match text(&node["agent"], "tzdata") {
+            version if version.is_empty() => version,
+            version => format!("time zone rules: {}\n", plain(&version)),
+        };
+        let problems: String = problems.iter().map(shown).collect();
+        format!("{leads}; {servers}\n{rules}{problems}{of_jobs}")
+    });
+    if leader.is_empty() {
+        return Err(ExitError::Environment("the cluster has no leader".to_owned()));
+    }
+    match problems.len() {
+        0 => Ok(()),
+        _ if !is_check => Ok(()),
+        1 => Err(ExitError::Environment("there is 1 problem".to_owned())),
+        count => Err(ExitError::Environment(format!("there are {count} problems"))),
+    }
+}
+
+/// Returns the answers of a server to `GET /v1` and `GET /health?verbose`.
+fn state_and_health(asking: &Asking) -> Result<(Value, Value), ExitError> {
+    let health = |asking: &Asking| asking.get(&["health"], &[("verbose", "true")]);
+    let node = asking.call(&Method::GET, &["v1"], &[], None, ANSWER_TIMEOUT)?;
+    if node.body["code"] != "starting" {
+        return Ok((node.good()?.body, health(asking)?));
+    }
+    // A server that has not joined knows no tokens. Without one it names its problems, and
+    // describes them to callers on its own machine.
+    Ok((Value::Null, health(&asking.with_token(""))?))
+}
+
+/// Returns the voters that do not answer, from the list of members. For servers of older versions,
+/// which do not report them.
+fn gone(asking: &Asking, voters: &[String]) -> Result<Vec<String>, ExitError> {
+    let members = asking.get(&["v1", "members"], &[])?;
+    let gone = members.as_array().into_iter().flatten();
+    let gone = gone.filter(|member| member["statusText"] != "alive");
+    let gone = gone.map(|member| text(member, "Name"));
+    Ok(gone.filter(|name| voters.contains(name)).collect())
+}
+
+/// Formats a problem with its remedy and the link to its runbook.
+fn shown(problem: &Value) -> String {
+    let [severity, what, remedy] =
+        ["severity", "text", "remedy"].map(|field| plain(&text(problem, field)));
+    // Callers without the permission to read the details get only the name of the problem.
+    let what = if what.is_empty() { text(problem, "name") } else { what };
+    let remedy = if remedy.is_empty() { remedy } else { format!("  -> {remedy}\n") };
+    let severity = paint(Tone::of(&severity).unwrap_or(Tone::Strong), &severity.to_uppercase());
+    format!("\n{severity}: {what}\n{remedy}     {}\n", runbook(&plain(&text(problem, "name"))))
+}
+
+/// The flags that select what is paused or resumed.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Scope {
+    /// Only this job, not the whole cluster
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    job: Option<String>,
+    /// Only jobs with this label, not the whole cluster
+    #[arg(long, value_name = "LABEL", conflicts_with = "job")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    label: Option<String>,
+}
+
+impl Scope {
+    fn query(&self) -> Vec<(&'static str, &str)> {
+        let job = self.job.as_deref().map(|job| ("job", job));
+        let label = self.label.as_deref().map(|label| ("label", label));
+        job.into_iter().chain(label).collect()
+    }
+}
+
+/// The flags of `cronclave pause`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct PauseArgs {
+    #[command(flatten)]
+    scope: Scope,
+    /// End the pause after this time, such as 30min or 1h
+    #[arg(long = "for", value_name = "DURATION", value_parser = NonEmptyStringValueParser::new())]
+    duration: Option<String>,
+    /// End the pause at this time, in the time zone of the cluster: 18:00, 'tomorrow 06:00',
+    /// 2026-12-24T02:00
+    #[arg(long, value_name = "TIME", conflicts_with = "duration")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    until: Option<String>,
+    /// Reason, saved with the runs that are skipped during the pause
+    #[arg(long)]
+    reason: Option<String>,
+    /// Allow changes to jobs while the whole cluster is paused
+    #[arg(long)]
+    edits: bool,
+}
+
+/// Starts a pause.
+pub(crate) fn pause(args: &PauseArgs, asking: &Asking) -> Result<(), ExitError> {
+    let mut query = args.scope.query();
+    query.extend(args.reason.as_deref().map(|reason| ("reason", reason)));
+    query.extend(args.duration.as_deref().map(|duration| ("for", duration)));
+    query.extend(args.until.as_deref().map(|time| ("until", time)));
+    if args.edits {
+        query.push(("edits", "true"));
+    }
+    let answer = asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?;
+    let answer = answer.good()?.body;
+    let until = answer["until"].as_str();
+    if until.is_none() && (args.duration.is_some() || args.until.is_some()) {
+        let text = "the pause has begun, but will not end by itself, because the server has an \
+                    older version: end it with cronclave resume";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
+    let until = until.map_or_else(String::new, |time| format!(" until {}", in_seconds(time)));
+    asking.show(&answer, || format!("paused{until}: no new runs start\n"));
+    Ok(())
+}
+
+/// Ends a pause.
+pub(crate) fn resume(scope: &Scope, asking: &Asking) -> Result<(), ExitError> {
+    let path = ["v1", "unpause"];
+    let answer = asking.call(&Method::POST, &path, &scope.query(), None, ANSWER_TIMEOUT)?;
+    asking.show(&answer.good()?.body, || "the pause has ended\n".to_owned());
+    Ok(())
+}
+
+/// The arguments of `cronclave schedule`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ScheduleArgs {
+    /// The schedule, in quotes; the word `explain` is allowed before it
+    #[arg(required = true, num_args = 1..=2, value_name = "SCHEDULE")]
+    schedule: Vec<String>,
+    /// The time zone (default: the time zone of the cluster)
+    #[arg(long, visible_alias = "tz", value_name = "ZONE")]
+    timezone: Option<String>,
+}
+
+/// Explains a schedule and prints its next scheduled times.
+pub(crate) fn schedule(args: &ScheduleArgs, asking: &Asking) -> Result<(), ExitError> {
+    let schedule = match args.schedule.as_slice() {
+        [schedule] => schedule,
+        [word, schedule] if word == "explain" => schedule,
+        _ => {
+            return Err(ExitError::Usage(
+                "too many arguments: put the schedule in quotes, such as '0 2 * * *'".to_owned(),
+            ));
+        }
+    };
+    let mut query = vec![("schedule", schedule.as_str())];
+    query.extend(args.timezone.as_deref().map(|zone| ("timezone", zone)));
+    let said = asking.get(&["v1", "schedule"], &query)?;
+    crate::cluster_client::warn(&said);
+    asking.show(&said, || {
+        let next = said["next"].as_array().into_iter().flatten();
+        let lines = next.map(|due| match text(due, "note").as_str() {
+            "" => format!("  {}\n", text(due, "due")),
+            note => format!("  {}  {note}\n", text(due, "due")),
+        });
+        format!("{}\n{}", text(&said, "description"), lines.collect::<String>())
+    });
+    Ok(())
+}

@@ -1,0 +1,445 @@
+//! `cronclave import`: imports jobs from Dkron, crontabs, systemd timers or Kubernetes.
+//!
+//! `files` reads the source. The function `read` of each importer converts it to jobs, without any
+//! I/O. A [`Plan`] works out the result for each job, with and without `--apply`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::redact::without_password;
+use cronclave_core::jobs::options::MANAGER_LEN_MAX;
+use cronclave_formats::wording::counted;
+use cronclave_process::exit::ExitError;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use self::crontab::{Cron, Kind, Origin};
+use self::differences::Accepted;
+use self::files::{LIST_LEN_MAX, TEXT_LEN_MAX};
+use self::found::{Found, Machine};
+use self::kubernetes::Way;
+use self::plan::{Fate, Plan, Source};
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, Format, plain, table, text};
+use crate::job_definitions::{check_owner, store, stored};
+use crate::{complain, machine_timezone, say};
+
+mod crontab;
+mod decode;
+mod differences;
+mod dkron;
+mod files;
+mod found;
+mod kubernetes;
+mod plan;
+mod shell_text;
+mod systemd;
+
+/// The label of jobs that were imported with `--paused`. Its value identifies the import.
+const LABEL: &str = "imported";
+
+/// Maximum number of characters in a cell of the table, except for the notes.
+const CELL_LEN_MAX: usize = 100;
+
+/// The subcommands of `cronclave import`.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum ImportCommand {
+    /// Import from a running Dkron, or from a saved answer of its `GET /v1/jobs`
+    Dkron {
+        /// The address of Dkron, such as http://HOST:8080, or a file
+        from: String,
+        /// Run commands that contain >, <, |, & or ; in a shell (default: without the setting
+        /// `shell` they end at that sign, as in Dkron)
+        #[arg(long)]
+        shell: bool,
+        #[command(flatten)]
+        how: How,
+    },
+    /// Import a crontab of a user or of the system, or an anacrontab
+    Crontab {
+        /// The crontab
+        file: PathBuf,
+        /// The lines have a column for the user (default for /etc/crontab and files in cron.d)
+        #[arg(long, group = "kind")]
+        system: bool,
+        /// The crontab belongs to this user, who runs the jobs (default in /var/spool/cron: the
+        /// name of the file; elsewhere the account of the agent)
+        #[arg(long, group = "kind", value_name = "NAME")]
+        user: Option<String>,
+        /// The file has the columns of anacron (default for a file named anacrontab)
+        #[arg(long, group = "kind")]
+        anacron: bool,
+        /// The cron that ran the file (default: the one that is installed with the file, if any)
+        #[arg(long, value_name = "NAME", conflicts_with = "anacron")]
+        cron: Option<Cron>,
+        #[command(flatten)]
+        placement: Placement,
+        #[command(flatten)]
+        how: How,
+    },
+    /// Import systemd timers with their services
+    Systemd {
+        /// Directories with unit files; of two files with the same name the first one counts
+        #[arg(required = true, value_name = "DIR")]
+        directories: Vec<PathBuf>,
+        /// Import only this timer; repeatable
+        #[arg(long, value_name = "NAME")]
+        timer: Vec<String>,
+        /// The units belong to `systemctl --user` of this user, who runs the jobs
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+        #[command(flatten)]
+        placement: Placement,
+        #[command(flatten)]
+        how: How,
+    },
+    /// Import the CronJobs of Kubernetes manifests; they still run as pods
+    Kubernetes {
+        /// A file with manifests, such as the output of `kubectl get cronjobs -A -o yaml`
+        file: PathBuf,
+        /// Run the commands of the containers as processes on nodes, not in pods
+        #[arg(long)]
+        processes: bool,
+        /// Run the jobs, or start their pods, from one node with this tag; repeatable (default: any
+        /// one node, or with --processes one that matches the nodeSelector of the CronJob)
+        #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
+        tag: Vec<String>,
+        #[command(flatten)]
+        how: How,
+    },
+    /// Start the jobs that were imported with --paused
+    Start,
+}
+
+/// The flags that all sources have.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct How {
+    /// Save the jobs; without this flag, only show the result for each job
+    #[arg(long)]
+    apply: bool,
+    /// Save the jobs paused, until `cronclave import start`
+    #[arg(long)]
+    paused: bool,
+    /// Owner of the imported jobs: an import changes only jobs with the same owner (default: the
+    /// kind and the place of the source, such as crontab web1:/etc/crontab)
+    #[arg(long, value_name = "NAME")]
+    owner: Option<String>,
+    /// Import jobs although they differ from the source in this; the dry run prints the names.
+    /// Repeatable, or with commas
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    accept: Vec<String>,
+}
+
+/// The flags for sources that belong to one machine.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Placement {
+    /// Time zone of the schedules that name none (default: that of the cluster)
+    #[arg(long, visible_alias = "tz", value_name = "ZONE")]
+    timezone: Option<String>,
+    /// Run the jobs on one node with this tag; repeatable (default: any one node)
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
+    tag: Vec<String>,
+}
+
+impl Placement {
+    /// Returns the machine that the flags describe, and warns if its time zone may be missing.
+    fn machine(&self) -> Machine {
+        if self.timezone.is_none()
+            && let Some(zone) = machine_timezone::of_machine(None)
+        {
+            complain(&format!("to keep the local times of this machine, add --tz {zone}\n"));
+        }
+        let name = match self.tag.first().and_then(|tag| tag.split_once('=')) {
+            Some((_, value)) => value.to_owned(),
+            None => host_name().split('.').next().unwrap_or_default().to_owned(),
+        };
+        Machine { name, zone: self.timezone.clone(), tags: self.tag.clone() }
+    }
+}
+
+fn parse_tag(text: &str) -> Result<String, &'static str> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as host=web1")?;
+    Ok(format!("{}={}", key.trim(), value.trim()))
+}
+
+/// Returns the jobs that each importer would save for `bytes` with all differences accepted, or its
+/// error, without any I/O. For systemd, `bytes` is both the timer and its service. This is the
+/// entry for fuzz targets.
+#[doc(hidden)]
+pub fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> {
+    let machine = Machine::default();
+    let units = ["a@b.timer", "a@.service"].map(|name| (name.to_owned(), Ok(bytes.to_vec())));
+    let of = |kind, cron| Origin { cron, ..Origin::of_kind(kind) };
+    let units = systemd::Units { files: units.into(), ..systemd::Units::default() };
+    let results = [
+        dkron::read(bytes, false),
+        crontab::read(bytes, "a", &of(Kind::User(None), None), &machine),
+        crontab::read(bytes, "a", &of(Kind::User(None), Some(Cron::Busybox)), &machine),
+        crontab::read(bytes, "a", &of(Kind::System, Some(Cron::Debian)), &machine),
+        crontab::read(bytes, "a", &of(Kind::Anacron, None), &machine),
+        systemd::read(&units, &[], None, &machine),
+        kubernetes::read(bytes, Way::Pods, &[]),
+        kubernetes::read(bytes, Way::Processes, &[]),
+    ];
+    let jobs = |found: Vec<Found>| {
+        let names = found.iter().flat_map(|it| it.differences.names()).map(str::to_owned);
+        let source = Source { accepted: Accepted(names.collect()), ..source("a", "a", true, &[]) };
+        Plan::new(found, &source, &BTreeMap::new(), None).jobs().cloned().collect()
+    };
+    results.into_iter().map(|found| found.map(jobs)).collect()
+}
+
+/// Runs a subcommand of `cronclave import`.
+pub(crate) fn run(command: &ImportCommand, asking: &Asking) -> Result<(), ExitError> {
+    match command {
+        ImportCommand::Dkron { from, shell, how } => {
+            let (bytes, place) = match from.contains("://") {
+                true => (files::download_jobs(from)?, without_password(from).to_string()),
+                false => (files::read(Path::new(from), LIST_LEN_MAX)?, place(Path::new(from), &[])),
+            };
+            let found = dkron::read(&bytes, *shell).map_err(error_in(from))?;
+            take(found, source("dkron", &place, false, &[]), how, asking)
+        }
+        ImportCommand::Crontab { file, system, user, anacron, cron, placement, how } => {
+            let kind = match (user, system, anacron) {
+                (Some(_), ..) => Some(Kind::User(user.clone())),
+                (None, true, _) => Some(Kind::System),
+                (None, false, true) => Some(Kind::Anacron),
+                (None, false, false) => None,
+            };
+            let origin = origin(file, kind, *cron)?;
+            let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
+            let (stem, bytes) = (user.as_deref().unwrap_or(stem), files::read(file, TEXT_LEN_MAX)?);
+            let found = crontab::read(&bytes, stem, &origin, &placement.machine());
+            let place = of_user(place(file, &placement.tag), user.as_deref());
+            let source = source("crontab", &place, true, crontab::TRAITS);
+            take(found.map_err(error_in(file.display()))?, source, how, asking)
+        }
+        ImportCommand::Systemd { directories, timer, user, placement, how } => {
+            let is_of_user = |path: &&PathBuf| files::absolute(path).ends_with("systemd/user");
+            if let (Some(path), None) = (directories.iter().find(is_of_user), user) {
+                let text = format!("{} has units of a user: add --user NAME", path.display());
+                return Err(ExitError::Usage(text));
+            }
+            let (first, units) = (&directories[0], files::units(directories)?);
+            let found = systemd::read(&units, timer, user.as_deref(), &placement.machine());
+            let place = of_user(place(first, &placement.tag), user.as_deref());
+            let mut source = source("systemd", &place, true, systemd::TRAITS);
+            source.is_whole = timer.is_empty();
+            take(found.map_err(error_in(first.display()))?, source, how, asking)
+        }
+        ImportCommand::Kubernetes { file, processes, tag, how } => {
+            let found =
+                kubernetes::read(&files::read(file, LIST_LEN_MAX)?, Way::of(*processes), tag);
+            let source = source("kubernetes", &place(file, tag), true, kubernetes::TRAITS);
+            take(found.map_err(error_in(file.display()))?, source, how, asking)
+        }
+        ImportCommand::Start => start(asking),
+    }
+}
+
+/// Returns the origin of a crontab: what the flags say, and else what its place shows.
+fn origin(file: &Path, kind: Option<Kind>, cron: Option<Cron>) -> Result<Origin, ExitError> {
+    let origin = Origin::of_file(&files::absolute(file), kind, cron);
+    if origin.kind == Kind::System && origin.cron == Some(Cron::Busybox) {
+        let text = "the crontabs of busybox have no column for the user: add --user NAME";
+        return Err(ExitError::Usage(text.to_owned()));
+    }
+    if origin.cron.is_none() && origin.kind != Kind::Anacron {
+        complain("reading the file as cronie does; for another cron, add --cron NAME\n");
+    }
+    Ok(origin)
+}
+
+/// Returns a function that puts the name of a source before an error in it.
+fn error_in(source: impl Display) -> impl Fn(String) -> ExitError {
+    move |error| ExitError::Environment(plain(&format!("{source}: {error}")))
+}
+
+fn host_name() -> String {
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Adds the user to the name of a source, because files of several users may be copied to the same
+/// path, one after the other. A file that has the name of its user needs no addition.
+fn of_user(place: String, user: Option<&str>) -> String {
+    match user {
+        Some(user) if !format!("{place} ").contains(&format!("/{user} ")) => {
+            format!("{place} of {user}")
+        }
+        Some(_) | None => place,
+    }
+}
+
+fn source(kind: &str, place: &str, is_free: bool, traits: &'static [&'static str]) -> Source {
+    let owner: String = plain(&format!("{kind} {place}")).chars().take(MANAGER_LEN_MAX).collect();
+    let accepted = Accepted::default();
+    Source { owner, is_free, traits, is_whole: true, plugins: Plugins::NONE, accepted }
+}
+
+/// Names a file on this machine as a source. The tags are a part of it, because crontabs of several
+/// machines may be copied to the same path, one after the other.
+fn place(file: &Path, tags: &[String]) -> String {
+    let host = host_name();
+    let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+    let tags: String = tags.iter().map(|tag| format!(" {tag}")).collect();
+    format!("{host}:{}{tags}", path.display())
+}
+
+/// Ends the pauses of all imports.
+fn start(asking: &Asking) -> Result<(), ExitError> {
+    let pauses = asking.get(&["v1", "pauses"], &[])?;
+    let labels = pauses.as_array().into_iter().flatten().filter_map(|it| it["label"].as_str());
+    let mut count = 0;
+    for label in labels.filter(|label| label.split('=').next() == Some(LABEL)) {
+        let query = [("label", label)];
+        let path = ["v1", "unpause"];
+        asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)?.good()?;
+        count += 1;
+    }
+    say(match count {
+        0 => "there are no paused imported jobs\n",
+        _ => "the imported jobs are no longer paused\n",
+    });
+    Ok(())
+}
+
+fn take(
+    found: Vec<Found>,
+    mut source: Source,
+    how: &How,
+    asking: &Asking,
+) -> Result<(), ExitError> {
+    if let Some(owner) = &how.owner {
+        check_owner(owner)?.clone_into(&mut source.owner);
+    }
+    source.accepted = Accepted(how.accept.clone());
+    let stored = match stored(asking) {
+        Ok(stored) => Some(stored),
+        // A dry run works without a cluster.
+        Err(error) if !how.apply => {
+            complain(&format!("cannot compare with the jobs of the cluster: {error}\n\n"));
+            None
+        }
+        Err(error) => return Err(error),
+    };
+    if stored.is_some() {
+        source.plugins = super::job_definitions::plugins(asking)?;
+    }
+    // Each import has its own label value, so jobs of earlier imports that were started keep
+    // running.
+    let label = how.paused.then(|| chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
+    let plan = Plan::new(found, &source, &stored.unwrap_or_default(), label.as_deref());
+    let report = report(&plan);
+    asking.show(&report, || report_text(&report, &source));
+    let sum_up = if asking.format() == Format::Table { say } else { complain };
+    let (left_out, jobs) = (plan.left_out(), plan.jobs().cloned().collect::<Vec<_>>());
+    let taken = plan.entries.len() - left_out;
+    let open: BTreeSet<&String> = plan.entries.iter().flat_map(|it| &it.unaccepted).collect();
+    if !open.is_empty() {
+        let flag = plain(&differences::flag(&Vec::from_iter(open.into_iter().cloned())));
+        sum_up(&format!("\nto accept all differences that the notes name, add {flag}\n"));
+    }
+    if !how.apply {
+        let taken = counted(taken, "job", "jobs");
+        sum_up(&format!("\n{taken} can be imported, {left_out} cannot; to import, add --apply\n"));
+        return Ok(());
+    }
+    let (new, same) = (counted(jobs.len(), "job", "jobs"), taken - jobs.len());
+    if !jobs.is_empty() {
+        if let Some(label) = &label {
+            let label = format!("{LABEL}={label}");
+            let query = [("label", label.as_str()), ("reason", "imported with --paused")];
+            asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?.good()?;
+        }
+        store(asking, jobs)?;
+    }
+    sum_up(&format!("\n{new} imported, {same} unchanged, {left_out} left out\n"));
+    match left_out {
+        0 => Ok(()),
+        1 => Err(ExitError::Environment("1 job was left out: see its note".to_owned())),
+        _ => Err(ExitError::Environment(format!("{left_out} jobs were left out: see their notes"))),
+    }
+}
+
+/// Returns the result for each entry, as `--json` prints it.
+fn report(plan: &Plan) -> Value {
+    let entries = plan.entries.iter().map(|entry| {
+        let mut notes = entry.notes.clone();
+        let result = match &entry.fate {
+            Fate::New => "new",
+            Fate::Updated => "updated",
+            Fate::Same => "unchanged",
+            Fate::LeftOut(why) => {
+                notes.insert(0, why.clone());
+                "left out"
+            }
+        };
+        json!({
+            "result": result, "runs": entry.runs, "notes": notes, "accept": entry.unaccepted,
+            "job": entry.job,
+        })
+    });
+    json!({ "jobs": entries.collect::<Vec<_>>(), "gone": plan.gone })
+}
+
+/// Formats a [`report`] as a table.
+fn report_text(report: &Value, source: &Source) -> String {
+    fn texts(list: &Value) -> Vec<&str> {
+        list.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
+    }
+    let short = |value: &Value, field| {
+        let text = text(value, field);
+        let cut =
+            text.char_indices().nth(CELL_LEN_MAX).map(|(at, _)| format!("{}...", &text[..at]));
+        cut.unwrap_or(text)
+    };
+    let rows = report["jobs"].as_array().into_iter().flatten().map(|entry| {
+        let job = &entry["job"];
+        vec![
+            short(job, "name"),
+            short(job, "schedule"),
+            text(entry, "result"),
+            short(&job["executor_config"], "su"),
+            short(entry, "runs"),
+            texts(&entry["notes"]).join("; "),
+        ]
+    });
+    let mut all = table(&["JOB", "SCHEDULE", "RESULT", "USER", "RUNS", "NOTE"], rows);
+    for name in texts(&report["gone"]) {
+        all.push_str(&format!(
+            "{name} was imported earlier from {}, which no longer has it; it runs until you \
+             delete it\n",
+            source.owner
+        ));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_damaged_file_stops_an_importer() {
+        let samples = [
+            "# a\nA='b'\n1~5 * */2 * 1 me curl x://y \\% %z",
+            "7 5 a b",
+            "[Timer]\nOnCalendar=Mon *-1~2/1 3:4\nOnUnitActiveSec=1h\n[Service]\n\
+             ExecStart=-a '\\x41' ${A} %I",
+            r#"[{"name":"a","schedule":"@daily","executor":"shell",
+                "executor_config":{"command":"a 2>b"}}]"#,
+        ];
+        for sample in samples {
+            let jobs = read_with_each_importer(sample.as_bytes()).into_iter().flatten().flatten();
+            assert!(jobs.count() > 0, "{sample}");
+            for (before, after) in (0..sample.len()).map(|at| sample.split_at(at)) {
+                for damage in ["", "\u{e9}", "\n", "99999999999"] {
+                    read_with_each_importer([before, damage, &after[1..]].concat().as_bytes());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! `cronclave init` and `keygen`: the secret of a new cluster, join tokens, and encryption keys.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use cronclave_core::values;
+use cronclave_net::trust;
+use cronclave_net::trust::{Authority, JoinToken, Role};
+use cronclave_process::exit::ExitError;
+
+use crate::agent::AgentArgs;
+use crate::{agent, complain, say};
+
+/// Longest time for which a join token can be valid.
+const VALID_MAX: Duration = Duration::from_secs(366 * 86_400);
+
+/// The arguments of `cronclave init`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct InitArgs {
+    /// Role of the node that joins with the token
+    #[arg(long = "for", value_enum, default_value_t = Kind::Agent)]
+    kind: Kind,
+    /// How long the token is valid, such as 30m or 24h
+    #[arg(long, value_name = "DURATION", default_value = "24h")]
+    expires_in: String,
+    /// The settings of this server, as for cronclave agent
+    #[command(flatten)]
+    settings: AgentArgs,
+}
+
+/// The roles of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Kind {
+    /// A server, which votes and lets other nodes join
+    Server,
+    /// An agent, which only runs jobs
+    Agent,
+}
+
+/// Creates the secret of a cluster, unless it exists, and prints a join token.
+pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
+    let valid_for = values::duration_with_unit(&args.expires_in).ok();
+    let valid_for = valid_for.filter(|it| !it.is_zero() && *it <= VALID_MAX).ok_or_else(|| {
+        let text = &args.expires_in;
+        ExitError::Usage(format!(
+            "--expires-in {text:?} is not valid: expected a duration such as 30m or 24h, up to 366 \
+             days"
+        ))
+    })?;
+    let place = agent::place(args.settings)?;
+    // A server with `encrypt` uses that key, whatever its data directory holds.
+    let authority = match &place.key {
+        Some(key) => Authority::of_key(key),
+        None => trust::init(&place.data_dir),
+    };
+    let authority = authority.map_err(|error| ExitError::Environment(error.to_string()))?;
+    let role = match args.kind {
+        Kind::Server => Role::Server,
+        Kind::Agent => Role::Agent,
+    };
+    let token = JoinToken::issue(&authority, place.addrs, role, valid_for);
+    say(&format!("{token}\n"));
+    let flags = if role == Role::Server { " --server" } else { "" };
+    complain(&format!(
+        "While this server runs with the data directory {}, run on each new machine:\n  \
+         cronclave agent{flags} --join-token TOKEN\n",
+        place.data_dir.display()
+    ));
+    Ok(())
+}
+
+/// Prints a key for the setting `encrypt`.
+pub(crate) fn keygen() {
+    say(&format!("{}\n", trust::draw_key()));
+}

@@ -1,0 +1,342 @@
+//! `cronclave job`: shows, changes and runs jobs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clap::Subcommand;
+use cronclave_core::values;
+use cronclave_formats::job_definition;
+use cronclave_process::exit::ExitError;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+use crate::apply;
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, rows, table, text};
+use crate::terminal::{Goal, Progress, Tone, paint};
+
+mod edit;
+mod executions;
+mod logs;
+mod versions;
+
+/// The subcommands of `cronclave job`.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum JobCommand {
+    /// List jobs
+    List {
+        /// Only jobs with this text in their name or display name
+        #[arg(long, short, value_name = "TEXT")]
+        query: Option<String>,
+        /// Only jobs with this label in their metadata; repeatable
+        #[arg(long, short, value_name = "KEY=VALUE")]
+        label: Vec<String>,
+        /// Only jobs with this status: success, failed, partially_failed, untriggered or running
+        #[arg(long, value_name = "STATUS")]
+        status: Option<String>,
+    },
+    /// Show the definition of a job, in a form that `apply` accepts
+    Show {
+        /// The name of the job
+        job: String,
+    },
+    /// Create or update jobs from files or folders: YAML, JSON or TOML, one job or a list in each
+    /// file
+    Apply(apply::ApplyArgs),
+    /// Edit a job in an editor: $VISUAL, $EDITOR or vi
+    Edit {
+        /// The name of the job
+        job: String,
+    },
+    /// Run a job now
+    Run {
+        /// The name of the job
+        job: String,
+        /// Wait up to this long for the run to end, and exit with 1 if it fails
+        #[arg(long, value_name = "DURATION")]
+        wait: Option<String>,
+        /// Run even if a pause, a limit or an earlier run that has not ended would prevent it
+        #[arg(long)]
+        force: bool,
+        /// Override a setting of the executor for this run only, such as env=DAY=2026-12-24;
+        /// repeatable
+        #[arg(long, value_name = "KEY=VALUE")]
+        set: Vec<String>,
+        /// Use only the env, headers and volumes of --set; by default they are added to the job's
+        #[arg(long, requires = "set")]
+        replace: bool,
+    },
+    /// Disable a job if it is enabled, else enable it
+    Toggle {
+        /// The name of the job
+        job: String,
+    },
+    /// Delete a job and its history
+    Delete {
+        /// The name of the job
+        job: String,
+        /// Also delete all jobs that depend on it
+        #[arg(long)]
+        cascade: bool,
+    },
+    /// List the executions of a job, newest first
+    History {
+        /// The name of the job
+        job: String,
+        /// Only the execution or the run with this id
+        execution: Option<String>,
+        /// Maximum number of executions
+        #[arg(long, short = 'n', default_value_t = 20)]
+        count: u32,
+    },
+    /// Delete the execution history of a job, and reset its counters
+    ClearHistory {
+        /// The name of the job
+        job: String,
+    },
+    /// Print the output of a job, also while it runs
+    Logs(logs::LogsArgs),
+    /// List the versions of a job, or print one in a form that `apply` accepts
+    Versions {
+        /// The name of the job
+        job: String,
+        /// The version to print
+        #[arg(value_name = "VERSION")]
+        id: Option<String>,
+    },
+    /// Show the differences between two versions of a job
+    Diff {
+        /// The name of the job
+        job: String,
+        /// The old version (default: the one before the last change)
+        from: Option<String>,
+        /// The new version (default: the current one)
+        to: Option<String>,
+    },
+    /// Cancel an execution or a run: stop it if it runs, or keep it from starting
+    Cancel {
+        /// The name of the job
+        job: String,
+        /// The id of the execution or of the run
+        execution: String,
+        /// Reason, saved with the execution
+        #[arg(long)]
+        reason: Option<String>,
+    },
+    /// Explain why a job ran or did not run, and what it does now
+    Explain {
+        /// The name of the job
+        job: String,
+        /// The id of an execution or of a run to explain
+        #[arg(conflicts_with = "at")]
+        execution: Option<String>,
+        /// The time to explain, such as 2026-12-18T02:00:00Z (default: the next scheduled time)
+        #[arg(long, value_name = "TIME")]
+        at: Option<String>,
+    },
+}
+
+/// Runs a subcommand of `cronclave job`. A dry run may set the exit `code` without an error.
+pub(crate) fn run(command: &JobCommand, asking: &Asking, code: &mut u8) -> Result<(), ExitError> {
+    match command {
+        JobCommand::List { query, label, status } => list(asking, query, label, status),
+        JobCommand::Show { job } => {
+            let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
+            asking.show(&stored, || job_definition::yaml(&stored));
+            Ok(())
+        }
+        JobCommand::Apply(args) => apply::jobs(args, asking).map(|it| *code = it),
+        JobCommand::Edit { job } => edit::run(asking, job),
+        JobCommand::Run { job, wait, force, set, replace } => {
+            let flags = [("force", *force), ("replace", *replace)];
+            start(asking, job, wait.as_deref(), flags, settings(set)?)
+        }
+        JobCommand::Toggle { job } => {
+            let path = ["v1", "jobs", job, "toggle"];
+            let answer = asking.call(&Method::POST, &path, &[], None, ANSWER_TIMEOUT)?.good()?;
+            let is_off = answer.body["disabled"] == true;
+            let state = if is_off { "disabled" } else { "enabled" };
+            asking.show(&answer.body, || format!("{job} is {state}\n"));
+            Ok(())
+        }
+        JobCommand::Delete { job, cascade } => {
+            let query: &[(&str, &str)] = if *cascade { &[("cascade", "true")] } else { &[] };
+            let path = ["v1", "jobs", job];
+            let answer =
+                asking.call(&Method::DELETE, &path, query, None, ANSWER_TIMEOUT)?.good()?;
+            asking.show(&answer.body, || format!("{job} is deleted\n"));
+            Ok(())
+        }
+        JobCommand::History { job, execution, count } => {
+            history(asking, job, execution.as_deref(), *count)
+        }
+        JobCommand::ClearHistory { job } => {
+            let answer =
+                asking.change(&Method::DELETE, &["v1", "jobs", job, "executions"], None)?;
+            asking.show(&answer, || format!("the execution history of {job} is deleted\n"));
+            Ok(())
+        }
+        JobCommand::Logs(args) => logs::run(asking, args),
+        JobCommand::Versions { job, id } => versions::show(asking, job, id.as_deref()),
+        JobCommand::Diff { job, from, to } => {
+            versions::diff(asking, job, from.as_deref(), to.as_deref())
+        }
+        JobCommand::Cancel { job, execution, reason } => {
+            cancel(asking, job, execution, reason.as_deref())
+        }
+        JobCommand::Explain { job, execution, at } => {
+            let row = execution.as_ref().map(|id| executions::one(asking, job, id)).transpose()?;
+            explain(asking, job, row.as_ref().and_then(|row| row["due"].as_str()).or(at.as_deref()))
+        }
+    }
+}
+
+fn list(
+    asking: &Asking,
+    query: &Option<String>,
+    labels: &[String],
+    status: &Option<String>,
+) -> Result<(), ExitError> {
+    let mut filters: Vec<(String, &str)> = Vec::new();
+    for label in labels {
+        let wrong =
+            || ExitError::Usage(format!("--label {label:?} is not valid: expected KEY=VALUE"));
+        let (key, value) = label.split_once('=').ok_or_else(wrong)?;
+        filters.push((format!("metadata[{key}]"), value));
+    }
+    filters.extend(query.as_deref().map(|query| ("q".to_owned(), query)));
+    filters.extend(status.as_deref().map(|status| ("status".to_owned(), status)));
+    let filters: Vec<(&str, &str)> =
+        filters.iter().map(|(key, value)| (key.as_str(), *value)).collect();
+    let jobs = asking.get(&["v1", "jobs"], &filters)?;
+    asking.show(&jobs, || {
+        let rows = jobs.as_array().into_iter().flatten().map(|job| {
+            let state = match (&job["disabled"], &job["paused"]) {
+                (Value::Bool(true), _) => "disabled".to_owned(),
+                (_, Value::Bool(true)) => "paused".to_owned(),
+                _ if job["missed"] == true => "missed".to_owned(),
+                _ if job["waiting"].is_string() => "late".to_owned(),
+                _ => text(job, "status"),
+            };
+            let after = job["parent_job"].as_str().filter(|parent| !parent.is_empty());
+            let when =
+                after.map_or_else(|| text(job, "schedule"), |parent| format!("after {parent}"));
+            vec![text(job, "name"), when, text(job, "next"), state]
+        });
+        table(&["NAME", "SCHEDULE", "NEXT", "STATUS"], rows)
+    });
+    Ok(())
+}
+
+/// Reads the values of `--set`. Those for a setting that is a list are joined.
+fn settings(set: &[String]) -> Result<BTreeMap<&str, String>, ExitError> {
+    let mut settings = BTreeMap::<&str, String>::new();
+    for text in set {
+        let wrong = |why| ExitError::Usage(format!("--set {text:?} is not valid: {why}"));
+        let (key, value) = text.split_once('=').ok_or_else(|| wrong("expected KEY=VALUE"))?;
+        let joined = match (settings.get(key), key) {
+            (None, _) => value.to_owned(),
+            (Some(first), "env" | "volumes") => format!("{first},{value}"),
+            (Some(first), "headers") => format!("{first}\n{value}"),
+            (Some(_), _) => return Err(wrong("this setting is given twice")),
+        };
+        settings.insert(key, joined);
+    }
+    Ok(settings)
+}
+
+fn start(
+    asking: &Asking,
+    job: &str,
+    wait: Option<&str>,
+    flags: [(&str, bool); 2],
+    settings: BTreeMap<&str, String>,
+) -> Result<(), ExitError> {
+    let body = (!settings.is_empty()).then(|| serde_json::json!({ "executor_config": settings }));
+    let mut query = Vec::new();
+    let mut within = ANSWER_TIMEOUT;
+    if let Some(wait) = wait {
+        let wrong = |error| ExitError::Usage(format!("--wait {wait:?} is not valid: {error}"));
+        within += values::duration(wait).map_err(wrong)?.min(Duration::from_secs(3_600));
+        query.push(("wait", wait));
+    }
+    query.extend(flags.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (*name, "true")));
+    let progress = wait.map(|_| Progress::start("waiting", Goal::Time(within - ANSWER_TIMEOUT)));
+    let answer =
+        asking.call(&Method::POST, &["v1", "jobs", job, "run"], &query, body.as_ref(), within)?;
+    drop(progress);
+    let mut answer = answer.good()?;
+    let single = answer.location.as_deref().and_then(|place| place.rsplit('/').next());
+    let single = single.filter(|last| *last != "executions").map(str::to_owned);
+    let id = single.or_else(|| Some(format!("{}{}", executions::RUN, answer.run.as_ref()?)));
+    if let Value::Object(fields) = &mut answer.body {
+        fields.insert("run".to_owned(), id.clone().into());
+    }
+    let ended = answer.body["success"].as_bool();
+    asking.show(&answer.body, || {
+        let id = id.map(|id| format!(" ({id})")).unwrap_or_default();
+        match ended {
+            Some(true) => format!("{job} has {}{id}\n", paint(Tone::Good, "succeeded")),
+            Some(false) => format!("{job} has {}{id}\n", paint(Tone::Bad, "failed")),
+            None if wait.is_some() => format!("{job} has not ended yet{id}\n"),
+            None => format!("{job} has started{id}\n"),
+        }
+    });
+    match ended {
+        Some(false) => Err(ExitError::Environment(format!("{job} has failed"))),
+        Some(true) | None => Ok(()),
+    }
+}
+
+fn history(asking: &Asking, job: &str, id: Option<&str>, count: u32) -> Result<(), ExitError> {
+    let list = Value::Array(match id {
+        Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
+        None => executions::page(asking, job, 0, count as usize)?,
+    });
+    let rows = rows(&list, &["id", "due", "node_name", "outcome", "exit_code", "reason"]);
+    asking.show(&list, || table(&["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"], rows));
+    Ok(())
+}
+
+fn cancel(asking: &Asking, job: &str, id: &str, reason: Option<&str>) -> Result<(), ExitError> {
+    let query = Vec::from_iter(reason.map(|reason| ("reason", reason)));
+    let cancel = |id: &str| {
+        let path = ["v1", "jobs", job, "executions", id, "cancel"];
+        asking.call(&Method::POST, &path, &query, None, ANSWER_TIMEOUT)
+    };
+    if !id.starts_with(executions::RUN) {
+        asking.show(&cancel(id)?.good()?.body, || format!("cancelling {id}\n"));
+        return Ok(());
+    }
+    let (mut tried, mut cancelled) = (BTreeSet::new(), Vec::new());
+    // An execution that has just ended may have left a retry, so the run is listed again.
+    let mut has_changed = true;
+    while std::mem::take(&mut has_changed) {
+        let active = executions::named(asking, job, id)?.into_iter().filter(executions::is_active);
+        for id in active.map(|row| text(&row, "id")).filter(|id| tried.insert(id.clone())) {
+            match cancel(&id)? {
+                answer if answer.status == StatusCode::CONFLICT => has_changed = true,
+                answer => cancelled.push(answer.good()?.body),
+            }
+        }
+    }
+    if cancelled.is_empty() {
+        return Err(ExitError::Environment(format!("{id} has already ended")));
+    }
+    let list = Value::Array(cancelled);
+    asking.show(&list, || format!("cancelling {}\n", rows(&list, &["id"]).concat().join(", ")));
+    Ok(())
+}
+
+fn explain(asking: &Asking, job: &str, at: Option<&str>) -> Result<(), ExitError> {
+    let query = Vec::from_iter(at.map(|at| ("at", at)));
+    let said = asking.get(&["v1", "jobs", job, "explain"], &query)?;
+    asking.show(&said, || {
+        let answer = format!("{}: {}", text(&said, "at"), text(&said, "answer"));
+        let is_active =
+            said["executions"].as_array().into_iter().flatten().any(executions::is_active);
+        let activity = said["activity"].as_array().filter(|_| at.is_none() || is_active);
+        let activity = activity.into_iter().flatten().filter_map(Value::as_str);
+        std::iter::once(answer.as_str()).chain(activity).map(|line| plain(line) + "\n").collect()
+    });
+    Ok(())
+}

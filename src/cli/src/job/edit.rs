@@ -1,0 +1,91 @@
+//! `cronclave job edit`: changes a job in an editor.
+
+use std::env;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::Command;
+
+use cronclave_formats::job_definition;
+use cronclave_formats::job_definition::yaml;
+use cronclave_process::exit::ExitError;
+use reqwest::Method;
+
+use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, warn};
+use crate::{config_file, say};
+
+/// Maximum length of the edited file, in bytes.
+const FILE_LEN_MAX: u64 = 4 << 20;
+
+/// Opens the job as YAML in `$VISUAL`, `$EDITOR` or `vi`, and saves the result. If the server
+/// rejects it, the editor opens again with the reason above the text. Nothing is saved if the file
+/// is unchanged.
+pub(super) fn run(asking: &Asking, job: &str) -> Result<(), ExitError> {
+    let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
+    let mut text = yaml(&stored);
+    loop {
+        let edited = edit(&text)?;
+        let bare = without_comments(&edited);
+        if bare == without_comments(&text) {
+            say(&format!("{job} is unchanged\n"));
+            return Ok(());
+        }
+        let value = read(&edited);
+        let refused = match value {
+            Ok((value, warnings)) => {
+                let path = ["v1", "jobs", job];
+                let answer = asking.call(&Method::PUT, &path, &[], Some(&value), ANSWER_TIMEOUT)?;
+                match answer.status.is_client_error() {
+                    true => answer.body["error"].as_str().unwrap_or("rejected").to_owned(),
+                    false => {
+                        warn(&serde_json::json!({ "warnings": warnings }));
+                        warn(&answer.good()?.body);
+                        say(&format!("{job} is saved\n"));
+                        return Ok(());
+                    }
+                }
+            }
+            Err(error) => error.to_string(),
+        };
+        text = format!("# {}\n{bare}", plain(&refused));
+    }
+}
+
+/// Returns the text without its comment lines.
+fn without_comments(text: &str) -> String {
+    let lines = text.lines().filter(|line| !line.starts_with('#'));
+    lines.map(|line| format!("{line}\n")).collect()
+}
+
+/// Returns the job in a text, with warnings about the text.
+fn read(text: &str) -> Result<(serde_json::Value, Vec<String>), ExitError> {
+    let (file, mut warnings) = (write(text)?, Vec::new());
+    Ok((config_file::read_value(file.path(), FILE_LEN_MAX, &mut warnings)?, warnings))
+}
+
+fn write(text: &str) -> Result<tempfile::NamedTempFile, ExitError> {
+    let made = tempfile::Builder::new().prefix("cronclave-").suffix(".yaml").tempfile();
+    let fail = |cause| ExitError::Environment(format!("cannot write a temporary file: {cause}"));
+    let mut file = made.map_err(fail)?;
+    file.write_all(text.as_bytes()).map_err(fail)?;
+    Ok(file)
+}
+
+fn edit(text: &str) -> Result<String, ExitError> {
+    let file = write(text)?;
+    let named = |name: &str| env::var(name).ok().filter(|text| !text.trim().is_empty());
+    let editor = named("VISUAL").or_else(|| named("EDITOR")).unwrap_or_else(|| "vi".to_owned());
+    // Through a shell, as git and crontab do: the variable may contain arguments.
+    let path: PathBuf = file.path().to_owned();
+    let status = Command::new("/bin/sh")
+        .args(["-c", &format!("{editor} \"$1\""), "editor"])
+        .arg(&path)
+        .status()
+        .map_err(|cause| ExitError::Environment(format!("cannot start {editor}: {cause}")))?;
+    if !status.success() {
+        let text = format!("nothing was changed: {editor} ended with {status}");
+        return Err(ExitError::Environment(text));
+    }
+    // Read by path, because an editor may have replaced the file.
+    std::fs::read_to_string(&path)
+        .map_err(|cause| ExitError::Environment(format!("cannot read the edited file: {cause}")))
+}

@@ -1,0 +1,60 @@
+//! Finds executions by the ids that users give: `12-0` for one, `run-12-0` for all of its run.
+
+use cronclave_core::id::ExecutionId;
+use cronclave_process::exit::ExitError;
+use serde_json::Value;
+
+use crate::cluster_client::{Asking, text};
+
+/// Prefix that makes the id of an execution the id of its run.
+pub(super) const RUN: &str = "run-";
+
+/// Number of executions in one request: the most that a server returns.
+pub(super) const PAGE_LEN: usize = 1_000;
+
+/// Returns executions of a job without their output, newest first.
+pub(super) fn page(
+    asking: &Asking,
+    job: &str,
+    skip: usize,
+    count: usize,
+) -> Result<Vec<Value>, ExitError> {
+    let (start, end) = (skip.to_string(), (skip + count).to_string());
+    let query = [("_start", start.as_str()), ("_end", &end), ("output_size_limit", "0")];
+    let mut rows = asking.get(&["v1", "jobs", job, "executions"], &query)?;
+    Ok(rows.as_array_mut().map(std::mem::take).unwrap_or_default())
+}
+
+/// Returns an execution with its output. For the id of a run that is the one in the id.
+pub(super) fn one(asking: &Asking, job: &str, id: &str) -> Result<Value, ExitError> {
+    asking.get(&["v1", "jobs", job, "executions", id.strip_prefix(RUN).unwrap_or(id)], &[])
+}
+
+/// Returns the executions that an id stands for, oldest first.
+pub(super) fn named(asking: &Asking, job: &str, id: &str) -> Result<Vec<Value>, ExitError> {
+    let named = one(asking, job, id)?;
+    if !id.starts_with(RUN) {
+        return Ok(vec![named]);
+    }
+    let order = |row: &Value| text(row, "id").parse::<ExecutionId>().ok();
+    let is_of_run = |row: &Value| row["group"] == named["group"];
+    let mut found = Vec::new();
+    for skip in (0..).step_by(PAGE_LEN) {
+        let rows = page(asking, job, skip, PAGE_LEN)?;
+        let is_last =
+            rows.get(PAGE_LEN - 1).is_none_or(|it| order(it) < order(&named) && !is_of_run(it));
+        found.extend(rows.into_iter().filter(is_of_run));
+        if is_last {
+            break;
+        }
+    }
+    found.sort_by_key(order);
+    // New executions shift the pages.
+    found.dedup_by_key(|row| order(row));
+    Ok(found)
+}
+
+/// Returns whether an execution has not ended.
+pub(super) fn is_active(row: &Value) -> bool {
+    matches!(row["outcome"].as_str(), Some("waiting" | "claimed" | "running"))
+}

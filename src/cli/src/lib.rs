@@ -1,0 +1,373 @@
+//! The command line: reads arguments and settings, sets up logging, and returns the exit code. Each
+//! subcommand has a file of its own.
+//!
+//! [`run`] parses the arguments. `agent` gathers its settings from flags, environment, file and
+//! defaults, checks them and passes an [`AgentConfig`] to the caller, which starts the shell.
+//!
+//! | module | contents |
+//! |---|---|
+//! | **the agent and its settings** | |
+//! | `agent` | `cronclave agent`: its flags, and the steps to a running agent |
+//! | `setting_keys` | the list of all settings, with their descriptions |
+//! | `setting_sources` | reads settings from flags, environment variables, file and defaults |
+//! | [`fuzzing`] | the fuzz targets for files of jobs |
+//! | `config_file` | finds and reads the configuration file |
+//! | `agent_config` | checks the settings, and converts them to an [`AgentConfig`] |
+//! | [`addr`] | addresses in settings: templates, hosts and ports |
+//! | `machine_timezone` | finds the time zone of this machine |
+//! | `print_config` | `--print-config`: shows each setting with its value and its source |
+//! | [`logging`] | writes log lines to stderr or to systemd's journal |
+//! | **requests to a cluster** | |
+//! | `cluster_client` | flags for servers, token and output format; asks the servers in turn |
+//! | `server_choice` | finds the server that is ready among several |
+//! | `terminal` | colours and progress bars |
+//! | `http_client` | sends requests to one server |
+//! | `local_token` | finds the secret of a server that runs on this machine |
+//! | `job_definitions` | compares and saves jobs, from files or from another system |
+//! | `job_problems` | prints the problems of jobs for `status` |
+//! | **commands** | |
+//! | `access` | `token`, `role`, `audit`, `expel` |
+//! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
+//! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
+//! | `backup` | `backup`, `restore` |
+//! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
+//! | `confirm` | asks for confirmation before data is changed |
+//! | `demo` | `demo`: a cluster on this machine |
+//! | `import` | `import`: jobs from Dkron, a crontab, systemd or Kubernetes |
+//! | `init` | `init`, `keygen` |
+//! | `job` | `job`: shows, changes and runs jobs |
+//! | `leave` | `leave` |
+//! | `log` | `log`: inspects, verifies and repairs a data directory |
+//! | `manual` | `completions`, `man` |
+//! | `notify` | `notify`: notification rules |
+//! | `raft` | `raft`: voters, leader, recovery without a quorum |
+//! | `rehearse` | `rehearse`: starts the program `cronclave-rehearse` |
+//! | `schema` | `schema`: JSON Schemas of job files and of settings |
+//! | `rules` | `calendar`, `limit`, `misfire`, `pauses` |
+//! | `secret` | `secret`: secrets that jobs use |
+//! | `timezone` | `timezone`: the default time zone of the cluster, and its time zone rules |
+//! | `version` | `version` |
+//!
+//! **Invariants**
+//! - Exit codes: 0 success, 1 environment, 2 usage, 3 damaged data.
+//!   Where a dry run ends with 2 for changes, every error is 1.
+//! - An error about a wrong value names the setting, the source of the value and what would be
+//!   valid.
+//! - A secret is never printed.
+
+use std::ffi::OsString;
+use std::io::{self, Write};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand};
+use cronclave_config::AgentConfig;
+use cronclave_core::executors::redact::without_password;
+use cronclave_process::exit::ExitError;
+use cronclave_process::stderr;
+use cronclave_process::stderr::Stderr;
+
+mod access;
+mod activity;
+pub mod addr;
+mod agent;
+mod agent_config;
+mod apply;
+mod backup;
+mod cluster;
+mod cluster_client;
+mod config_file;
+mod confirm;
+mod demo;
+pub mod fuzzing;
+mod http_client;
+mod import;
+mod init;
+mod job;
+mod job_definitions;
+mod job_problems;
+mod leave;
+mod local_token;
+mod log;
+pub mod logging;
+mod machine_timezone;
+mod manual;
+mod notify;
+mod print_config;
+mod raft;
+mod rehearse;
+mod rules;
+mod schema;
+mod secret;
+mod server_choice;
+mod setting_keys;
+mod setting_sources;
+mod terminal;
+mod timezone;
+mod version;
+
+pub use agent_config::{BOOTSTRAP_EXPECT_MAX, JOIN_COUNT_MAX};
+pub use import::read_with_each_importer;
+
+/// Longest time that the process waits at its end for the reader of stderr.
+const COMPLAINT_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Highly available cron: a cluster of servers that runs every job at its time.
+#[derive(Debug, Parser)]
+#[command(name = "cronclave", version, long_version = version::long(), propagate_version = true)]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a server or an agent
+    Agent(agent::AgentArgs),
+    /// Create the secret of a new cluster, and print a join token for another node
+    Init(init::InitArgs),
+    /// Print a key for the setting encrypt, which encrypts the traffic between nodes
+    Keygen,
+    /// Make a server leave its cluster: it hands over leadership, gives up its vote and stops
+    Leave(leave::LeaveArgs),
+    /// Inspect, verify or repair the data directory of a node
+    #[command(subcommand)]
+    Log(log::LogCommand),
+    /// Manage the servers of the Raft cluster, and recover from a lost quorum
+    #[command(subcommand)]
+    Raft(raft::RaftCommand),
+    /// Run a demo cluster on this machine: three servers and an agent, shown in a table
+    Demo(demo::DemoArgs),
+    /// Show, change and run jobs
+    Job {
+        #[command(subcommand)]
+        command: job::JobCommand,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    #[command(flatten)]
+    Files(apply::ApplyCommand),
+    /// Write the jobs, settings and counters of the cluster to a file
+    Backup {
+        #[command(flatten)]
+        args: backup::BackupArgs,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Restore the jobs and settings of a backup, or the jobs of a saved list
+    Restore {
+        #[command(flatten)]
+        args: backup::RestoreArgs,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Simulate what happens to the jobs of a backup when nodes fail
+    #[command(disable_help_flag = true)]
+    Rehearse(rehearse::RehearseArgs),
+    /// Import jobs from Dkron, a crontab, systemd timers or Kubernetes
+    Import {
+        #[command(subcommand)]
+        command: import::ImportCommand,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Show the leader, missing servers, how many more servers can be lost, and current problems
+    Status {
+        /// Exit with 1 if there is any problem
+        #[arg(long)]
+        check: bool,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// List the members of the cluster
+    Members {
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Revoke the certificate of an agent that is no longer trusted
+    Expel {
+        /// The name of the agent
+        agent: String,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Pause the whole cluster, a job, or the jobs with a label: no new runs start
+    Pause {
+        #[command(flatten)]
+        args: cluster::PauseArgs,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// End a pause
+    Resume {
+        #[command(flatten)]
+        scope: cluster::Scope,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Create, list and revoke the tokens with which clients authenticate
+    Token {
+        #[command(subcommand)]
+        command: access::TokenCommand,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Define what the holders of tokens are allowed to do
+    Role {
+        #[command(subcommand)]
+        command: access::RoleCommand,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Set, list and delete the secrets that jobs use
+    Secret {
+        #[command(subcommand)]
+        command: secret::SecretCommand,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Manage notifications about runs that fail, are missed or succeed again
+    Notify {
+        #[command(subcommand)]
+        command: notify::NotifyCommand,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// List changes to the cluster: who made them, and when
+    Audit {
+        #[command(flatten)]
+        args: access::AuditArgs,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Explain a schedule, and show its next scheduled times
+    Schedule {
+        #[command(flatten)]
+        args: cluster::ScheduleArgs,
+        #[command(flatten)]
+        asking: cluster_client::Asking,
+    },
+    /// Print the JSON Schema of job files or of the configuration file, for editors
+    Schema(schema::SchemaArgs),
+    #[command(flatten)]
+    Activity(activity::ActivityCommand),
+    #[command(flatten)]
+    Rules(rules::RulesCommand),
+    /// Print the completion script for a shell
+    Completions(manual::CompletionsArgs),
+    /// Write the manual pages to a directory
+    Man(manual::ManArgs),
+    /// Show or change the default time zone, for jobs without one of their own, or the time zone
+    /// rules
+    Timezone(timezone::TimezoneArgs),
+    /// Show the version of the program and of its time zone database
+    Version,
+}
+
+/// Runs the command line `args`, whose first item is the program's name. `start` runs an agent
+/// until it is stopped; logging is set up before it is called.
+pub fn run(
+    args: impl IntoIterator<Item = OsString>,
+    start: impl FnOnce(AgentConfig) -> Result<(), ExitError>,
+) -> ExitCode {
+    let args: Vec<OsString> = args.into_iter().collect();
+    let error_max = if apply::reserves_code_2(&args) { 1 } else { u8::MAX };
+    let cli = match Cli::try_parse_from(args) {
+        Ok(cli) => cli,
+        Err(error) => {
+            // Help and version are returned as errors too, with exit code 0. A closed pipe is not a
+            // failure.
+            let _ = error.print();
+            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2).min(error_max));
+        }
+    };
+    let mut code = 0;
+    match carry_out(cli.command, start, &mut code) {
+        Ok(()) => {
+            stderr::flush(COMPLAINT_TIME_MAX);
+            ExitCode::from(code)
+        }
+        Err(error) => {
+            complain(&without_password(&format!("cronclave: {error}\n")));
+            ExitCode::from(error.code().min(error_max))
+        }
+    }
+}
+
+/// Runs a command. A dry run may set the exit `code` without an error.
+fn carry_out(
+    command: Command,
+    start: impl FnOnce(AgentConfig) -> Result<(), ExitError>,
+    code: &mut u8,
+) -> Result<(), ExitError> {
+    match command {
+        Command::Agent(args) => agent::run(args, start),
+        Command::Init(args) => init::init(args),
+        Command::Keygen => {
+            init::keygen();
+            Ok(())
+        }
+        Command::Leave(args) => leave::run(&args),
+        Command::Log(command) => log::run(&command),
+        Command::Raft(command) => raft::run(&command),
+        Command::Demo(args) => demo::run(&args),
+        Command::Job { command, asking } => job::run(&command, &asking, code),
+        Command::Files(command) => apply::run(&command).map(|it| *code = it),
+        Command::Backup { args, asking } => backup::backup(&args, &asking),
+        Command::Restore { args, asking } => backup::restore(&args, &asking),
+        Command::Rehearse(args) => Err(rehearse::start(&args)),
+        Command::Import { command, asking } => import::run(&command, &asking),
+        Command::Status { check, asking } => cluster::status(check, &asking),
+        Command::Members { asking } => cluster::members(&asking),
+        Command::Expel { agent, asking } => access::expel(&agent, &asking),
+        Command::Pause { args, asking } => cluster::pause(&args, &asking),
+        Command::Resume { scope, asking } => cluster::resume(&scope, &asking),
+        Command::Schedule { args, asking } => cluster::schedule(&args, &asking),
+        Command::Token { command, asking } => access::token(&command, &asking),
+        Command::Role { command, asking } => access::role(&command, &asking),
+        Command::Secret { command, asking } => secret::run(&command, &asking),
+        Command::Notify { command, asking } => notify::run(&command, &asking),
+        Command::Audit { args, asking } => access::audit(&args, &asking),
+        Command::Activity(command) => activity::run(&command),
+        Command::Rules(command) => rules::run(&command),
+        Command::Completions(args) => {
+            manual::completions(&args);
+            Ok(())
+        }
+        Command::Schema(args) => {
+            schema::print(args);
+            Ok(())
+        }
+        Command::Man(args) => manual::man(&args),
+        Command::Timezone(args) => timezone::run(&args),
+        Command::Version => {
+            say(&version::text());
+            Ok(())
+        }
+    }
+}
+
+/// Writes to stdout. Not a failure if nobody reads it.
+fn say(text: &str) {
+    let mut out = io::stdout().lock();
+    let _ = out.write_all(terminal::printable(text).as_bytes()).and_then(|()| out.flush());
+}
+
+/// Writes to stderr, after all earlier log lines. It is not a failure if nobody reads them, and the
+/// wait for a slow reader is limited.
+fn complain(text: &str) {
+    let _ = Stderr.write_all(terminal::printable(text).as_bytes());
+    stderr::flush(COMPLAINT_TIME_MAX);
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+}

@@ -1,0 +1,261 @@
+//! `cronclave schema`: JSON Schemas with which editors complete and check files.
+//!
+//! They are made from the types of the API, the settings of the executors and the list of an
+//! agent's settings. They check names and types; a server checks the rest.
+
+use chrono_tz::TZ_VARIANTS;
+use clap::{Args, ValueEnum};
+use cronclave_core::executors::{Executor, Field, FieldKind};
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
+use cronclave_core::jobs::json::DURATIONS;
+use cronclave_core::jobs::options::{CatchUp, Keeps, RetryOn, RunOn};
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::values;
+use cronclave_core::values::ValueError;
+use cronclave_formats::cluster_file::ClusterFile;
+use cronclave_formats::job_definition::KEPT;
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
+use serde_json::{Map, Value, json};
+
+use crate::say;
+use crate::setting_keys::{KEYS, Key, Kind};
+
+/// The version of JSON Schema that all common editors support.
+const DRAFT: &str = "http://json-schema.org/draft-07/schema#";
+
+/// The arguments of `cronclave schema`.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct SchemaArgs {
+    /// The kind of file
+    #[arg(value_enum, default_value = "jobs")]
+    kind: FileKind,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FileKind {
+    /// Files with jobs and rules, for apply
+    Jobs,
+    /// The configuration file of a server or agent
+    Settings,
+}
+
+/// Prints a schema.
+pub(crate) fn print(args: SchemaArgs) {
+    let schema = match args.kind {
+        FileKind::Jobs => job_file(),
+        FileKind::Settings => settings_file(),
+    };
+    say(&format!("{schema:#}\n"));
+}
+
+/// Returns the schemas of the fields of a type, by name.
+fn fields_of<T: JsonSchema>() -> Value {
+    let settings = SchemaSettings::draft07().with(|it| it.inline_subschemas = true);
+    settings.into_generator().into_root_schema_for::<T>().to_value()["properties"].take()
+}
+
+fn job_file() -> Value {
+    let one = json!({ "$ref": "#/definitions/job" });
+    let list = json!({ "type": "array", "items": one });
+    let mut sections = fields_of::<ClusterFile>();
+    sections["jobs"] = list.clone();
+    json!({
+        "$schema": DRAFT,
+        "title": "Cronclave jobs",
+        "anyOf": [one, list, object(&sections)],
+        "definitions": { "job": job() },
+    })
+}
+
+fn job() -> Value {
+    let mut fields = fields_of::<JobView<'_>>();
+    fields["calendar"] = fields["calendars"].clone();
+    for (name, field) in fields.as_object_mut().into_iter().flatten() {
+        let about = field["description"].as_str().unwrap_or_default().replace('\n', " ");
+        *field = described(job_field(name, field), &about);
+    }
+    let by_executor = Executor::ALL.iter().map(|executor| {
+        let all = executor.fields().iter();
+        let mut config = object(&all.map(|it| (it.name, executor_setting(it))).collect());
+        config["additionalProperties"] = executor.has_own_settings().into();
+        let is_this = json!({ "executor": { "const": executor.name() } });
+        json!({
+            "if": { "properties": is_this, "required": ["executor"] },
+            "then": {
+                "properties": { "executor_config": config },
+                "required": ["executor_config"],
+            },
+        })
+    });
+    let mut job = object(&fields);
+    job["required"] = json!(["name", "executor"]);
+    job["allOf"] = by_executor.collect();
+    job
+}
+
+/// Returns what a file can have for a field. `shown` is its schema in the answers of the API.
+fn job_field(name: &str, shown: &Value) -> Value {
+    let is = |kind: &str| shown["type"] == kind || shown["type"][0] == kind;
+    match name {
+        "executor" => json!({ "type": "string", "examples": Executor::names() }),
+        "executor_config" => json!({ "type": ["object", "null"] }),
+        "schedule" => json!({ "type": "string", "examples": ["30 2 * * *", "@every 5min"] }),
+        "timezone" => zone(),
+        "concurrency" => choice([Allow, Forbid, Queue, Replace].map(Concurrency::as_str)),
+        "run_on" => choice(RunOn::ALL.map(RunOn::as_str)),
+        "retry_on" => choice(RetryOn::ALL.map(RetryOn::as_str)),
+        "misfire" => choice(CatchUp::ALL.map(CatchUp::as_str)),
+        "output" => choice(Keeps::ALL.map(Keeps::as_str)),
+        "processors" => map_of(&map_of(&text())),
+        "parent_job" => text(),
+        // A list of jobs that the cluster has printed can be applied again.
+        _ if KEPT.contains(&name) => json!({ "readOnly": true, "doNotSuggest": true }),
+        _ if DURATIONS.contains(&name) => duration(),
+        _ if is("boolean") => boolean(),
+        _ if is("integer") => number(),
+        _ if is("array") => list(),
+        _ if is("object") => map_of(&text()),
+        _ => text(),
+    }
+}
+
+fn executor_setting(field: &Field) -> Value {
+    let mut schema = match field.kind {
+        _ if matches!(field.name, "timeout" | "kill_grace") => duration(),
+        FieldKind::Line | FieldKind::Text(_) | FieldKind::Ignored => text(),
+        FieldKind::Flag => boolean(),
+        // Some executors take more words than their forms offer, such as other methods of HTTP.
+        FieldKind::Choice(words) => json!({ "type": "string", "examples": words }),
+        FieldKind::Object => json!({ "type": ["object", "string"] }),
+    };
+    if !field.example.is_empty() {
+        schema["examples"] = json!([field.example]);
+    }
+    described(schema, &format!("{}. {}", field.label, field.help))
+}
+
+fn settings_file() -> Value {
+    let mut fields = Map::new();
+    for key in KEYS {
+        let mut hidden = setting(key);
+        hidden["doNotSuggest"] = true.into();
+        for name in [key.name, key.alias].into_iter().filter(|name| !name.is_empty()) {
+            fields.insert(name.replace('-', "_"), hidden.clone());
+            fields.insert(name.to_owned(), setting(key));
+        }
+    }
+    let mut file = object(&fields.into());
+    file["$schema"] = DRAFT.into();
+    file["title"] = "Cronclave settings".into();
+    file
+}
+
+fn setting(key: &Key) -> Value {
+    let (mut schema, default) = match key.kind {
+        _ if key.name == "timezone" => (zone(), None),
+        _ if key.name == "drain-timeout" => {
+            (json!({ "anyOf": [duration(), choice(["unlimited"])] }), None)
+        }
+        Kind::Switch => (boolean(), values::boolean(key.default).ok().map(Value::from)),
+        Kind::Number => (number(), values::whole_number(key.default).ok().map(Value::from)),
+        Kind::Text => (text(), None),
+        Kind::Duration => (duration(), None),
+        Kind::List => (list(), None),
+        Kind::Tags => (json!({ "anyOf": [map_of(&text()), list()] }), None),
+    };
+    if !key.default.is_empty() {
+        schema["default"] = default.unwrap_or_else(|| key.default.into());
+    }
+    described(schema, &format!("{}. {}", key.help, key.more()))
+}
+
+fn described(mut schema: Value, about: &str) -> Value {
+    if !about.is_empty() {
+        schema["description"] = about.trim().into();
+    }
+    schema
+}
+
+fn object(fields: &Value) -> Value {
+    json!({ "type": "object", "properties": fields, "additionalProperties": false })
+}
+
+fn map_of(value: &Value) -> Value {
+    json!({ "type": ["object", "null"], "additionalProperties": value })
+}
+
+fn list() -> Value {
+    json!({ "type": ["array", "string", "null"], "items": text() })
+}
+
+fn text() -> Value {
+    json!({ "type": ["string", "number", "boolean", "null"] })
+}
+
+fn number() -> Value {
+    json!({ "type": ["integer", "string", "null"], "minimum": 0, "pattern": "^[0-9_]*$" })
+}
+
+fn boolean() -> Value {
+    json!({
+        "type": ["boolean", "string", "integer", "null"],
+        "pattern":
+            "^([01]|[Tt](rue|RUE)?|[Ff](alse|ALSE)?|[Yy](es|ES)?|[Nn][Oo]?|[Oo]([Nn]|ff|FF))?$",
+        "patternErrorMessage": ValueError::BOOLEAN.to_string(),
+    })
+}
+
+fn duration() -> Value {
+    json!({
+        "type": ["string", "number", "null"],
+        "minimum": 0,
+        "pattern": "^($|[Pp]?[Tt]?[0-9.])",
+        "patternErrorMessage": ValueError::DURATION.to_string(),
+        "examples": ["30s", "5min", "1h30m"],
+    })
+}
+
+fn zone() -> Value {
+    choice(TZ_VARIANTS.iter().map(|zone| zone.name()).chain(["Local"]))
+}
+
+/// Returns the schema for one of these words, or the empty text for the default.
+fn choice(words: impl IntoIterator<Item = &'static str>) -> Value {
+    json!({ "enum": words.into_iter().chain([""]).collect::<Value>() })
+}
+
+#[cfg(test)]
+mod tests {
+    use cronclave_core::jobs::json::{FIELDS, parse_job};
+    use cronclave_formats::yaml;
+
+    use super::*;
+
+    #[test]
+    fn the_schema_of_jobs_takes_what_is_written_or_shown_and_finds_mistakes() {
+        let fields = &job()["properties"];
+        assert_eq!(FIELDS.iter().find(|name| fields.get(name).is_none()), None);
+        let schema = jsonschema::validator_for(&job_file()).unwrap();
+        let text = "name: a\ntimezone: UTC\nretries: 2\ndisabled: no\nmetadata: {cost: 12}\n\
+                    executor: shell\nexecutor_config: {command: date, shell: true, timeout: 5min}";
+        let job = yaml::parse(text).unwrap();
+        let spec = parse_job(job.to_string().as_bytes(), &|_| Ok(())).unwrap();
+        for file in [json!([JobView::of_spec(&spec)]), json!({ "jobs": [job] }), job] {
+            assert!(schema.is_valid(&file), "{file}");
+        }
+        for word in ["retries", "UTC", "no", "timeout", "5min", "true"] {
+            assert!(!schema.is_valid(&yaml::parse(&text.replace(word, "x")).unwrap()), "{word}");
+        }
+    }
+
+    #[test]
+    fn the_schema_of_settings_takes_all_defaults_and_finds_mistakes() {
+        let schema = jsonschema::validator_for(&settings_file()).unwrap();
+        schema.validate(&KEYS.iter().map(|key| (key.name, key.default)).collect()).unwrap();
+        assert!(schema.is_valid(&json!({ "retry_join": ["a"], "tags": { "rack": 7 } })));
+        assert!(!schema.is_valid(&json!({ "sever": true })));
+        assert!(!schema.is_valid(&json!({ "server": "maybe" })));
+    }
+}

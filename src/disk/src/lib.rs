@@ -1,0 +1,68 @@
+//! The data directory on disk: identity of the node, log and snapshots.
+//!
+//! | file | what |
+//! |---|---|
+//! | `node.json` | format, id, incarnation, name, cluster, version, boot |
+//! | `lock` | locked while a process uses the directory, and contains its ID |
+//! | `log/NUMBER.log` | segments of the log, see [`codec::log`](cronclave_core::codec::log) |
+//! | `reserved-space` | space for a start on a full disk, see [`Reserve`] |
+//! | `moves.json` | unfinished renames of a repair |
+//! | `replaced-BOOT-INCARNATION/` | data of earlier incarnations whose disk was set back |
+//! | `log/NUMBER.spare` | files that will become segments; their content is ignored |
+//! | `snapshots/INDEX.snap` | the newest [snapshot](cronclave_core::codec::snapshot) |
+//!
+//! [`DataDir::open`] locks the directory. [`DataDir::recover`] counts a boot, and reads and repairs
+//! the log. [`Disk::start`] passes the files of the log to a thread that writes in groups:
+//! everything that is queued when a sync ends is the next group. [`Snapshots::start`] passes the
+//! snapshot files to another thread.
+//!
+//! **Invariants**
+//! - Every file except segments is written under a temporary name, synced and renamed, and then its
+//!   directory is synced.
+//! - A full disk loses nothing: the group waits and is retried until there is space or the process
+//!   ends.
+//! - Any other disk error is final: after a failed sync it is unknown what is on the disk, so the
+//!   thread reports the error once and stops. Only the next start reads what is there, and writes
+//!   the end of the log again before relying on it.
+//! - A directory with a newer format is rejected before anything in it is changed.
+//!
+//! **Left out on purpose**
+//! - Rules of Raft: the node decides what has to be durable first.
+
+mod atomic_renames;
+mod data_dir;
+mod error;
+mod files;
+mod format_check;
+pub mod history;
+mod inspect;
+mod log_files;
+mod log_writer;
+mod names;
+mod node_file;
+mod offline;
+mod replaced_data;
+mod rescue;
+mod reserve;
+mod snapshot_files;
+mod snapshots;
+
+#[doc(hidden)]
+pub use cronclave_process::exit::ExitClass;
+
+pub use self::data_dir::DataDir;
+pub use self::error::DataDirError;
+pub use self::files::is_full;
+pub use self::inspect::{At, FileView, Held, Inspection, Listed, Place};
+pub use self::log_files::LogFiles;
+pub use self::log_writer::{Completion, Disk, DiskEvent, DiskStopped};
+pub use self::offline::{Offline, ToolError, parse_cluster};
+pub use self::rescue::{RecoverPlan, RepairPlan, recover_by_peers_file, show};
+pub use self::reserve::Reserve;
+pub use self::snapshot_files::{Blocks, PutBlock, SnapshotFiles};
+pub use self::snapshots::{History, SnapshotEvent, Snapshots, SnapshotsStopped};
+
+#[cfg(test)]
+mod snapshot_tests;
+#[cfg(test)]
+mod tests;

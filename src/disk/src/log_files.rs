@@ -1,0 +1,402 @@
+//! Performs the writer's steps on the files of the log: [`LogFiles`].
+
+use std::collections::VecDeque;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use cronclave_core::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
+use cronclave_core::codec::record::Record;
+use cronclave_core::id::ClusterId;
+use cronclave_handle::counters::Counters;
+use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
+use rustix::io::Errno;
+
+use super::files::{self, SEGMENT, TEMPORARY, file_path, is_full};
+
+/// Extension of files that were segments, or are prepared to become one. Their content is ignored.
+pub(super) const SPARE: &str = "spare";
+
+/// Bytes that the log takes once after a start if the disk has no space for a whole segment. They
+/// are enough for an election, without which a server could not answer reads.
+const ADVANCE_LEN: u64 = 64 << 10;
+
+/// The files of a log, and the writer that continues it.
+#[derive(Debug)]
+pub struct LogFiles {
+    log_dir: PathBuf,
+    writer: LogWriter,
+    /// Steps of the writer that are not done, beginning with the one for which there was no space.
+    steps: VecDeque<Step>,
+    /// The segment that was last written.
+    open: Option<(SegmentNumber, File)>,
+    /// A segment, and a length that its file is known to have.
+    allocated: Option<(SegmentNumber, u64)>,
+    /// Whether [`ADVANCE_LEN`] was not taken yet.
+    has_advance: bool,
+    spares: Spares,
+    counters: Arc<Counters>,
+    /// Held as long as something may be written.
+    _lock: Arc<File>,
+}
+
+/// Files that will become segments.
+#[derive(Debug, Default)]
+struct Spares {
+    count_max: usize,
+    ready: VecDeque<PathBuf>,
+    /// Spares whose new names are not synced. A crash could bring them back as the segments that
+    /// they were, so nothing may be written to them until then.
+    renamed: VecDeque<PathBuf>,
+    /// The segment during which a spare was created or failed to be. Each segment has one attempt.
+    made_in: Option<SegmentNumber>,
+}
+
+/// Reason why a write is not durable.
+#[derive(Debug)]
+pub(super) enum WriteError {
+    /// The disk is full, and nothing is lost: [`LogFiles::go_on`] retries the write.
+    Full(String),
+    /// The write has failed for good. It is unknown what is on the disk.
+    Failed(io::Error),
+}
+
+impl From<io::Error> for WriteError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<WriteError> for io::Error {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::Full(reason) => Self::new(ErrorKind::StorageFull, reason),
+            WriteError::Failed(error) => error,
+        }
+    }
+}
+
+impl LogFiles {
+    pub(super) fn new(
+        log_dir: PathBuf,
+        writer: LogWriter,
+        limits: LogLimits,
+        lock: Arc<File>,
+    ) -> io::Result<Self> {
+        let spares = Spares { count_max: limits.spare_segments, ..Spares::default() };
+        let (steps, open, counters) = (VecDeque::new(), None, Arc::default());
+        let mut new = Self {
+            log_dir,
+            writer,
+            steps,
+            open,
+            allocated: None,
+            has_advance: true,
+            spares,
+            counters,
+            _lock: lock,
+        };
+        for path in files::list(&new.log_dir, SPARE)?.into_values() {
+            new.spares.renamed.push_back(path);
+        }
+        // A new log has no record of an earlier one, and could not recognize the remains of one in
+        // a spare.
+        let kept = new.writer.end().map_or(0, |_| new.spares.count_max);
+        while new.spares.renamed.len() > kept {
+            let path = new.spares.renamed.pop_back();
+            path.map_or(Ok(()), |path| files::remove_if_there(&path))?;
+        }
+        Ok(new)
+    }
+
+    /// Returns the counters for writes. The rest of the node may use them too.
+    pub fn counters(&self) -> Arc<Counters> {
+        Arc::clone(&self.counters)
+    }
+
+    /// Writes and syncs `batch`.
+    pub(super) fn write(&mut self, batch: &[Record]) -> Result<(), WriteError> {
+        let steps = self.writer.encode(batch);
+        let steps = steps.map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
+        self.perform(steps)
+    }
+
+    /// Marks everything that was written so far as synced. See [`LogWriter::seal`].
+    pub(super) fn seal(&mut self) -> Result<(), WriteError> {
+        let steps = self.writer.seal();
+        self.perform(steps)
+    }
+
+    /// Whether everything is already marked as synced.
+    pub(super) fn is_sealed(&self) -> bool {
+        self.writer.is_sealed()
+    }
+
+    /// Sets the cluster of the node. See [`LogWriter::set_cluster`].
+    pub(super) fn set_cluster(&mut self, cluster: ClusterId) {
+        self.writer.set_cluster(cluster);
+    }
+
+    /// Performs `steps` in order, after those that are waiting.
+    pub(super) fn perform(&mut self, steps: Vec<Step>) -> Result<(), WriteError> {
+        self.steps.extend(steps);
+        self.go_on()
+    }
+
+    /// Performs the waiting steps. A step for which there is no space is retried by the next call.
+    /// Each step writes to fixed positions, so it can be repeated.
+    pub(super) fn go_on(&mut self) -> Result<(), WriteError> {
+        while let Some(step) = self.steps.pop_front() {
+            match self.perform_one(&step) {
+                Ok(()) => {}
+                Err(error) if is_full(&error) && needs_space(&step).is_some() => {
+                    let len = needs_space(&step).unwrap_or(0);
+                    self.steps.push_front(step);
+                    return Err(WriteError::Full(format!("{error}; {len} bytes are needed")));
+                }
+                Err(error) => return Err(WriteError::Failed(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Prepares a file for the next segment, so that no group has to wait for it. Called when the
+    /// disk is idle. If the file cannot be created now, it is created when the segment begins.
+    ///
+    /// # Errors
+    /// If a sync fails. It must not be retried, since a second sync could succeed without writing
+    /// what the first one dropped.
+    pub(super) fn prepare(&mut self) -> io::Result<()> {
+        if !self.spares.renamed.is_empty() {
+            self.sync_dir()?;
+        }
+        let Some((segment, end)) = self.writer.end() else { return Ok(()) };
+        let (is_due, len) = match self.open.as_ref().map(|(_, file)| file.metadata()) {
+            Some(Ok(metadata)) => (end > metadata.len() / 2, metadata.len()),
+            Some(Err(_)) | None => return Ok(()),
+        };
+        let has_one = !self.spares.ready.is_empty() || self.spares.count_max == 0;
+        if !is_due || has_one || self.spares.made_in == Some(segment) {
+            return Ok(());
+        }
+        self.spares.made_in = Some(segment);
+        let path = file_path(&self.log_dir, segment.next().0, SPARE);
+        match make_file(&path, len) {
+            Ok(_) => self.spares.ready.push_back(path),
+            Err(error) => tracing::debug!(%error, "cannot create a log segment in advance"),
+        }
+        Ok(())
+    }
+
+    fn perform_one(&mut self, step: &Step) -> io::Result<()> {
+        match step {
+            Step::Create { segment, len, header } => {
+                self.take_space(*len, 0, |files, len| files.create(*segment, len))?;
+                self.on_file(*segment, |file| file.write_all_at(header, 0))
+            }
+            // One buffer and one call: a group has hundreds of records with some hundred bytes
+            // each. Their checksums read all bytes anyway, so copying them into one buffer costs
+            // less than a system call with so many slices.
+            Step::Write { segment, at, bytes } => {
+                self.extend(*segment, at + bytes.len() as u64)?;
+                self.on_file(*segment, |file| file.write_all_at(bytes, *at))?;
+                self.counters.log.bytes.add(bytes.len() as u64);
+                Ok(())
+            }
+            Step::Sync { segment } => {
+                let begun = Instant::now();
+                self.on_file(*segment, File::sync_data)?;
+                let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+                self.counters.log.syncs.add(1);
+                self.counters.log.sync_micros.add(took);
+                Ok(())
+            }
+            Step::SyncDir => self.sync_dir(),
+            Step::Remove { segment } => self.remove(*segment),
+        }
+    }
+
+    /// Calls `take` with the length `whole`. If the disk is too full for that, tries the advance
+    /// beyond the length `least`.
+    fn take_space(
+        &mut self,
+        whole: u64,
+        least: u64,
+        take: impl Fn(&mut Self, u64) -> io::Result<()>,
+    ) -> io::Result<()> {
+        match take(self, whole) {
+            Err(error) if is_full(&error) && self.has_advance => {
+                take(self, whole.min(least + ADVANCE_LEN))?;
+                self.has_advance = false;
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Allocates the rest of a segment that was begun on a full disk, if it ends before `end`.
+    fn extend(&mut self, segment: SegmentNumber, end: u64) -> io::Result<()> {
+        if self.allocated.is_some_and(|(known, len)| known == segment && len >= end) {
+            return Ok(());
+        }
+        let len = self.on_file(segment, File::metadata)?.len();
+        self.allocated = Some((segment, len));
+        if len >= end {
+            return Ok(());
+        }
+        let whole = self.writer.limits().segment_len.max(end);
+        self.take_space(whole, end, |files, len| files.on_file(segment, |file| allocate(file, len)))
+    }
+
+    /// Opens the segment. If it does not exist, creates it from a spare or as a new file.
+    fn create(&mut self, segment: SegmentNumber, len: u64) -> io::Result<()> {
+        let path = file_path(&self.log_dir, segment.0, SEGMENT);
+        self.open = None;
+        let file = match open_file(&path) {
+            Ok(file) => file,
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            Err(_) => {
+                if self.spares.ready.is_empty() && !self.spares.renamed.is_empty() {
+                    self.sync_dir()?;
+                }
+                match self.spares.ready.front() {
+                    Some(spare) => {
+                        let file = open_file(spare)?;
+                        fs::rename(spare, &path).map_err(|error| files::at(spare, error))?;
+                        self.spares.ready.pop_front();
+                        file
+                    }
+                    None => make_file(&path, len)?,
+                }
+            }
+        };
+        allocate(&file, len).map_err(|error| files::at(&path, error))?;
+        self.open = Some((segment, file));
+        Ok(())
+    }
+
+    fn on_file<T>(
+        &mut self,
+        segment: SegmentNumber,
+        run: impl FnOnce(&File) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let path = file_path(&self.log_dir, segment.0, SEGMENT);
+        let file = match self.open.take() {
+            Some((number, file)) if number == segment => file,
+            Some(_) | None => open_file(&path)?,
+        };
+        let (_, file) = self.open.insert((segment, file));
+        run(file).map_err(|error| files::at(&path, error))
+    }
+
+    /// Keeps the segment as a spare if there are few, otherwise removes it.
+    fn remove(&mut self, segment: SegmentNumber) -> io::Result<()> {
+        let path = file_path(&self.log_dir, segment.0, SEGMENT);
+        if self.spares.ready.len() + self.spares.renamed.len() >= self.spares.count_max {
+            return files::remove_if_there(&path);
+        }
+        let spare = file_path(&self.log_dir, segment.0, SPARE);
+        match fs::rename(&path, &spare) {
+            Ok(()) => self.spares.renamed.push_back(spare),
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(files::at(&path, error)),
+        }
+        Ok(())
+    }
+
+    fn sync_dir(&mut self) -> io::Result<()> {
+        files::sync_dir(&self.log_dir)?;
+        self.spares.ready.append(&mut self.spares.renamed);
+        Ok(())
+    }
+}
+
+/// Returns the numbers of the segments in `dir`, in ascending order.
+pub(super) fn segment_numbers(dir: &Path) -> io::Result<Vec<SegmentNumber>> {
+    let files = files::list(dir, SEGMENT)?;
+    Ok(files.into_keys().map(SegmentNumber).collect())
+}
+
+/// Reads a segment in `dir`, without the unwritten end of its file.
+pub(super) fn read_segment(dir: &Path, number: SegmentNumber) -> io::Result<Bytes> {
+    let path = file_path(dir, number.0, SEGMENT);
+    let read = || {
+        let mut file = File::open(&path)?;
+        let len = file.metadata()?.len();
+        let len = data_end(&file, len).unwrap_or(len);
+        seek(&file, SeekFrom::Start(0))?;
+        let mut bytes = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
+        Read::by_ref(&mut file).take(len).read_to_end(&mut bytes)?;
+        Ok(Bytes::from(bytes))
+    };
+    read().map_err(|error| files::at(&path, error))
+}
+
+/// Drops a segment in `dir` from the page cache. See [`files::forget_cached`].
+pub(super) fn forget_cached(dir: &Path, number: SegmentNumber) -> io::Result<()> {
+    let path = file_path(dir, number.0, SEGMENT);
+    files::forget_cached(&open_file(&path)?).map_err(|error| files::at(&path, error))
+}
+
+/// Returns the end of the last part of a file that is not a hole; `None` if the system does not
+/// support this.
+fn data_end(file: &File, len: u64) -> Option<u64> {
+    let mut end = 0;
+    loop {
+        match seek(file, SeekFrom::Data(end)) {
+            Ok(data) => end = seek(file, SeekFrom::Hole(data)).ok()?,
+            Err(Errno::NXIO) => return Some(end),
+            Err(_) => return None,
+        }
+        if end >= len {
+            return Some(len);
+        }
+    }
+}
+
+fn open_file(path: &Path) -> io::Result<File> {
+    let file = OpenOptions::new().read(true).write(true).open(path);
+    file.map_err(|error| files::at(path, error))
+}
+
+/// Creates a file of `len` bytes. It gets its name only after its space is allocated.
+fn make_file(path: &Path, len: u64) -> io::Result<File> {
+    let beside = path.with_extension(TEMPORARY);
+    let made = files::create_file(&beside).and_then(|file| {
+        allocate(&file, len).map_err(|error| files::at(path, error))?;
+        fs::rename(&beside, path).map_err(|error| files::at(path, error))?;
+        Ok(file)
+    });
+    if made.is_err() {
+        // The incomplete file would take space that something else may need.
+        let _ = files::remove_if_there(&beside);
+    }
+    made
+}
+
+/// Allocates `len` bytes of space for a file, if it has fewer. If the file system does not support
+/// that, only the length is set, and a later write may find the disk full.
+fn allocate(file: &File, len: u64) -> io::Result<()> {
+    if file.metadata()?.len() >= len {
+        return Ok(());
+    }
+    match fallocate(file, FallocateFlags::empty(), 0, len) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => file.set_len(len),
+        Err(error) => Err(error.into()),
+        Ok(()) => Ok(()),
+    }
+}
+
+/// Returns how many bytes a step needs, if it can be retried when there is space. A sync cannot:
+/// the system may have dropped what it could not write.
+fn needs_space(step: &Step) -> Option<u64> {
+    match step {
+        Step::Create { len, .. } => Some(*len),
+        Step::Write { bytes, .. } => Some(u64::try_from(bytes.len()).unwrap_or(u64::MAX)),
+        Step::Sync { .. } | Step::SyncDir | Step::Remove { .. } => None,
+    }
+}

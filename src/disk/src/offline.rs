@@ -1,0 +1,256 @@
+//! A data directory that is used by a tool instead of a node: [`Offline`].
+//!
+//! A tool holds the same lock as a node, so no node can start meanwhile. It counts no boot and
+//! truncates nothing. It writes new files to another directory, complete and synced, and then lets
+//! [`Renames`] put them in place. The old files are moved to another directory and never removed.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cronclave_core::codec::log::{
+    LogDamage, LogLimits, LogWriter, Owner, RECORD_LEN_MAX, RecoverError, Recovery, recover,
+};
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::id::{ClusterId, NodeId, NodeName};
+use cronclave_core::node::rescue::RescueError;
+use cronclave_process::exit::ExitError;
+
+use super::atomic_renames::{self, Renames};
+use super::error::DataDirError;
+use super::log_files::{self, LogFiles};
+use super::names::{LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
+use super::node_file::{self, NodeFacts};
+use super::{data_dir, files, format_check, snapshot_files};
+
+/// Directory in which a tool writes new files.
+const STAGE: &str = "stage.tmp";
+
+/// Number of bytes of entries that are written as one group.
+const GROUP_LEN: usize = 4 << 20;
+
+/// Largest number of directories with old files and the same name.
+const ASIDE_MAX: u32 = 10_000;
+
+/// Reason why a tool does nothing. The directory is unchanged.
+#[derive(Debug, thiserror::Error)]
+pub enum ToolError {
+    /// The directory cannot be used.
+    #[error(transparent)]
+    Dir(#[from] DataDirError),
+    /// The content of the log does not allow it.
+    #[error("{}: {reason}", path.display())]
+    Rescue {
+        /// The directory.
+        path: PathBuf,
+        /// The reason.
+        reason: RescueError,
+    },
+    /// The data is damaged, and the tool needs undamaged data.
+    #[error("{0}")]
+    Damaged(String),
+    /// It would do harm, or there is nothing to do. The text says which.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl From<ToolError> for ExitError {
+    fn from(error: ToolError) -> Self {
+        let text = error.to_string();
+        match error {
+            ToolError::Dir(cause) => cause.into(),
+            ToolError::Damaged(_) => Self::Damaged(text),
+            ToolError::Rescue { .. } | ToolError::Refused(_) => Self::Environment(text),
+        }
+    }
+}
+
+/// A data directory that a tool has locked. The lock is released when this is dropped.
+#[derive(Debug)]
+pub struct Offline {
+    pub(super) path: PathBuf,
+    lock: Arc<File>,
+    node: Result<NodeFacts, DataDirError>,
+}
+
+/// The new log and `node.json` of a node.
+pub(super) struct Stage {
+    pub(super) node: NodeFacts,
+    pub(super) records: Vec<Record>,
+    /// Other files and directories that are moved away.
+    pub(super) also: Vec<&'static str>,
+    /// Name of the directory for the old files. A number is added.
+    pub(super) aside: &'static str,
+    /// Further renames.
+    pub(super) more: Vec<(String, String)>,
+    /// Text for people who find that directory.
+    pub(super) note: String,
+}
+
+impl Offline {
+    /// Locks the directory `path`, which has to exist, and completes unfinished renames of a tool.
+    ///
+    /// # Errors
+    /// If it does not exist, a process uses it, or it has a newer format.
+    pub fn open(path: &Path) -> Result<Self, DataDirError> {
+        let is_there =
+            [LOG_DIR, NODE_FILE, atomic_renames::FILE].iter().any(|name| path.join(name).exists());
+        if !is_there {
+            let text = format!(
+                "{} is not a data directory: it has neither log nor node.json",
+                path.display()
+            );
+            return Err(DataDirError::Io(io::Error::new(ErrorKind::NotFound, text)));
+        }
+        format_check::check(path)?;
+        let lock = Arc::new(data_dir::lock(path)?);
+        atomic_renames::finish(path)?;
+        let node = refuse_newer(node_file::read_node(path))?.and_then(|node| {
+            node.ok_or_else(|| DataDirError::Damaged {
+                path: path.join(NODE_FILE),
+                reason: "it is missing".to_owned(),
+            })
+        });
+        Ok(Self { path: path.to_owned(), lock, node })
+    }
+
+    /// Returns the identity of the node.
+    ///
+    /// # Errors
+    /// If `node.json` is damaged or missing.
+    pub(super) fn node(&self) -> Result<&NodeFacts, &DataDirError> {
+        self.node.as_ref()
+    }
+
+    /// Returns the node's name, if it can be read.
+    pub fn name(&self) -> Option<&NodeName> {
+        self.node.as_ref().ok().map(|node| &node.name)
+    }
+
+    /// Returns the content of the log and the newest snapshot, without an incomplete end.
+    ///
+    /// # Errors
+    /// If a file cannot be read. The inner error means that the log is damaged.
+    pub(super) fn recover(
+        &self,
+        node: NodeId,
+    ) -> Result<Result<Recovered, LogDamage>, DataDirError> {
+        let cluster = self.node().ok().and_then(|node| node.cluster);
+        let owner = Owner { node, cluster };
+        let read = recover_in(&self.path, owner).map_err(DataDirError::Io)?;
+        Ok(read.map(|recovery| recovery.recovered))
+    }
+
+    /// Returns the name of the next directory for old files with this prefix.
+    pub(super) fn free_name(&self, name: &str) -> Result<String, DataDirError> {
+        let names = (1..=ASIDE_MAX).map(|number| format!("{name}-{number}"));
+        let free = names.into_iter().find(|name| !self.path.join(name).exists());
+        free.ok_or_else(|| {
+            let text = format!(
+                "{} contains too many directories {name}-*: delete those that you do not need",
+                self.path.display()
+            );
+            DataDirError::Io(io::Error::new(ErrorKind::AlreadyExists, text))
+        })
+    }
+
+    /// Writes the new files in `stage`, moves the old ones away, and puts the new ones in place.
+    /// Returns the directory with the old files.
+    ///
+    /// # Errors
+    /// If anything cannot be written or renamed. Before the renames begin, the directory is
+    /// unchanged; after that, they are completed when it is opened next.
+    pub(super) fn replace(self, stage: Stage) -> Result<PathBuf, DataDirError> {
+        let beside = self.path.join(STAGE);
+        if beside.exists() {
+            let removed = fs::remove_dir_all(&beside);
+            removed.map_err(|error| DataDirError::Io(files::at(&beside, error)))?;
+        }
+        let log = beside.join(LOG_DIR);
+        for dir in [&beside, &log] {
+            files::create_dir(dir).map_err(DataDirError::Io)?;
+        }
+        self.write_log(&log, &stage.node, stage.records).map_err(DataDirError::Io)?;
+        node_file::write_node(&beside, &stage.node).map_err(DataDirError::Io)?;
+        let note = beside.join("README.txt");
+        files::write_beside(&note, &[stage.note.as_bytes()]).map_err(DataDirError::Io)?;
+        let aside = self.free_name(stage.aside)?;
+        let mut moves = Renames::default();
+        for part in [LOG_DIR, NODE_FILE].into_iter().chain(stage.also) {
+            moves.add(part, &format!("{aside}/{part}"));
+        }
+        moves.add(&format!("{STAGE}/README.txt"), &format!("{aside}/README.txt"));
+        for part in [LOG_DIR, NODE_FILE] {
+            moves.add(&format!("{STAGE}/{part}"), part);
+        }
+        for (from, to) in &stage.more {
+            moves.add(from, to);
+        }
+        moves.perform(&self.path)?;
+        // The directory is empty by now. If it stays, the next tool removes it.
+        let _ = fs::remove_dir(&beside);
+        Ok(self.path.join(aside))
+    }
+
+    /// Writes a complete log into the empty directory `dir`, and syncs it.
+    fn write_log(&self, dir: &Path, node: &NodeFacts, records: Vec<Record>) -> io::Result<()> {
+        // Existing entries may be longer than the limit for new ones.
+        let limits = LogLimits { record_len_max: RECORD_LEN_MAX, ..LogLimits::default() };
+        let lock = Arc::clone(&self.lock);
+        let writer = LogWriter::new(Owner { node: node.id, cluster: node.cluster }, limits);
+        let mut log = LogFiles::new(dir.to_owned(), writer, limits, lock)?;
+        let (mut group, mut len) = (Vec::new(), 0);
+        for record in records {
+            if let Record::Entry { body, .. } = &record {
+                len += body.len();
+            }
+            group.push(record);
+            if len >= GROUP_LEN {
+                log.write(&std::mem::take(&mut group))?;
+                len = 0;
+            }
+        }
+        log.write(&group)?;
+        log.seal()?;
+        files::sync_dir(dir)
+    }
+}
+
+/// Reads the log and the newest snapshot in the data directory `path`. Changes nothing.
+pub(super) fn recover_in(path: &Path, owner: Owner) -> io::Result<Result<Recovery, LogDamage>> {
+    let (log, snapshots) = (path.join(LOG_DIR), path.join(SNAPSHOT_DIR));
+    let segments = match log.is_dir() {
+        true => log_files::segment_numbers(&log)?,
+        false => Vec::new(),
+    };
+    let newest = match snapshots.is_dir() {
+        true => snapshot_files::newest(&snapshots)?.0,
+        false => None,
+    };
+    let load = |segment| log_files::read_segment(&log, segment);
+    match recover(owner, LogLimits::default(), &segments, load, newest) {
+        Ok(recovery) => Ok(Ok(recovery)),
+        Err(RecoverError::Damage(damage)) => Ok(Err(damage)),
+        Err(RecoverError::Load(error)) => Err(error),
+    }
+}
+
+/// Passes on errors about a newer version, which stop every tool. Damage becomes an inner error,
+/// because a tool may be there to repair it.
+fn refuse_newer<T>(read: Result<T, DataDirError>) -> Result<Result<T, DataDirError>, DataDirError> {
+    match read {
+        Err(error @ DataDirError::Damaged { .. }) => Ok(Err(error)),
+        Err(error) => Err(error),
+        Ok(read) => Ok(Ok(read)),
+    }
+}
+
+/// Parses a cluster ID in the form in which logs and errors show it.
+///
+/// # Errors
+/// If the text is not a hexadecimal number.
+pub fn parse_cluster(text: &str) -> Result<ClusterId, String> {
+    let id = text.trim().parse::<ClusterId>();
+    id.map_err(|error| format!("{text:?} is not a cluster id, such as 0123456789abcdef: {error}"))
+}

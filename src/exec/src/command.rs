@@ -1,0 +1,329 @@
+//! Starts a process from a job's settings: [`ShellCommand`].
+
+use std::ffi::{CString, OsStr};
+use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::fs::fchown;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use cronclave_core::executors::{
+    Account, Executor, ProgramSettings, Quoted, SettingsError, ShellSettings, secret_refs,
+};
+use cronclave_process::child_environment::hide_settings;
+use cronclave_process::inherited_state::leave_terminal;
+use cronclave_process::orphans;
+use cronclave_process::orphans::Awaited;
+use cronclave_process::process_limits::Inherited;
+use nix::errno::Errno;
+use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
+use rustix::fs::{Mode, fchmod};
+use rustix::process::Pid;
+use tokio::process::{Child, Command};
+
+use super::environment::AGENT;
+use super::secrets::{Known, VARIABLE};
+use super::{Allowed, Task, environment, program_protocol, supplementary_groups};
+
+/// The command of an execution.
+#[derive(Clone, Debug)]
+pub(super) struct ShellCommand {
+    /// The job's settings.
+    pub(super) settings: ShellSettings,
+    /// Variables that identify the execution for the process.
+    ours: Vec<(&'static str, String)>,
+    /// Variables with the secrets of the job's script.
+    secrets: Vec<(String, String)>,
+    /// Whether the program is a plugin, which a node allows by its name and not by its account.
+    is_plugin: bool,
+}
+
+/// A started process, and its output.
+pub(super) struct Started {
+    /// The process, which leads its own process group.
+    pub(super) child: Child,
+    /// The standard input, if the job has a payload.
+    pub(super) input: Option<io::PipeWriter>,
+    /// Both output streams, in the order of writing.
+    pub(super) output: io::PipeReader,
+    /// Has to be dropped after the process was waited for.
+    pub(super) awaited: Awaited,
+}
+
+/// Reason why an execution could not be started. The text is stored as the reason of the execution,
+/// and only its beginning is kept, so the cause comes first and texts from the job are shortened.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StartError {
+    /// The settings cannot be used.
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
+    /// The account does not exist on this machine, or cannot be looked up.
+    #[error("su {0} is not valid: {1}")]
+    Account(Quoted, String),
+    /// The account is not allowed to run jobs here.
+    #[error("the account {0} is not allowed on this node: allow-users is {1}")]
+    Forbidden(String, String),
+    /// The command is not allowed here.
+    #[error("{0}")]
+    NotAllowed(String),
+    /// The working directory cannot be used.
+    #[error("{0}: cannot run {1} in the working directory {2}")]
+    Directory(io::Error, Quoted, Quoted),
+    /// The system could not start the process.
+    #[error("{0}: cannot run {1}")]
+    Spawn(io::Error, Quoted),
+    /// The system could not start the process under another account.
+    #[error("{0}: cannot run {1} as {2}")]
+    SpawnAs(io::Error, Quoted, Quoted),
+}
+
+impl StartError {
+    /// Whether the same start may succeed a little later: the system was out of processes, open
+    /// files or memory, or the program file is being written.
+    pub(super) fn may_pass(&self) -> bool {
+        let error = match self {
+            Self::Spawn(error, _) | Self::SpawnAs(error, ..) => error,
+            Self::Settings(_)
+            | Self::Account(..)
+            | Self::Forbidden(..)
+            | Self::NotAllowed(_)
+            | Self::Directory(..) => return false,
+        };
+        let passing = [Errno::EAGAIN, Errno::EMFILE, Errno::ENFILE, Errno::ENOMEM, Errno::ETXTBSY];
+        error.raw_os_error().is_some_and(|code| passing.contains(&Errno::from_raw(code)))
+    }
+}
+
+impl ShellCommand {
+    /// Parses the settings of an execution, and fills in its secrets. The process gets the name of
+    /// its `agent` in its environment.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or the command is not allowed.
+    pub(super) fn parse(task: &Task, allowed: &Allowed, agent: &str) -> Result<Self, StartError> {
+        let Task { executor, spec, secrets, .. } = task;
+        let is_program = *executor == Executor::Exec;
+        let mut settings = match is_program {
+            true => ProgramSettings::parse(&spec.config)?,
+            false => ShellSettings::parse(&spec.config)?,
+        };
+        allowed.check_command(&settings).map_err(StartError::NotAllowed)?;
+        let variables = fill(&mut settings, secrets);
+        if is_program {
+            settings.payload = program_protocol::request(spec, secrets);
+        }
+        let mut ours = environment::variables(spec);
+        ours.push((AGENT, agent.to_owned()));
+        Ok(Self { settings, ours, secrets: variables, is_plugin: false })
+    }
+
+    /// Returns the command that starts a plugin for an execution.
+    pub(super) fn of_plugin(task: &Task, settings: ShellSettings, agent: &str) -> Self {
+        let mut ours = environment::variables(&task.spec);
+        ours.push((AGENT, agent.to_owned()));
+        Self { settings, ours, secrets: Vec::new(), is_plugin: true }
+    }
+
+    /// Starts the process with these resource limits. Blocks: looks up accounts, forks, and waits
+    /// for the new program to load.
+    ///
+    /// # Errors
+    /// If the account or the directory does not exist, or the system cannot start the process.
+    pub(super) fn start(
+        &self,
+        limits: &Inherited,
+        allowed: &Allowed,
+    ) -> Result<Started, StartError> {
+        let settings = &self.settings;
+        let identity = settings.account.as_ref().map(Identity::look_up).transpose()?;
+        let user = identity.as_ref().map_or_else(Uid::effective, |identity| identity.user.uid);
+        let forbidden = |name| StartError::Forbidden(name, allowed.users.join(", "));
+        if !self.is_plugin {
+            allowed.check_user(user).map_err(forbidden)?;
+        }
+        if let Some(directory) = &settings.directory {
+            self.check_directory(directory)?;
+        }
+        self.spawn(identity.as_ref(), limits).map_err(|error| {
+            let command = Quoted::new(&settings.command);
+            match &settings.account {
+                Some(account) => StartError::SpawnAs(error, command, quoted(account)),
+                None => StartError::Spawn(error, command),
+            }
+        })
+    }
+
+    /// Checks the working directory. After a failed start, the system does not say whether the
+    /// program or the directory was missing.
+    fn check_directory(&self, directory: &PathBuf) -> Result<(), StartError> {
+        let error = match std::fs::metadata(directory) {
+            Ok(metadata) if metadata.is_dir() => return Ok(()),
+            Ok(_) => io::Error::from(io::ErrorKind::NotADirectory),
+            Err(error) => error,
+        };
+        let directory = Quoted::new(&directory.to_string_lossy());
+        Err(StartError::Directory(error, Quoted::new(&self.settings.command), directory))
+    }
+
+    fn spawn(&self, identity: Option<&Identity>, limits: &Inherited) -> io::Result<Started> {
+        let settings = &self.settings;
+        // Both streams share one pipe, because the order of writing would be lost with two.
+        let (output, writer) = io::pipe()?;
+        share(&writer, Mode::WGRP | Mode::WOTH, identity);
+        let (stdin, input) = if settings.payload.is_empty() {
+            (Stdio::null(), None)
+        } else {
+            let (reader, input) = io::pipe()?;
+            share(&reader, Mode::RGRP | Mode::ROTH, identity);
+            (reader.into(), Some(input))
+        };
+        let mut command = Command::new(&settings.program);
+        command.args(&settings.arguments);
+        hide_settings(&mut command);
+        if let Some(identity) = identity {
+            command.uid(identity.user.uid.as_raw()).gid(identity.group.as_raw());
+            command.envs(identity.environment());
+        }
+        // Variables of the job replace those of its account, and ours replace those of the job.
+        command.envs(settings.environment.iter().map(|(key, value)| (key, value)));
+        command.envs(self.ours.iter().map(|(key, value)| (key, value)));
+        command.envs(self.secrets.iter().map(|(key, value)| (key, value)));
+        command.stdin(stdin);
+        command.stdout(writer.try_clone()?);
+        command.stderr(writer);
+        if !leave_terminal(&mut command)? {
+            command.process_group(0);
+        }
+        if let Some(directory) = &settings.directory {
+            command.current_dir(directory);
+        }
+        let (child, awaited) = match identity {
+            Some(Identity { group, groups, .. }) => {
+                supplementary_groups::start(&mut command, group.as_raw(), groups)?
+            }
+            None => orphans::start(&mut command)?,
+        };
+        let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
+        if let Some(id) = id {
+            limits.give(id);
+        }
+        Ok(Started { child, input, output, awaited })
+    }
+}
+
+/// Lets the processes of a job open a pipe by its name, such as `/dev/stdout`, for which the system
+/// checks the permissions again. Its owner becomes the job's account. Other accounts, to which the
+/// command itself may change, get the permissions `others`. They can reach the pipe only through a
+/// process of their own that has it open.
+fn share(pipe: &impl AsFd, others: Mode, identity: Option<&Identity>) {
+    let owner = identity.map(|identity| identity.user.uid.as_raw());
+    let shared = fchmod(pipe, Mode::RUSR | Mode::WUSR | others).map_err(io::Error::from);
+    let given = owner.map_or(Ok(()), |owner| fchown(pipe, Some(owner), None));
+    if let Err(error) = shared.and(given) {
+        // Most jobs never open their streams by name.
+        tracing::debug!(%error, "cannot change the permissions of a pipe");
+    }
+}
+
+/// Fills secrets into the command and its variables. A script gets its secrets in variables, which
+/// are returned.
+fn fill(settings: &mut ShellSettings, secrets: &Known) -> Vec<(String, String)> {
+    let mut variables = Vec::new();
+    if settings.is_script {
+        let variable = |name: &str| {
+            let variable = format!("{VARIABLE}{}", variables.len());
+            variables.push((variable.clone(), secrets.get(name).unwrap_or_default().to_owned()));
+            variable
+        };
+        if let Some(script) = settings.arguments.last_mut() {
+            *script = secret_refs::in_script(script, variable);
+        }
+    }
+    let texts = settings.environment.iter_mut().map(|(_, text)| text);
+    let texts = texts.chain(settings.arguments.iter_mut()).chain([&mut settings.program]);
+    for text in texts {
+        *text = secret_refs::fill(text, |name| secrets.get(name));
+    }
+    variables
+}
+
+/// User and groups of a process.
+#[derive(Clone, Debug)]
+struct Identity {
+    user: User,
+    group: Gid,
+    /// All groups of which the user is a member.
+    groups: Vec<u32>,
+}
+
+impl Identity {
+    /// Looks up an account. User and group are each a name or a number. The default group is the
+    /// user's.
+    fn look_up(account: &Account) -> Result<Self, StartError> {
+        let failed = |cause: &dyn ToString| wrong(account, cause);
+        let known = User::from_name(&account.user).map_err(|errno| failed(&errno))?;
+        let known = match (known, account.user.parse()) {
+            (None, Ok(id)) => User::from_uid(Uid::from_raw(id)).map_err(|errno| failed(&errno))?,
+            (known, _) => known,
+        };
+        let Some(user) = known else {
+            return Err(failed(&format!("unknown user {}", Quoted::new(&account.user))));
+        };
+        let group = match &account.group {
+            None => user.gid,
+            Some(group) => look_up_group(account, group)?,
+        };
+        let name = CString::new(user.name.as_str()).map_err(|error| failed(&error))?;
+        let groups = getgrouplist(&name, group).map_err(|errno| failed(&errno))?;
+        Ok(Self { user, group, groups: groups.into_iter().map(Gid::as_raw).collect() })
+    }
+
+    /// Returns the variables that name the user: a job of another account must not look for its
+    /// files in the home of the agent's account.
+    fn environment(&self) -> [(&'static str, &OsStr); 4] {
+        let User { name, dir, shell, .. } = &self.user;
+        [
+            ("HOME", dir.as_os_str()),
+            ("USER", name.as_ref()),
+            ("LOGNAME", name.as_ref()),
+            ("SHELL", shell.as_os_str()),
+        ]
+    }
+}
+
+fn look_up_group(account: &Account, group: &str) -> Result<Gid, StartError> {
+    let known = Group::from_name(group).map_err(|errno| wrong(account, &errno))?;
+    match (known, group.parse()) {
+        (Some(known), _) => Ok(known.gid),
+        (None, Ok(id)) => Ok(Gid::from_raw(id)),
+        (None, Err(_)) => Err(wrong(account, &format!("unknown group {}", Quoted::new(group)))),
+    }
+}
+
+fn wrong(account: &Account, cause: &dyn ToString) -> StartError {
+    StartError::Account(quoted(account), cause.to_string())
+}
+
+fn quoted(account: &Account) -> Quoted {
+    Quoted::new(&account.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_account_is_named() {
+        let look_up = |user: &str, group: Option<&str>| {
+            Identity::look_up(&Account { user: user.to_owned(), group: group.map(str::to_owned) })
+        };
+        assert_eq!(
+            look_up("no-such-user", None).unwrap_err().to_string(),
+            "su \"no-such-user\" is not valid: unknown user \"no-such-user\""
+        );
+        let error = look_up("root", Some("no-such-group")).unwrap_err();
+        assert!(error.to_string().contains("unknown group \"no-such-group\""), "{error}");
+        assert_eq!(look_up("root", Some("7")).unwrap().group, Gid::from_raw(7));
+        assert_eq!(look_up("0", None).unwrap().user.uid, Uid::from_raw(0));
+    }
+}

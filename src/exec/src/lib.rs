@@ -1,0 +1,639 @@
+//! Runs executions: [`Executor`].
+//!
+//! Each execution has its own task, which passes it to the executor that its job names and reports
+//! its end once. `process` contains the executors `shell` and `exec`, `container` contains
+//! `docker`, `http` the one of this name, `message` all that send a message, and `plugin` starts
+//! the plugins of Dkron.
+//!
+//! **Invariants**
+//! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
+//!   could be started. No report is dropped: if the receiver is slow, the report waits, and the
+//!   execution is still supervised.
+//! - An execution is reported as ended only when none of its processes runs any more, even if the
+//!   agent was killed meanwhile or the task has panicked. If this cannot be found out, the reason
+//!   says so.
+//!
+//! **Left out on purpose**
+//! - A limit on simultaneous executions: the cluster decides what runs.
+
+mod allowed;
+mod cgroups;
+mod command;
+mod container;
+#[cfg(feature = "aws")]
+mod ecs;
+mod environment;
+mod execution_notes;
+mod grace;
+mod http;
+mod leftover_processes;
+mod mask;
+mod message;
+mod output_files;
+mod output_tail;
+mod outputs;
+mod plugin;
+mod pod;
+mod pod_log;
+mod process;
+mod program_protocol;
+mod secrets;
+mod server_calls;
+mod sinks;
+mod supplementary_groups;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::future::pending;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant, SystemTime};
+
+use cronclave_brokers::Brokers;
+use cronclave_core::dispatch::agent::{LEFT_ALONE, NODE_STOPPED, lost};
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::dispatch::output::{Answer, Question};
+use cronclave_core::dispatch::trace::TraceId;
+use cronclave_core::executors::plugins::PluginKind;
+use cronclave_core::executors::{Executor as Kind, Named};
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::node::io::Reader;
+use cronclave_handle::counters::RUNS;
+use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_net::outbound::Clients;
+use cronclave_process::machine_usage;
+use cronclave_process::machine_usage::Usage;
+pub use cronclave_process::orphans::reap as reap_orphans;
+use cronclave_process::process_limits::Inherited;
+use cronclave_providers::secret_stores::SecretStores;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::task::{JoinError, JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+pub use self::allowed::Allowed;
+pub use self::container::Engine;
+#[cfg(feature = "aws")]
+pub use self::ecs::Ecs;
+use self::execution_notes::{Notes, Workload};
+use self::grace::Grace;
+pub use self::grace::KILL_GRACE;
+use self::leftover_processes::Leftovers;
+#[doc(hidden)]
+pub use self::output_files::OutputFiles as Kept;
+pub use self::output_files::{KeepLimits, OutputFiles};
+use self::outputs::Outputs;
+pub use self::plugin::PluginDirs;
+pub use self::pod::Pods;
+pub use self::process::DRAIN_TIMEOUT;
+use self::secrets::Known;
+pub use self::secrets::Secrets;
+
+/// Number of readers of outputs that can wait for an answer. Further ones get the answer that this
+/// node is busy.
+const READERS_MAX: usize = 1_024;
+
+/// Time between two searches for old outputs.
+const KEPT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// How long a node with a new data directory spends at its start on ending leftover executions.
+const UNKNOWN_MAX: Duration = Duration::from_secs(10);
+
+/// An event of the [`Executor`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExecEvent {
+    /// The execution runs.
+    Started {
+        /// The execution.
+        execution: ExecutionId,
+    },
+    /// The execution has ended, or could not be started.
+    Finished {
+        /// The execution.
+        execution: ExecutionId,
+        /// Its result.
+        result: RunResult,
+    },
+    /// The answer to [`Executor::read`].
+    Output {
+        /// The reader that asked.
+        reader: Reader,
+        /// The answer.
+        answer: Answer,
+    },
+}
+
+/// Settings that apply to all executions of a node.
+#[derive(Clone, Debug, Default)]
+pub struct Terms {
+    /// Resource limits of processes.
+    pub limits: Inherited,
+    /// What the operator allows jobs to do.
+    pub allowed: Allowed,
+    /// Sources of secrets.
+    pub secrets: Secrets,
+    /// Container engine.
+    pub engine: Engine,
+    /// Client for tasks at AWS.
+    #[cfg(feature = "aws")]
+    pub ecs: Arc<Ecs>,
+    /// Client for Kubernetes pods.
+    pub pods: Arc<Pods>,
+    /// Whether executions get the ID of their trace.
+    pub has_traces: bool,
+    /// Marks what this agent starts, to distinguish it from what other agents start on the same
+    /// machine. Stays the same after a restart.
+    pub agent: String,
+    /// Directory for notes about running executions; `None` for no notes.
+    pub notes: Option<PathBuf>,
+    /// Directories with plugins of Dkron.
+    pub plugins: PluginDirs,
+    /// Name of the node, which plugins get with the results of executions.
+    pub node: String,
+}
+
+/// An execution to run, with its secrets.
+#[derive(Clone)]
+struct Task {
+    executor: Kind,
+    spec: LaunchSpec,
+    secrets: Known,
+    grace: Grace,
+}
+
+/// An execution that has not reported its end.
+#[derive(Debug)]
+struct Running {
+    /// The channel that ends it; `None` after that was used.
+    kill: Option<oneshot::Sender<String>>,
+    /// Its setting `kill_grace`.
+    grace: Option<Duration>,
+}
+
+/// Starts, supervises and ends executions.
+#[derive(Clone, Debug)]
+pub struct Executor {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    events: mpsc::Sender<ExecEvent>,
+    runtime: Handle,
+    running: Mutex<BTreeMap<ExecutionId, Running>>,
+    /// Set when the node can wait no more for its stop. That cuts grace periods short.
+    must_stop: watch::Sender<bool>,
+    /// Cloned for each execution that waits for its start, so that they can be counted.
+    starting: Arc<()>,
+    machine: Arc<process::Machine>,
+    clients: Arc<Clients>,
+    brokers: Brokers,
+    engine: Engine,
+    #[cfg(feature = "aws")]
+    ecs: Arc<Ecs>,
+    pods: Arc<Pods>,
+    outputs: Arc<Outputs>,
+    readers: Arc<Semaphore>,
+    allowed: Allowed,
+    secrets: Secrets,
+    secret_stores: OnceLock<Arc<SecretStores>>,
+    has_traces: bool,
+    notes: Notes,
+    leftovers: Leftovers,
+    plugins: plugin::Host,
+}
+
+impl Executor {
+    /// Returns an executor that reports to `events`, and whose tasks run on `runtime`.
+    pub fn new(events: mpsc::Sender<ExecEvent>, runtime: Handle) -> Self {
+        Self::limited(events, runtime, Inherited::default())
+    }
+
+    /// Like [`new`](Self::new), with resource limits for its processes.
+    pub fn limited(events: mpsc::Sender<ExecEvent>, runtime: Handle, limits: Inherited) -> Self {
+        Self::with(events, runtime, Terms { limits, ..Terms::default() }, Outputs::default())
+    }
+
+    /// Returns an executor with these settings. `kept` stores the full outputs of jobs that ask for
+    /// it.
+    pub fn keeping(
+        events: mpsc::Sender<ExecEvent>,
+        runtime: Handle,
+        terms: Terms,
+        kept: OutputFiles,
+    ) -> Self {
+        if terms.allowed.check_executor(Kind::Docker).is_ok() {
+            let engine = terms.engine.clone();
+            runtime.spawn(async move { engine.clean().await });
+        }
+        let kept = Arc::new(kept);
+        let files = Arc::downgrade(&kept);
+        runtime.spawn(async move {
+            loop {
+                sleep(KEPT_INTERVAL).await;
+                let Some(kept) = files.upgrade() else { return };
+                // It fails only during shutdown.
+                let _ = spawn_blocking(move || kept.remove_old(SystemTime::now())).await;
+            }
+        });
+        Self::with(events, runtime, terms, Outputs::new(Some(kept)))
+    }
+
+    fn with(
+        events: mpsc::Sender<ExecEvent>,
+        runtime: Handle,
+        terms: Terms,
+        outputs: Outputs,
+    ) -> Self {
+        let Terms { limits, allowed, secrets, engine, pods, has_traces, agent, .. } = terms;
+        let agent = server_calls::mark(&agent);
+        let (outputs, notes) = (Arc::new(outputs), Notes::new(terms.notes));
+        let machine = process::Machine::new(
+            limits,
+            allowed.clone(),
+            Arc::clone(&outputs),
+            notes.clone(),
+            agent.clone(),
+        );
+        let machine = Arc::new(machine);
+        let plugins = plugin::Host {
+            dirs: terms.plugins,
+            node: terms.node,
+            allowed: allowed.clone(),
+            machine: Arc::clone(&machine),
+        };
+        let shared = Shared {
+            events,
+            runtime,
+            running: Mutex::default(),
+            must_stop: watch::Sender::new(false),
+            starting: Arc::default(),
+            machine,
+            plugins,
+            clients: Arc::clone(outputs.clients()),
+            brokers: Brokers::default(),
+            engine,
+            #[cfg(feature = "aws")]
+            ecs: terms.ecs,
+            pods,
+            outputs,
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            allowed,
+            secrets,
+            secret_stores: OnceLock::new(),
+            has_traces,
+            notes,
+            leftovers: Leftovers::new(agent),
+        };
+        Self { shared: Arc::new(shared) }
+    }
+
+    /// Adds stores for the secrets that neither node nor cluster has, before the first launch.
+    pub fn with_secret_stores(self, stores: &Arc<SecretStores>) -> Self {
+        self.shared.secret_stores.get_or_init(|| Arc::clone(stores));
+        self
+    }
+
+    /// Reads the output of an execution, and soon reports one [`ExecEvent::Output`].
+    pub fn read(&self, reader: Reader, question: Question) {
+        let place = Arc::clone(&self.shared.readers).try_acquire_owned();
+        let shared = Arc::clone(&self.shared);
+        self.shared.runtime.spawn(async move {
+            let answer = match &place {
+                Ok(_) if question == machine_usage::QUESTION => Usage::answer(),
+                Ok(_) => shared.outputs.read(question).await,
+                Err(_) => Answer::Busy,
+            };
+            // It fails only if there is no receiver any more.
+            let _ = shared.events.send(ExecEvent::Output { reader, answer }).await;
+        });
+    }
+
+    /// Starts an execution. If one with the same ID is running, nothing happens.
+    pub fn launch(&self, spec: LaunchSpec) {
+        let (kill, killed) = oneshot::channel();
+        match self.shared.running().entry(spec.execution) {
+            Entry::Vacant(entry) => {
+                entry.insert(Running { kill: Some(kill), grace: grace::of_job(&spec) })
+            }
+            Entry::Occupied(_) => {
+                tracing::warn!(
+                    execution = %spec.execution,
+                    "ignored a second start of the same execution"
+                );
+                return;
+            }
+        };
+        let starting = Arc::clone(&self.shared.starting);
+        self.shared.runtime.spawn(run(Arc::clone(&self.shared), spec, starting, killed));
+    }
+
+    /// Ends what is left of an execution that this agent started before its restart, and reports
+    /// one [`ExecEvent::Finished`] when none of its processes runs any more.
+    pub fn end_leftover(&self, execution: ExecutionId) {
+        let (kill, killed) = oneshot::channel();
+        self.shared.running().insert(execution, Running { kill: Some(kill), grace: None });
+        let shared = Arc::clone(&self.shared);
+        self.shared.runtime.spawn(async move {
+            let result = shared.clear_until(execution, killed).await;
+            shared.finish(execution, result).await;
+        });
+    }
+
+    /// Ends everything that this agent has started before its restart, even if its data directory
+    /// does not know it. Has to be called before the node starts with a new data directory: the
+    /// other nodes will at once report the executions of the old node as lost.
+    pub async fn end_unknown(&self) {
+        let shared = &self.shared;
+        let all = async {
+            let notes = shared.notes.clone();
+            // It fails only during shutdown.
+            let mut known = spawn_blocking(move || notes.all()).await.unwrap_or_default();
+            known.extend(shared.leftovers.running().await);
+            let mut clearing = JoinSet::new();
+            for execution in known {
+                tracing::warn!(
+                    %execution,
+                    "ending what an execution of the previous agent process has left"
+                );
+                let owner = Arc::clone(shared);
+                clearing.spawn_on(async move { owner.clear(execution).await }, &shared.runtime);
+            }
+            if shared.allowed.check_executor(Kind::Docker).is_ok() {
+                // Containers have a label with the name of their agent.
+                shared.engine.clean().await;
+            }
+            while clearing.join_next().await.is_some() {}
+        };
+        if timeout(UNKNOWN_MAX, all).await.is_err() {
+            tracing::warn!("processes of the previous agent process may still be running");
+        }
+    }
+
+    /// Asks the execution's process group to end, and kills it after the job's `kill_grace`, or
+    /// [`KILL_GRACE`]. The execution fails with `reason`. Nothing happens if it is not running, or
+    /// was already asked. If the reason is the stop of the node, no execution gets more than
+    /// [`KILL_GRACE`] from now on.
+    pub fn kill(&self, execution: ExecutionId, reason: String) {
+        if reason == NODE_STOPPED {
+            self.shared.must_stop.send_replace(true);
+        }
+        self.shared.kill(execution, reason);
+    }
+
+    /// Prepares for a stop of the node that ends all executions after `drain`: those with a long
+    /// `kill_grace` are asked to end earlier.
+    pub fn prepare_stop(&self, drain: Duration) {
+        for (&execution, running) in self.shared.running().iter() {
+            let after = running.grace.and_then(|grace| grace::ask_after(drain, grace));
+            let Some(after) = after else { continue };
+            let shared = Arc::downgrade(&self.shared);
+            self.shared.runtime.spawn(async move {
+                sleep(after).await;
+                if let Some(shared) = shared.upgrade() {
+                    shared.kill(execution, NODE_STOPPED.to_owned());
+                }
+            });
+        }
+    }
+
+    /// Returns the number of executions that wait for their start.
+    pub fn starting(&self) -> usize {
+        Arc::strong_count(&self.shared.starting) - 1
+    }
+
+    /// Returns the number of executions that have not reported their end.
+    pub fn running(&self) -> usize {
+        self.shared.running().len()
+    }
+}
+
+impl Shared {
+    fn running(&self) -> MutexGuard<'_, BTreeMap<ExecutionId, Running>> {
+        self.running.lock().expect("no holder of this lock panics")
+    }
+
+    fn kill(&self, execution: ExecutionId, reason: String) {
+        let kill = self.running().get_mut(&execution).and_then(|running| running.kill.take());
+        if let Some(kill) = kill {
+            // It fails only if the process has just ended by itself.
+            let _ = kill.send(reason);
+        }
+    }
+
+    /// Checks whether this node may run an execution, and looks up its secrets.
+    async fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
+        if !self.has_traces {
+            spec.trace = TraceId::default();
+        }
+        let executor = Kind::of(&spec.executor);
+        if executor == Kind::Plugin {
+            self.plugins.find(PluginKind::Executor, &spec.executor)?;
+        } else {
+            self.allowed.check_executor(executor)?;
+        }
+        let secrets = self.secrets.of(&spec, self.secret_stores.get_or_init(Arc::default)).await?;
+        let grace = Grace::new(&spec, self.must_stop.subscribe());
+        Ok(Task { executor, spec, secrets, grace })
+    }
+
+    /// Ends what is left of an execution that is no longer supervised, and returns how many
+    /// processes, containers, pods or tasks that were.
+    async fn clear(&self, execution: ExecutionId) -> usize {
+        let notes = self.notes.clone();
+        // It fails only during shutdown.
+        let noted = spawn_blocking(move || notes.find(execution)).await.ok().flatten();
+        let count = match noted {
+            None => self.leftovers.end(execution, None).await,
+            Some(Workload::Process(leader)) => self.leftovers.end(execution, Some(leader)).await,
+            Some(Workload::Container(name)) => self.engine.end(&name).await,
+            Some(Workload::Pod { namespace, name }) => self.pods.end(&namespace, &name).await,
+            #[cfg(feature = "aws")]
+            Some(Workload::Task { region, cluster, arn }) => {
+                self.ecs.end((region, cluster), arn).await
+            }
+            #[cfg(not(feature = "aws"))]
+            Some(Workload::Task { .. }) => 0,
+        };
+        self.forget(execution).await;
+        count
+    }
+
+    /// Like [`clear`](Self::clear), but gives up after the execution was cancelled or the node
+    /// stops.
+    async fn clear_until(
+        &self,
+        execution: ExecutionId,
+        killed: oneshot::Receiver<String>,
+    ) -> RunResult {
+        let given_up = async {
+            let reason = server_calls::stop(None, killed).await;
+            // Most of them end within this time.
+            sleep(2 * KILL_GRACE).await;
+            reason
+        };
+        tokio::select! {
+            biased;
+            count = self.clear(execution) => match count {
+                0 => lost(LEFT_ALONE),
+                _ => lost(&format!("{LEFT_ALONE}, and its remaining processes were ended")),
+            },
+            reason = given_up => lost(&format!(
+                "{reason}; {LEFT_ALONE}, and it may still be running")),
+        }
+    }
+
+    /// Ends an execution whose task has panicked, with everything that it has started.
+    async fn end_after(&self, execution: ExecutionId, error: JoinError) -> RunResult {
+        let panic = error.try_into_panic().ok();
+        let text = panic.as_ref().and_then(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            text.or_else(|| panic.downcast_ref::<&str>().copied())
+        });
+        let reason = format!("a bug in the agent: {}", text.unwrap_or("no details"));
+        tracing::error!(%execution, reason, "an execution failed because of a bug");
+        let is_over = timeout(server_calls::SILENCE_MAX, self.clear(execution)).await.is_ok();
+        let reason = if is_over { reason } else { server_calls::may_go_on(reason) };
+        let text = self.outputs.end_lost(execution);
+        RunResult { output: text.text, output_truncated: text.truncated, ..failed(reason) }
+    }
+
+    async fn forget(&self, execution: ExecutionId) {
+        let notes = self.notes.clone();
+        // It fails only during shutdown.
+        let _ = spawn_blocking(move || notes.forget(execution)).await;
+    }
+
+    /// Reports the end of an execution.
+    async fn finish(&self, execution: ExecutionId, result: RunResult) {
+        RUNS.ended.add(1);
+        let permit = self.events.reserve().await;
+        // A receiver of the event must not find the execution still counted.
+        self.running().remove(&execution);
+        if let Ok(permit) = permit {
+            permit.send(ExecEvent::Finished { execution, result });
+        }
+    }
+}
+
+async fn run(
+    shared: Arc<Shared>,
+    spec: LaunchSpec,
+    starting: Arc<()>,
+    killed: oneshot::Receiver<String>,
+) {
+    let execution = spec.execution;
+    let leaves_notes =
+        Kind::of(&spec.executor).outlives_agent() || spec.processors.iter().any(Named::is_plugin);
+    let begun = Instant::now();
+    let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, starting, killed));
+    let result = match carried.await {
+        Ok(result) => result,
+        Err(error) => shared.end_after(execution, error).await,
+    };
+    DKRON.time("agent_agent_run", begun.elapsed());
+    if leaves_notes {
+        shared.forget(execution).await;
+    }
+    shared.finish(execution, result).await;
+}
+
+/// Runs an execution, and passes its result to the processors of its job that are plugins.
+async fn carry_out(
+    shared: Arc<Shared>,
+    spec: LaunchSpec,
+    starting: Arc<()>,
+    mut killed: oneshot::Receiver<String>,
+) -> RunResult {
+    let execution = spec.execution;
+    let prepared = tokio::select! {
+        biased;
+        prepared = shared.prepare(spec) => prepared,
+        reason = cancelled(&mut killed) => Err(reason),
+    };
+    let task = match prepared {
+        Ok(task) => task,
+        Err(reason) => return failed(reason),
+    };
+    let processed = task.spec.processors.iter().any(Named::is_plugin).then(|| task.clone());
+    let begun = SystemTime::now();
+    let result = execute(&shared, task, starting, killed).await;
+    let Some(task) = processed else { return result };
+    let is_cancelled = shared.running().get(&execution).is_some_and(|it| it.kill.is_none());
+    Box::pin(plugin::process(&shared.plugins, &task, begun, is_cancelled, result)).await
+}
+
+/// Passes an execution to the executor that its job names.
+async fn execute(
+    shared: &Shared,
+    task: Task,
+    starting: Arc<()>,
+    killed: oneshot::Receiver<String>,
+) -> RunResult {
+    let execution = task.spec.execution;
+    // A process counts as waiting until it has started, so that less urgent work leaves it the CPU.
+    let starting = task.executor.is_process().then_some(starting);
+    let on_start = async {
+        drop(starting);
+        // It fails only if there is no receiver any more.
+        let _ = shared.events.send(ExecEvent::Started { execution }).await;
+    };
+    match task.executor {
+        Kind::Shell | Kind::Exec => {
+            process::carry_out(&shared.machine, task, on_start, killed).await
+        }
+        Kind::Plugin => {
+            let (plugins, outputs) = (&shared.plugins, &shared.outputs);
+            Box::pin(plugin::carry_out(plugins, outputs, task, on_start, killed)).await
+        }
+        Kind::Http => {
+            http::carry_out(&shared.clients, &shared.outputs, task, on_start, killed).await
+        }
+        Kind::Docker => {
+            let (engine, outputs, notes) = (&shared.engine, &shared.outputs, &shared.notes);
+            container::carry_out(engine, outputs, notes, task, on_start, killed).await
+        }
+        #[cfg(feature = "aws")]
+        Kind::Ecs => {
+            let (ecs, outputs, notes) = (&shared.ecs, &shared.outputs, &shared.notes);
+            ecs::carry_out(ecs, outputs, notes, task, on_start, killed).await
+        }
+        #[cfg(not(feature = "aws"))]
+        Kind::Ecs => failed("the agent on this node was built without AWS support".to_owned()),
+        Kind::Kubernetes => {
+            let (pods, outputs, notes) = (&shared.pods, &shared.outputs, &shared.notes);
+            pod::carry_out(pods, outputs, notes, task, on_start, killed).await
+        }
+        Kind::Message(service) => {
+            let (brokers, clients, outputs) = (&shared.brokers, &shared.clients, &shared.outputs);
+            message::carry_out(brokers, clients, outputs, service, task, on_start, killed).await
+        }
+    }
+}
+
+/// Waits until an execution is cancelled, and returns the reason.
+async fn cancelled(killed: &mut oneshot::Receiver<String>) -> String {
+    match killed.await {
+        Ok(reason) => reason,
+        // Nobody can cancel it any more.
+        Err(_) => pending().await,
+    }
+}
+
+fn succeeded() -> RunResult {
+    RunResult { outcome: Outcome::Succeeded, ..failed(String::new()) }
+}
+
+fn failed(reason: String) -> RunResult {
+    RunResult {
+        outcome: Outcome::Failed,
+        reason,
+        exit_code: None,
+        output: String::new(),
+        output_truncated: false,
+    }
+}
+
+#[cfg(test)]
+mod tests;

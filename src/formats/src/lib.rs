@@ -1,0 +1,19 @@
+//! The files and texts that people write and read: YAML, JSON, jobs, time zone rules.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
+//! | [`job_definition`] | converts a job of the API to the form in which users write it |
+//! | [`yaml`] | reads YAML, and keeps values as they are written |
+//! | [`json`] | finds repeated keys in JSON |
+//! | [`zoneinfo`] | reads time zone rules from a folder |
+//! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
+//! | [`wording`] | singular and plural in messages |
+
+pub mod cluster_file;
+pub mod job_definition;
+pub mod json;
+pub mod setting_values;
+pub mod wording;
+pub mod yaml;
+pub mod zoneinfo;

@@ -1,0 +1,170 @@
+//! Calls for the audit log: `GET /v1/audit`, and the versions of a job.
+
+use std::sync::Arc;
+
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::response::Response;
+use cronclave_core::history::audit_entry::{Deed, Versions};
+use cronclave_core::history::query::{Select, Subject};
+use cronclave_core::history::store::DEEDS_PAGE_MAX;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::node::request::{Reply, Request};
+use cronclave_formats::job_definition::bare;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::error::ApiError;
+use super::job_in_path::named;
+use super::query::invalid;
+use super::{Asked, mismatch};
+
+/// Default number of entries in an answer.
+const LIMIT: u64 = 100;
+
+/// Maximum number of entries that are searched for those of one author.
+const LOOK_MAX: u64 = 20_000;
+
+/// Maximum number of versions of a job in an answer.
+const VERSIONS_MAX: usize = 100;
+
+/// A change to a job, and the definition of the job after it.
+pub(super) type Version = (Arc<Deed>, Option<Arc<JobSpec>>);
+
+/// An entry of the audit log: a change made by a client.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Deed")]
+pub(super) struct DeedView<'a> {
+    /// Id of the entry, for the parameter `before`.
+    id: String,
+    /// Time of the change.
+    #[schemars(with = "chrono::DateTime<chrono::Utc>")]
+    at: String,
+    /// Name of the client's token; empty without a token.
+    by: &'a str,
+    /// IP address of the client.
+    from: &'a str,
+    /// Action, for example `change`.
+    act: &'static str,
+    /// The job that was changed, if any.
+    job: Option<&'a str>,
+    /// Details: the execution that was started, or the new value of a setting.
+    note: &'a str,
+    /// Definition of the job before the change, if the change affected it.
+    before: Option<Value>,
+    /// Definition of the job after the change. Only in the list of a job's versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after: Option<Value>,
+}
+
+/// Returns a job definition in the form in which clients write it.
+pub(super) fn written(spec: &JobSpec) -> Value {
+    bare(serde_json::to_value(JobView::of_spec(spec)).unwrap_or_default())
+}
+
+impl<'a> From<&'a Deed> for DeedView<'a> {
+    fn from(deed: &'a Deed) -> Self {
+        Self {
+            id: deed.id.to_string(),
+            at: deed.at.to_string(),
+            by: &deed.by.name,
+            from: &deed.by.from,
+            act: deed.act.as_str(),
+            job: deed.job.as_ref().map(JobName::as_str),
+            note: &deed.note,
+            before: deed.before.as_deref().map(written),
+            after: None,
+        }
+    }
+}
+
+impl Asked {
+    /// Returns entries of the audit log before the entry `before`, newest first: those of `job`, or
+    /// all.
+    pub(super) async fn deeds(
+        &self,
+        job: Option<&JobName>,
+        before: Option<ExecutionId>,
+        limit: u64,
+    ) -> Result<Vec<Arc<Deed>>, ApiError> {
+        let of = if job.is_some() { Subject::Job } else { Subject::Anything };
+        let job = job.cloned().unwrap_or_else(JobName::least);
+        let select = Select::Deeds { of, before, limit };
+        let consistency = self.params.consistency();
+        let request = Request::Executions { job, select, consistency };
+        let reply = self.ask(Self::deadline(), request).await?;
+        if let Reply::Executions(page) = reply { Ok(page.deeds) } else { Err(mismatch(&reply)) }
+    }
+
+    /// Returns the versions of a job, newest first: each change and the definition after it. `now`
+    /// is the current definition.
+    pub(super) async fn versions(
+        &self,
+        job: &JobName,
+        now: Option<Arc<JobSpec>>,
+    ) -> Result<Vec<Version>, ApiError> {
+        let deeds = self.deeds(Some(job), None, DEEDS_PAGE_MAX).await?;
+        let changes = deeds.into_iter().filter(|deed| deed.is_version());
+        let mut versions = Versions::new(now);
+        let changes = changes.take(VERSIONS_MAX).map(|deed| {
+            let after = versions.after(&deed);
+            (deed, after)
+        });
+        Ok(changes.collect())
+    }
+
+    /// Returns the entries that the call asks for with `job`, `by`, `before` and `limit`.
+    pub(super) async fn audit(&self, by_default: u64) -> Result<Vec<Arc<Deed>>, ApiError> {
+        let params = &self.params;
+        let job = params.value("job").map(|job| named(Ok(Path(job.to_owned())))).transpose()?;
+        let by = params.value("by");
+        let limit =
+            params.number("limit")?.map_or(by_default, |limit| limit as u64).min(DEEDS_PAGE_MAX);
+        let mut before = params.value("before").map(|id| {
+            id.parse().map_err(|_| invalid("before", id, "the id of an entry, such as 42-0"))
+        });
+        let mut before: Option<ExecutionId> = before.take().transpose()?;
+        let mut found = Vec::new();
+        let mut looked = 0;
+        while (found.len() as u64) < limit && looked < LOOK_MAX {
+            let step = if by.is_some() { DEEDS_PAGE_MAX } else { limit };
+            let page = self.deeds(job.as_ref(), before, step).await?;
+            looked += page.len() as u64;
+            before = page.last().map(|deed| deed.id);
+            let is_last = (page.len() as u64) < step;
+            let room = usize::try_from(limit).unwrap_or(usize::MAX) - found.len();
+            let wanted = page.into_iter().filter(|deed| by.is_none_or(|by| deed.by.name == by));
+            found.extend(wanted.take(room));
+            if is_last {
+                break;
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// `GET /v1/audit`: the audit log.
+pub(super) async fn all(asked: Asked) -> Result<Response, ApiError> {
+    let deeds = asked.audit(LIMIT).await?;
+    let views: Vec<DeedView<'_>> = deeds.iter().map(|deed| DeedView::from(&**deed)).collect();
+    Ok(asked.answer_read(&views))
+}
+
+/// `GET /v1/jobs/:job/versions`: the changes to the definition of a job.
+pub(super) async fn versions(
+    path: Result<Path<String>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let view = asked.view(Asked::deadline()).await?;
+    let now = view.state.job(&name).map(|job| Arc::clone(&job.spec));
+    let versions = asked.versions(&name, now).await?;
+    let views = versions.iter().map(|(deed, after)| {
+        let after = after.as_deref().map(written);
+        DeedView { after, ..DeedView::from(&**deed) }
+    });
+    Ok(asked.answer_read(&views.collect::<Vec<_>>()))
+}

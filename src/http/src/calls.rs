@@ -1,0 +1,521 @@
+//! [`all`]: the list of all API calls, each with its handler and its description.
+//!
+//! The routes and `GET /v1/openapi.json` are both generated from this list, so every call is
+//! described, and nothing else is.
+
+use std::collections::BTreeMap;
+
+use axum::handler::Handler;
+use axum::http::Method;
+use axum::routing::{MethodFilter, MethodRouter};
+use cronclave_core::jobs::access::Rank;
+use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
+use cronclave_core::schedule::ZoneRulesJson;
+use cronclave_formats::cluster_file::ClusterFile;
+use serde_json::Value;
+
+use super::openapi::{Call, Param, Shape};
+use super::routing::{Answering, on};
+use super::{
+    Api, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs, metrics,
+    notifications, openapi, output, plan, problems, restore, rules, runs, schedules, secrets,
+    tokens, zone_rules,
+};
+
+fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
+where
+    H: Handler<T, Api, Future = Answering>,
+    T: 'static,
+{
+    let filter = MethodFilter::try_from(method.clone()).expect("a method of HTTP");
+    let route: MethodRouter<Api> = on(filter, handler);
+    Call::new(method, path, route, about)
+}
+
+fn get<H: Handler<T, Api, Future = Answering>, T: 'static>(
+    path: &'static str,
+    handler: H,
+    about: &'static str,
+) -> Call {
+    call(Method::GET, path, handler, about)
+}
+
+fn post<H: Handler<T, Api, Future = Answering>, T: 'static>(
+    path: &'static str,
+    handler: H,
+    about: &'static str,
+) -> Call {
+    call(Method::POST, path, handler, about)
+}
+
+fn put<H: Handler<T, Api, Future = Answering>, T: 'static>(
+    path: &'static str,
+    handler: H,
+    about: &'static str,
+) -> Call {
+    call(Method::PUT, path, handler, about)
+}
+
+fn patch<H: Handler<T, Api, Future = Answering>, T: 'static>(
+    path: &'static str,
+    handler: H,
+    about: &'static str,
+) -> Call {
+    call(Method::PATCH, path, handler, about)
+}
+
+fn delete<H: Handler<T, Api, Future = Answering>, T: 'static>(
+    path: &'static str,
+    handler: H,
+    about: &'static str,
+) -> Call {
+    call(Method::DELETE, path, handler, about)
+}
+
+const STALE: Param =
+    Param::flag("stale", "Return the local state of this server, which can be out of date.");
+const INDEX: Param = Param::number(
+    "index",
+    "Wait until something has changed since the answer with this X-Cronclave-Index.",
+);
+const WAIT: Param = Param::duration("wait", "Maximum time to wait, such as 30s.");
+const START: Param = Param::number("_start", "Number of entries to skip.");
+const END: Param = Param::number("_end", "Position of the last entry, from 1.");
+const ORDER: Param = Param::choice("_order", &["ASC", "DESC"], "Sort order.");
+const JOB: Param = Param::text("job", "Only this job.");
+const LABEL: Param = Param::text("label", "Only jobs with this label: key, or key=value.");
+const REASON: Param = Param::text("reason", "Reason, which is stored with the affected runs.");
+const CREATES: Param = Param::flag("runoncreate", "Also run the job now.");
+const FORCE: Param = Param::flag("force", "Ignore pauses, limits and the concurrency policy.");
+
+const PROBLEMS: &[Param] = &[Param::number("limit", "Maximum number of problems of jobs.")];
+
+const LISTS_JOBS: &[Param] = &[
+    Param::text("q", "Only jobs with this text in their name or display name."),
+    Param::pairs("metadata", "Only jobs with all of these labels: metadata[key]=value."),
+    Param::choice("status", job_list::STATUSES, "Only jobs with this status."),
+    Param::choice("disabled", &["true", "false"], "Only disabled jobs, or only enabled ones."),
+    Param::choice("_sort", job_list::SORTS, "Field to sort by."),
+    ORDER,
+    START,
+    END,
+    Param::text("after", "Only jobs after this name, in the order of names."),
+    Param::number(
+        "limit",
+        "Maximum number of jobs. X-Cronclave-Next is the value of after for the next page.",
+    ),
+    STALE,
+    INDEX,
+    WAIT,
+];
+
+const LISTS_EXECUTIONS: &[Param] = &[
+    Param::choice("_sort", executions::SORTS, "Field to sort by."),
+    ORDER,
+    START,
+    END,
+    Param::number("output_size_limit", "Maximum length of each output, in bytes. The end is kept."),
+    STALE,
+    INDEX,
+    WAIT,
+];
+
+/// Returns all calls.
+pub(super) fn all() -> Vec<Call> {
+    let mut calls = of_cluster();
+    calls.extend(of_zone_rules());
+    calls.extend(of_everything());
+    calls.extend(of_jobs());
+    calls.extend(of_plans());
+    calls.extend(of_runs());
+    calls.extend(of_rules());
+    calls.extend(of_access());
+    calls.extend(of_secrets_and_notifications());
+    calls.extend(of_audit());
+    calls
+}
+
+fn of_cluster() -> Vec<Call> {
+    const READY: &[Param] = &[
+        Param::flag("ready", "Answer 503 while the server cannot answer reads, or is stopping."),
+        Param::flag("verbose", "Add the state of each part, and all problems."),
+    ];
+    vec![
+        // Load balancers use OPTIONS too: HAProxy does by default.
+        get("/health", health::show, "Check the health of this server")
+            .by_anybody()
+            .asks(READY)
+            .gives::<health::Health>()
+            .also(Method::OPTIONS, health::show),
+        get("/v1/problems", problems::show, "List the problems of the cluster and of jobs")
+            .asks(PROBLEMS)
+            .gives::<problems::ProblemsView>(),
+        get("/debug/vars", debug_vars::show, "Get the internal counters of this server")
+            .gives::<Value>(),
+        get("/metrics", metrics::show, "Get the metrics of this server and the cluster")
+            .streams(Shape::Metrics),
+        get("/v1", cluster::root, "Get the state of this server: Raft, gossip and tags")
+            .also_at("/v1/")
+            .gives::<cluster::RootView<'static>>(),
+        get("/v1/openapi.json", openapi::document, "Get this description")
+            .by_anybody()
+            .gives::<Value>(),
+        get("/v1/members", cluster::members, "List members")
+            .lists::<cluster::MemberView<'static>>(),
+        post(
+            "/v1/members/{member}/remove",
+            cluster::remove,
+            "Remove a dead server from the Raft configuration",
+        )
+        .asks(&[Param::flag("force", "Also if the server is alive. It then stops.")])
+        .gives::<cluster::Done>(),
+        post("/v1/members/{member}/expel", cluster::expel, "Revoke the certificate of an agent")
+            .gives::<cluster::Done>(),
+        get("/v1/leader", cluster::leader, "Get the leader")
+            .gives::<cluster::MemberView<'static>>(),
+        post("/v1/leader", cluster::hand_over, "Transfer the leadership")
+            .asks(&[Param::text(
+                "to",
+                "Name of the new leader. By default, the best of the other servers.",
+            )])
+            .gives_with::<cluster::Heir>(202),
+        get(
+            "/v1/isleader",
+            cluster::is_leader,
+            "Check whether this server is the leader: 200 or 404",
+        )
+        .by_anybody()
+        .gives::<String>()
+        .gives_with::<String>(404),
+        post("/v1/leave", cluster::leave, "Remove this server from the cluster, and stop it")
+            .gives::<cluster::Done>(),
+        get("/v1/timezone", cluster::timezone, "Get the default time zone")
+            .asks(&[STALE])
+            .gives::<cluster::ZoneView>(),
+        put("/v1/timezone", cluster::set_timezone, "Set the default time zone")
+            .takes::<cluster::ZoneView>()
+            .gives::<cluster::ZoneView>(),
+    ]
+}
+
+fn of_zone_rules() -> Vec<Call> {
+    const UPDATE: &[Param] = &[
+        Param::flag("dry_run", "Change nothing, and list the runs that would move."),
+        Param::flag("force", "Accept an older release than the cluster has."),
+    ];
+    vec![
+        get("/v1/timezone/rules", zone_rules::show, "Get the release of the time zone rules")
+            .asks(&[STALE])
+            .gives::<zone_rules::RulesView<'_>>(),
+        put("/v1/timezone/rules", zone_rules::update, "Replace the time zone rules")
+            .asks(UPDATE)
+            .takes::<ZoneRulesJson>()
+            .gives::<zone_rules::UpdateView>(),
+    ]
+}
+
+/// The calls that affect all jobs and runs of the cluster.
+fn of_everything() -> Vec<Call> {
+    const EVENTS: &[Param] = &[
+        Param::text("only", "Names of events, separated by commas."),
+        Param::text("job", "Only events about this job."),
+    ];
+    const DRY: Param =
+        Param::flag("dry_run", "Change nothing, and report the result for each job.");
+    const CATCH_UP: Param =
+        Param::flag("catch_up", "Run each new job once that was due since the backup.");
+    const STRICT: Param = Param::flag("strict", "Save nothing if a job is invalid.");
+    const REPORT: Param = Param::flag("report", "Answer with a report, instead of Dkron's answer.");
+    vec![
+        get("/v1/stats", cluster::stats, "Count successful and failed executions per day")
+            .asks(&[Param::number("days", "Number of days. By default 30, at most 365."), STALE])
+            .gives::<cluster::StatsView>(),
+        get("/v1/events", events::stream, "Stream events about runs, jobs, members and the leader")
+            .asks(EVENTS)
+            .streams(Shape::Events),
+        get("/v1/backup", backup::backup, "Get a backup of jobs, settings and counters")
+            .asks(&[Param::flag("history", "Include ended executions and the audit log."), STALE])
+            .streams(Shape::Lines),
+        post("/v1/restore", restore::restore, "Restore a backup (role admin), or a list of jobs")
+            .by(Rank::Editor)
+            .asks(&[DRY, CATCH_UP, REPORT, STRICT])
+            .takes_file()
+            .gives::<restore::Answer>(),
+    ]
+}
+
+fn of_jobs() -> Vec<Call> {
+    vec![
+        get("/v1/jobs", job_list::list, "List jobs").asks(LISTS_JOBS).lists::<JobView<'static>>(),
+        post("/v1/jobs", jobs::create, "Create or replace a job")
+            .by(Rank::Editor)
+            .asks(&[CREATES])
+            .takes_job()
+            .gives_with::<jobs::Stored<'static>>(201),
+        patch("/v1/jobs", jobs::create, "Create or replace a job")
+            .by(Rank::Editor)
+            .asks(&[CREATES])
+            .takes_job()
+            .gives_with::<jobs::Stored<'static>>(201),
+        get("/v1/jobs/{job}", jobs::one, "Get a job")
+            .asks(&[STALE, INDEX, WAIT])
+            .gives::<JobView<'static>>(),
+        put("/v1/jobs/{job}", jobs::replace, "Create or replace a job by its name")
+            .by(Rank::Editor)
+            .asks(&[CREATES])
+            .takes_job()
+            .gives_with::<jobs::Stored<'static>>(201),
+        patch("/v1/jobs/{job}", jobs::replace, "Create or replace a job by its name")
+            .by(Rank::Editor)
+            .asks(&[CREATES])
+            .takes_job()
+            .gives_with::<jobs::Stored<'static>>(201),
+        delete("/v1/jobs/{job}", jobs::delete, "Delete a job and its history")
+            .by(Rank::Editor)
+            .asks(&[Param::flag("cascade", "Also delete all jobs that run after it.")])
+            .gives::<Value>(),
+        post("/v1/jobs/{job}/toggle", jobs::toggle, "Enable or disable a job")
+            .by(Rank::Operator)
+            .gives::<JobView<'static>>(),
+        get("/v1/jobs/{job}/explain", schedules::explain, "Explain why a job ran or did not run")
+            .asks(&[Param::time("at", "Scheduled time. By default the next one."), STALE])
+            .gives::<schedules::ExplainView<'static>>(),
+        get("/v1/forecast", schedules::forecast, "List the scheduled times of all jobs")
+            .asks(&[
+                Param::time("from", "Start of the range. By default now."),
+                Param::time("to", "End of the range. By default a day after its start."),
+                Param::number(
+                    "limit",
+                    "Maximum number of scheduled times. By default 1,000, at most 10,000.",
+                ),
+                STALE,
+            ])
+            .gives::<schedules::ForecastView>(),
+        get("/v1/schedule", schedules::schedule, "Explain a schedule, and list its next times")
+            .asks(&[
+                Param::needed("schedule", "The schedule."),
+                Param::text("timezone", "Time zone. By default that of the cluster."),
+                Param::text("job", "Name of the job, on which ~ and H depend."),
+                STALE,
+            ])
+            .gives::<schedules::ScheduleView>(),
+    ]
+}
+
+fn of_plans() -> Vec<Call> {
+    const PLAN: &[Param] = &[
+        Param::number("days", "Number of days whose runs are compared. By default 30."),
+        Param::choice(
+            "as",
+            &["viewer", "operator", "editor", "admin"],
+            "Check the changes against this role instead of the caller's.",
+        ),
+    ];
+    vec![
+        post("/v1/plan", plan::plan, "Show what a change of jobs and settings would do")
+            .by(Rank::Viewer)
+            .asks(PLAN)
+            .takes::<plan::PlanBody>()
+            .gives::<plan::Report>(),
+        post("/v1/apply", plan::apply, "Save and delete jobs and settings, all or none")
+            .by(Rank::Operator)
+            .takes::<plan::PlanBody>()
+            .gives::<plan::Report>(),
+        get("/v1/export", plan::export, "Get all jobs and settings as a file")
+            .asks(&[Param::text("owner", "Only those of this owner.")])
+            .gives::<ClusterFile>(),
+        get("/v1/diff", plan::diff, "Compare jobs and settings with an earlier time")
+            .asks(&[Param::needed("at", "The earlier time, such as 2 days ago.")])
+            .gives::<plan::Diff>(),
+    ]
+}
+
+fn of_runs() -> Vec<Call> {
+    const RUN: &[Param] = &[
+        WAIT,
+        FORCE,
+        Param::text("again", "Id of an execution whose settings the run gets."),
+        Param::flag(
+            "replace",
+            "Use env, headers and volumes of the body without those of the job.",
+        ),
+    ];
+    const RUNS: &str = "Run a job now, and with wait return its executions";
+    vec![
+        post("/v1/jobs/{job}", runs::run, RUNS)
+            .by(Rank::Operator)
+            .asks(RUN)
+            .gives::<runs::Answer<'static>>()
+            .gives_with::<JobView<'static>>(202),
+        post("/v1/jobs/{job}/run", runs::run, RUNS)
+            .by(Rank::Operator)
+            .asks(RUN)
+            .gives::<runs::Answer<'static>>()
+            .gives_with::<JobView<'static>>(202),
+        get("/v1/busy", executions::busy, "List active executions")
+            .asks(&[STALE, INDEX, WAIT])
+            .lists::<ExecutionView<'static>>(),
+        get("/v1/jobs/{job}/executions", executions::list, "List the executions of a job")
+            .asks(LISTS_EXECUTIONS)
+            .lists::<ExecutionView<'static>>(),
+        delete(
+            "/v1/jobs/{job}/executions",
+            executions::forget,
+            "Delete the execution history of a job, and reset its counters",
+        )
+        .by(Rank::Editor)
+        .gives::<JobView<'static>>(),
+        get("/v1/jobs/{job}/executions/{execution}", executions::one, "Get an execution")
+            .asks(&[STALE])
+            .gives::<ExecutionView<'static>>(),
+        get(
+            "/v1/jobs/{job}/executions/{execution}/output",
+            output::output,
+            "Get the output of an execution, as text or as server-sent events",
+        )
+        .asks(&[
+            Param::flag("follow", "Continue until the execution has ended."),
+            Param::text("from", "First byte: start, end, or an offset in bytes."),
+            STALE,
+        ])
+        .streams(Shape::Text),
+        post(
+            "/v1/jobs/{job}/executions/{execution}/cancel",
+            executions::cancel,
+            "Cancel an execution",
+        )
+        .by(Rank::Operator)
+        .asks(&[REASON])
+        .gives_with::<ExecutionView<'static>>(202),
+    ]
+}
+
+fn of_rules() -> Vec<Call> {
+    const SCOPE: &[Param] = &[JOB, LABEL];
+    vec![
+        get("/v1/pause", rules::paused, "Check whether the cluster, a job or a label is paused")
+            .asks(&[JOB, LABEL, STALE])
+            .gives::<rules::Paused>(),
+        post("/v1/pause", rules::pause, "Pause the cluster, a job or a label")
+            .by(Rank::Operator)
+            .asks(&[
+                JOB,
+                LABEL,
+                REASON,
+                Param::duration("for", "End the pause after this time, such as 1h."),
+                Param::text("until", "End the pause at this time, such as tomorrow 06:00."),
+                Param::flag("edits", "Allow changes to jobs while the whole cluster is paused."),
+            ])
+            .gives::<rules::Paused>(),
+        post("/v1/unpause", rules::resume, "End a pause")
+            .by(Rank::Operator)
+            .asks(SCOPE)
+            .gives::<rules::Paused>(),
+        get("/v1/pauses", rules::pauses, "List pauses")
+            .asks(&[STALE])
+            .gives::<Vec<rules::PauseView<'static>>>(),
+        get("/v1/limits", rules::limits, "List the limits for simultaneous runs")
+            .asks(&[STALE])
+            .gives::<Vec<rules::LimitView<'static>>>(),
+        put(
+            "/v1/limits/{label}",
+            rules::set_limit,
+            "Limit the simultaneous runs of jobs with a label",
+        )
+        .takes::<rules::LimitBody>()
+        .gives::<rules::LimitSet>(),
+        delete("/v1/limits/{label}", rules::drop_limit, "Delete a limit")
+            .gives::<rules::LimitSet>(),
+        get("/v1/calendars", rules::calendars, "List calendars, which are days without runs")
+            .asks(&[STALE])
+            .gives::<BTreeMap<String, Vec<String>>>(),
+        put("/v1/calendars/{name}", rules::set_calendar, "Create or change a calendar")
+            .takes::<rules::CalendarBody>()
+            .gives::<rules::CalendarSet>(),
+        delete("/v1/calendars/{name}", rules::drop_calendar, "Delete a calendar")
+            .gives::<rules::CalendarSet>(),
+        get("/v1/misfire", rules::misfire, "Get the default policy for late runs")
+            .asks(&[STALE])
+            .gives::<MisfireView>(),
+        put("/v1/misfire", rules::set_misfire, "Set the default policy for late runs")
+            .takes::<MisfireView>()
+            .gives::<MisfireView>(),
+    ]
+}
+
+fn of_access() -> Vec<Call> {
+    vec![
+        get("/v1/whoami", tokens::whoami, "Get the name and the role of the caller")
+            .gives::<tokens::Who>(),
+        get("/v1/tokens", tokens::list, "List tokens, without their secrets")
+            .by(Rank::Admin)
+            .asks(&[STALE])
+            .gives::<Vec<tokens::TokenView>>(),
+        post("/v1/tokens", tokens::create, "Create a token, which only this answer contains")
+            .takes::<tokens::NewToken>()
+            .gives_with::<tokens::MadeToken>(201),
+        delete("/v1/tokens/{name}", tokens::revoke, "Revoke a token").gives::<tokens::Revoked>(),
+        get("/v1/roles", tokens::roles, "List roles")
+            .by(Rank::Admin)
+            .asks(&[STALE])
+            .gives::<Vec<tokens::RoleView>>(),
+        put("/v1/roles/{name}", tokens::set_role, "Create or change a role")
+            .takes::<tokens::RoleBody>()
+            .gives::<tokens::RoleView>(),
+        delete("/v1/roles/{name}", tokens::drop_role, "Delete a role that no token has")
+            .gives::<tokens::Gone>(),
+    ]
+}
+
+fn of_secrets_and_notifications() -> Vec<Call> {
+    vec![
+        get("/v1/secrets", secrets::list, "List secrets, without their values")
+            .by(Rank::Editor)
+            .asks(&[STALE])
+            .gives::<Vec<secrets::SecretView<'static>>>(),
+        put("/v1/secrets/{name}", secrets::put, "Create or change a secret")
+            .takes::<secrets::SecretBody>()
+            .gives::<secrets::SecretView<'static>>(),
+        delete("/v1/secrets/{name}", secrets::delete, "Delete a secret").gives::<tokens::Gone>(),
+        post("/v1/rekey", secrets::rekey, "Encrypt all secrets with the current key")
+            .gives::<secrets::Rekeyed>(),
+        get(
+            "/v1/notifications",
+            notifications::list,
+            "List notification rules, with the state of their deliveries",
+        )
+        .by(Rank::Admin)
+        .asks(&[STALE])
+        .gives::<Vec<notifications::NotifyView<'static>>>(),
+        put("/v1/notifications/{name}", notifications::put, "Create or change a notification rule")
+            .takes::<notifications::NotifyBody>()
+            .gives::<notifications::Saved>(),
+        delete("/v1/notifications/{name}", notifications::delete, "Delete a notification rule")
+            .gives::<tokens::Gone>(),
+        post("/v1/notifications/{name}/test", notifications::test, "Send a test notification")
+            .asks(&[Param::flag("unsaved", "Use the rule in the body, which is as for PUT.")])
+            .gives::<cluster::Done>(),
+    ]
+}
+
+fn of_audit() -> Vec<Call> {
+    const DEEDS: &[Param] = &[
+        JOB,
+        Param::text("by", "Only changes with the token of this name."),
+        Param::text("before", "Only changes before the one with this id."),
+        Param::number("limit", "Maximum number of changes. By default 100, at most 1,000."),
+    ];
+    vec![
+        get("/v1/audit", audit::all, "List changes to the cluster, the newest first")
+            .by(Rank::Admin)
+            .asks(DEEDS)
+            .gives::<Vec<audit::DeedView<'static>>>(),
+        get(
+            "/v1/jobs/{job}/versions",
+            audit::versions,
+            "List the versions of a job, even of a deleted one",
+        )
+        .asks(&[STALE])
+        .gives::<Vec<audit::DeedView<'static>>>(),
+    ]
+}

@@ -1,0 +1,159 @@
+//! Calls for executions: those of a job, a single one, and those that run now.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::http::StatusCode;
+use axum::response::Response;
+use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::view::{ExecutionView, JobView};
+use cronclave_core::node::request::Write;
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_handle::dkron_metrics::DKRON;
+use tokio::task::spawn_blocking;
+
+use super::error::{ApiError, refused, rejected};
+use super::job_in_path::named;
+use super::query::{self, Params, invalid};
+use super::{Asked, with_total};
+
+/// Maximum number of executions in one answer. `X-Total-Count` has the number of all.
+const ROWS_MAX: usize = 1_000;
+
+/// The fields by which executions can be sorted.
+pub(super) const SORTS: &[&str] = &["id", "due", "started_at", "finished_at", "attempt"];
+
+/// `GET /v1/jobs/:job/executions`: the executions of a job, newest first by default.
+pub(super) async fn list(
+    path: Result<Path<String>, PathRejection>,
+    mut asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let select = part(&asked.params)?;
+    asked.change(Some(&name)).await?;
+    // Read first, so that the executions are at least as new as the reported index.
+    asked.look().await?;
+    let page = asked.executions(Asked::deadline(), &name, select).await?;
+    // Long outputs take time to write, so this does not run on a thread that handles the node's
+    // messages.
+    let work = spawn_blocking(move || {
+        let views: Vec<_> = page.rows.iter().map(|row| ExecutionView::from(&**row)).collect();
+        let total = usize::try_from(page.total).unwrap_or(usize::MAX);
+        with_total(asked.answer_read(&views), total)
+    });
+    Ok(work.await.expect("a list is only ever read"))
+}
+
+/// `GET /v1/jobs/:job/executions/:execution`: an execution with its whole output.
+pub(super) async fn one(
+    path: Result<Path<(String, String)>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
+    // An invalid id becomes the default id, which no execution has. So the answer is 404 as for any
+    // unknown id.
+    let id = execution.parse().unwrap_or_default();
+    let page = asked.executions(Asked::deadline(), &name, Select::One(id)).await?;
+    let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
+    let row = page.rows.first().ok_or_else(missing)?;
+    Ok(asked.answer_read(&ExecutionView::from(&**row)))
+}
+
+/// `DELETE /v1/jobs/:job/executions`: deletes the execution history of a job and resets its
+/// counters. The status of the job stays, and running executions continue. Returns the job.
+pub(super) async fn forget(
+    path: Result<Path<String>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let until = Asked::deadline();
+    let applied = asked.write(until, Write::ForgetRuns(name.clone())).await?;
+    if applied == Applied::Repeated
+        && let Ok(view) = asked.view(until).await
+        && let Some(job) = view.state.job(&name)
+    {
+        return Ok(asked.answer(StatusCode::OK, &JobView::from(&**job)));
+    }
+    let Applied::Put { job, .. } = applied else { return Err(refused(&name, &applied)) };
+    Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
+}
+
+/// `POST /v1/jobs/:job/executions/:execution/cancel`: stops an execution, or keeps it from
+/// starting. The answer does not wait for its end.
+pub(super) async fn cancel(
+    path: Result<Path<(String, String)>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
+    let id: ExecutionId = execution.parse().unwrap_or_default();
+    let until = Asked::deadline();
+    let page = asked.executions(until, &name, Select::One(id)).await?;
+    let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
+    let row = page.rows.first().ok_or_else(missing)?;
+    let ended = || ApiError::Conflict(format!("execution {id} has already ended"));
+    if !row.outcome.is_open() {
+        return Err(ended());
+    }
+    let reason = match asked.params.value("reason") {
+        Some(reason) => format!("cancelled by a client: {reason}"),
+        None => "cancelled by a client".to_owned(),
+    };
+    if let Applied::Rejected(reject) =
+        asked.write(until, Write::Cancel { execution: id, reason }).await?
+    {
+        return Err(match reject == Reject::Ended {
+            true => ended(),
+            false => rejected(&name, reject),
+        });
+    }
+    let mut row = Execution::clone(row);
+    row.course.cancelled = Some(String::new());
+    Ok(asked.answer(StatusCode::ACCEPTED, &ExecutionView::from(&row)))
+}
+
+/// `GET /v1/busy`: the running executions of the whole cluster, longest first.
+pub(super) async fn busy(mut asked: Asked) -> Result<Response, ApiError> {
+    asked.change(None).await?;
+    let begun = Instant::now();
+    let view = asked.view(Asked::deadline()).await?;
+    // Dkron measures the list of running executions under this name.
+    DKRON.time("agent_run", begun.elapsed());
+    let mut rows: Vec<&Arc<Execution>> =
+        view.state.open().filter(|row| row.outcome == Outcome::Running).collect();
+    rows.sort_by_key(|row| (row.started_at, row.id));
+    let views: Vec<_> = rows.iter().map(|row| ExecutionView::from(&***row)).collect();
+    Ok(with_total(asked.answer_read(&views), views.len()))
+}
+
+/// Reads which executions `GET /v1/jobs/:job/executions` returns.
+fn part(params: &Params) -> Result<Select, ApiError> {
+    let (skip, limit) = params.page()?.window(ROWS_MAX);
+    let output_len_max = params.number("output_size_limit")?;
+    Ok(Select::Part {
+        sort: params.value("_sort").map_or(Ok(Sort::Id), sort)?,
+        order: match params.order(query::Order::Descending)? {
+            query::Order::Ascending => Order::Ascending,
+            query::Order::Descending => Order::Descending,
+        },
+        skip: skip as u64,
+        limit: limit as u64,
+        output_len_max: output_len_max.map_or(u64::MAX, |len_max| len_max as u64),
+    })
+}
+
+fn sort(text: &str) -> Result<Sort, ApiError> {
+    match text {
+        "id" => Ok(Sort::Id),
+        "due" => Ok(Sort::Due),
+        "started_at" => Ok(Sort::StartedAt),
+        "finished_at" => Ok(Sort::FinishedAt),
+        "attempt" => Ok(Sort::Attempt),
+        _ => Err(invalid("_sort", text, "id, due, started_at, finished_at or attempt")),
+    }
+}

@@ -1,0 +1,104 @@
+//! Warnings about parts of a job that have no effect, or another than it seems: [`of`].
+
+use cronclave_core::executors::{Executor, Named, Quoted};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::json::FIELDS;
+use cronclave_core::schedule::Schedule;
+use cronclave_formats::{json, yaml};
+use serde_json::Value;
+
+/// Minimum similarity of an unknown name to a known one, from 0 to 1, for the known one to be
+/// suggested.
+const LIKENESS_MIN: f64 = 0.75;
+
+/// Number of names that get a warning. Each warning is a header too, and proxies limit their size.
+const WARNINGS_MAX: usize = 16;
+
+/// Number of characters of a lost key that are shown.
+const NAME_LEN_MAX: usize = 64;
+
+/// Returns the warnings for the schedule and the command of a job, for its `unknown` fields, and
+/// for settings with a value that its executor or a processor does not know.
+pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
+    let executor = Executor::of(&spec.executor);
+    let fields = unknown.iter().map(|field| {
+        let hint = match executor.fields().iter().any(|setting| setting.name == field) {
+            true => "; it belongs in executor_config".to_owned(),
+            false => hint(field, &FIELDS),
+        };
+        format!("unknown field {} is ignored{hint}", Quoted::new(field))
+    });
+    let settings = spec.executor_config.iter();
+    let settings = settings.filter(|(key, value)| !executor.knows(key) && !value.is_empty());
+    let settings = settings.map(|(key, _)| {
+        let known: Vec<&str> = executor.fields().iter().map(|field| field.name).collect();
+        setting(key, "executor", executor.name(), &known)
+    });
+    let processors = spec.rules().processors.iter().filter_map(|Named { name, config }| {
+        let known = Named::keys_of(name)?;
+        let unknown =
+            config.iter().filter(|(key, value)| !known.contains(key) && !value.is_empty());
+        Some(unknown.map(move |(key, _)| setting(key, "processor", name, known)))
+    });
+    // A job with parents does not run by its schedule.
+    let schedule = (!spec.is_child()).then(|| Schedule::warnings(&spec.schedule, &spec.name));
+    let misread = executor.warnings(&spec.executor_config).into_iter();
+    let misread = misread.chain(schedule.into_iter().flatten());
+    let all = misread.chain(fields).chain(settings).chain(processors.flatten());
+    let mut warnings: Vec<String> = all.take(WARNINGS_MAX + 1).collect();
+    if let Some(last) = warnings.get_mut(WARNINGS_MAX) {
+        *last = "there are further warnings".to_owned();
+    }
+    warnings
+}
+
+/// Returns the warning for the first key that comes twice in a text.
+pub(super) fn repeated_key(json: &[u8]) -> Option<String> {
+    json::repeated_key(json).map(|fault| fault.text)
+}
+
+/// Returns the warnings for values that YAML cuts off or joins.
+pub(super) fn of_yaml(text: &[u8]) -> Vec<String> {
+    let warnings = yaml::warnings(str::from_utf8(text).unwrap_or_default());
+    warnings.iter().map(|fault| format!("line {fault}")).collect()
+}
+
+/// Returns the warning for a `PATCH` whose `body` lacks parts of the job as it was `written`.
+pub(super) fn of_patch(written: &Value, body: &Value) -> Option<String> {
+    let given = |key: &str| {
+        let is_it = |name: &str| {
+            name.eq_ignore_ascii_case(key)
+                || matches!((key, name), ("parents", "parent_job") | ("calendars", "calendar"))
+        };
+        body.as_object()?.iter().find(|(name, _)| is_it(name)).map(|(_, value)| value)
+    };
+    let mut lost = Vec::new();
+    for (key, before) in written.as_object()?.iter().filter(|(key, _)| *key != "name") {
+        let Some(after) = given(key) else {
+            lost.push(key.clone());
+            continue;
+        };
+        let inner = before.as_object().into_iter().flat_map(|fields| fields.keys());
+        let inner = inner.filter(|name| after.is_object() && after.get(name).is_none());
+        lost.extend(inner.map(|name| format!("{key}.{name:.NAME_LEN_MAX$}")));
+    }
+    lost.sort();
+    lost.truncate(WARNINGS_MAX);
+    let text = "PATCH replaces the whole job, as in Dkron, so it has lost";
+    (!lost.is_empty()).then(|| format!("{text} {}", lost.join(", ")))
+}
+
+fn setting(key: &str, kind: &str, name: &str, known: &[&str]) -> String {
+    let (hint, key) = (hint(key, known), Quoted::new(key));
+    format!("unknown setting {key} of the {kind} {name} is kept, but has no effect{hint}")
+}
+
+/// Returns the end of a warning, which suggests a similar name if there is one.
+fn hint(name: &str, known: &[&str]) -> String {
+    let name = name.to_lowercase();
+    let rated =
+        known.iter().map(|known| (strsim::jaro_winkler(&name, &known.to_lowercase()), known));
+    let best = rated.max_by(|a, b| a.0.total_cmp(&b.0));
+    let best = best.filter(|(likeness, _)| *likeness >= LIKENESS_MIN);
+    best.map(|(_, known)| format!("; did you mean {known}?")).unwrap_or_default()
+}

@@ -1,0 +1,280 @@
+//! Calls for single jobs: save, read, enable, disable and delete.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::body::Body;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::{Executor, Named};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::{Job, JobSpec};
+use cronclave_core::jobs::json::SpecError;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::jobs::{json, valid};
+use cronclave_core::node::request::{MemberStatus, RequestError, Write};
+use cronclave_core::schedule::Schedule;
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::workflows::ParentError;
+use cronclave_handle::dkron_metrics::DKRON;
+use cronclave_net::url::escape;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::audit::written;
+use super::cluster::{check_zones, fetch_members, fetch_plugins};
+use super::error::{ApiError, refused, rejected};
+use super::job_in_path::{find, named};
+use super::{Asked, X_WARNING, job_warnings, older_nodes, runs};
+
+/// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
+pub(super) async fn create(method: Method, asked: Asked, body: Body) -> Result<Response, ApiError> {
+    save(&method, asked, body, None).await
+}
+
+/// `PUT` and `PATCH /v1/jobs/:job`: creates or replaces the job of this name.
+pub(super) async fn replace(
+    path: Result<Path<String>, PathRejection>,
+    method: Method,
+    asked: Asked,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let Path(text) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = JobName::new(&text).map_err(|error| ApiError::Job(error.to_string()))?;
+    save(&method, asked, body, Some(&name)).await
+}
+
+/// Saves the job in `body`. `named` is the name in the path.
+async fn save(
+    method: &Method,
+    asked: Asked,
+    body: Body,
+    named: Option<&JobName>,
+) -> Result<Response, ApiError> {
+    let (body, of_text) = asked.payload_and_warnings(body).await?;
+    let until = Asked::deadline();
+    let (spec, mut warnings) = parse(&body, named)?;
+    warnings.extend(of_text);
+    if method == Method::PATCH
+        && let Some(stored) = asked.view(until).await?.state.job(&spec.name)
+    {
+        let body = serde_json::from_slice(&body).unwrap_or_default();
+        warnings.extend(job_warnings::of_patch(&written(&stored.spec), &body));
+    }
+    put(asked, until, spec, warnings).await
+}
+
+/// `GET /v1/jobs/:job`: a single job.
+pub(super) async fn one(
+    path: Result<Path<String>, PathRejection>,
+    mut asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    asked.change(Some(&name)).await?;
+    let begun = Instant::now();
+    let view = asked.view(Asked::deadline()).await?;
+    DKRON.time("get_job", begun.elapsed());
+    let job = find(&view.state, &name)?;
+    Ok(asked.answer_read(&JobView::within(job, &view.state)))
+}
+
+/// `DELETE /v1/jobs/:job`: deletes a job and returns it.
+pub(super) async fn delete(
+    path: Result<Path<String>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let until = Asked::deadline();
+    let write = match asked.params.flag("cascade") {
+        true => Write::DeleteTree(name.clone()),
+        false => Write::DeleteJob(name.clone()),
+    };
+    let applied = asked.write(until, write).await?;
+    if let Applied::Rejected(Reject::HasChildren) = applied {
+        let view = asked.view(until).await?;
+        let children: Vec<&str> = view.state.children_of(&name).map(JobName::as_str).collect();
+        let text = format!(
+            "other jobs run after this one: {}; to delete them as well, add ?cascade",
+            children.join(", ")
+        );
+        return Err(ApiError::Conflict(text));
+    }
+    if let Applied::Repeated = applied {
+        let gone = Gone { id: name.as_str(), name: name.as_str() };
+        return Ok(asked.answer(StatusCode::OK, &gone));
+    }
+    let Applied::Deleted(job) = applied else { return Err(refused(&name, &applied)) };
+    Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
+}
+
+/// `POST /v1/jobs/:job/toggle`: disables or enables a job and returns it.
+pub(super) async fn toggle(
+    path: Result<Path<String>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let until = Asked::deadline();
+    let applied = asked.write(until, Write::ToggleJob(name.clone())).await?;
+    let Applied::Toggled(job) = applied else { return Err(refused(&name, &applied)) };
+    Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
+}
+
+/// The answer to a repeated deletion, when the job is no longer known.
+#[derive(Serialize)]
+struct Gone<'a> {
+    id: &'a str,
+    name: &'a str,
+}
+
+/// Parses the job in `body`. Returns it with warnings for the client. If the path has a name, the
+/// body must have the same name or none.
+fn parse(body: &[u8], named: Option<&JobName>) -> Result<(JobSpec, Vec<String>), ApiError> {
+    let check = |spec: &JobSpec| check(spec, named);
+    let read = match named {
+        Some(name) => json::parse_job_with_plugins(&with_name(body, name), &Plugins::Any, &check),
+        None => json::parse_job_with_plugins(body, &Plugins::Any, &check),
+    };
+    let (spec, rest) = read.map_err(|error| match error {
+        SpecError::Payload(text) => ApiError::Payload(text),
+        SpecError::Invalid(text) => ApiError::Job(text),
+    })?;
+    let mut warnings = job_warnings::of(&spec, &rest);
+    if spec.starts_at.or(spec.expires_at).is_some() {
+        warnings.extend(json::time_warnings(&serde_json::from_slice(body).unwrap_or_default()));
+    }
+    Ok((spec, warnings))
+}
+
+/// Adds the name to a `body` without one. A body that is not an object is returned unchanged.
+fn with_name<'a>(body: &'a [u8], name: &JobName) -> Cow<'a, [u8]> {
+    let first = serde_json::Deserializer::from_slice(body).into_iter::<Value>().next();
+    let Some(Ok(Value::Object(mut fields))) = first else { return Cow::Borrowed(body) };
+    let has_name = |(key, value): (&String, &Value)| {
+        key.to_lowercase() == "name" && !value.is_null() && value != ""
+    };
+    if fields.iter().any(has_name) {
+        return Cow::Borrowed(body);
+    }
+    fields.insert("name".to_owned(), Value::from(name.as_str()));
+    Cow::Owned(Value::Object(fields).to_string().into_bytes())
+}
+
+/// Checks what the parser cannot check, so that no invalid job reaches the leader's log.
+fn check(spec: &JobSpec, named: Option<&JobName>) -> Result<(), String> {
+    if let Some(name) = named.filter(|name| **name != spec.name) {
+        let (path, body) = (name.as_str(), spec.name.as_str());
+        return Err(format!("the path has the job {path:?}, but the body has {body:?}"));
+    }
+    match valid::check_new(spec) {
+        // The cluster may know a time zone that this program does not: `put` asks it.
+        Err(_) if valid::check_new_without_zones(spec).is_ok() => Ok(()),
+        result => result,
+    }
+}
+
+/// The saved job, with warnings.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "StoredJob")]
+pub(super) struct Stored<'a> {
+    #[serde(flatten)]
+    job: JobView<'a>,
+    /// Problems that did not keep the job from being saved, such as unknown fields.
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    warnings: &'a [String],
+}
+
+/// Saves `spec`, runs the job if the call asks for it, and returns the saved job.
+async fn put(
+    asked: Asked,
+    until: tokio::time::Instant,
+    spec: JobSpec,
+    mut warnings: Vec<String>,
+) -> Result<Response, ApiError> {
+    let has_plugin = Executor::of(&spec.executor) == Executor::Plugin
+        || spec.rules().processors.iter().any(Named::is_plugin);
+    if has_plugin {
+        valid::check_with_plugins(&spec, &fetch_plugins(&asked).await?).map_err(ApiError::Job)?;
+    }
+    if !spec.timezone.is_empty() || spec.schedule.contains("TZ=") {
+        let known = check_zones(&asked, |zones| valid::check_schedule_in(&spec, zones)).await;
+        known.map_err(ApiError::Job)?;
+    }
+    if spec.kill_grace().is_some() {
+        let members = fetch_members(&asked, until).await?;
+        let present = members.iter().filter(|member| member.status != MemberStatus::Left);
+        warnings.extend(older_nodes::warning(&spec, present.map(|it| (&it.name, &it.tags))));
+    }
+    let name = spec.name.clone();
+    let spec = Arc::new(spec);
+    let applied = asked.write(until, Write::PutJob(Arc::clone(&spec))).await?;
+    if let Applied::Rejected(reject) = applied {
+        return Err(unrelated(&asked.view(until).await?.state, &spec, reject));
+    }
+    let job = if let Applied::Put { job, .. } = &applied {
+        warnings.extend(never_due(job));
+        // The job is saved, so a failed read must not fail the call.
+        if spec.rules().parents.len() > 1
+            && let Ok(view) = asked.view(until).await
+        {
+            warnings.extend(view.state.too_many_first_jobs(&spec));
+        }
+        JobView::from(&**job)
+    } else if applied == Applied::Repeated {
+        warnings.push("the job was saved, and another call has changed or deleted it since".into());
+        JobView::of_spec(&spec)
+    } else {
+        return Err(refused(&name, &applied));
+    };
+    if asked.params.flag("runoncreate") {
+        match runs::claim(&asked, until, &name, None).await {
+            Ok(_) => {}
+            // The cluster works, but the job cannot run. For example, no node matches its tags.
+            Err(ApiError::Node(RequestError::Invalid(text))) => {
+                warnings.push(format!("the job was saved, but did not run: {text}"));
+            }
+            Err(error) => return Err(ApiError::StoredNotRun(Box::new(error))),
+        }
+    }
+    let stored = Stored { job, warnings: &warnings };
+    let mut answer = asked.answer(StatusCode::CREATED, &stored);
+    for warning in &warnings {
+        tracing::warn!(job = name.as_str(), "{warning}");
+        // A header can contain only ASCII characters.
+        if let Ok(value) = HeaderValue::from_str(&warning.escape_default().to_string()) {
+            answer.headers_mut().append(X_WARNING, value);
+        }
+    }
+    let location = format!("/v1/jobs/{}", escape(name.as_str()));
+    Ok(([(header::LOCATION, location)], answer).into_response())
+}
+
+/// Returns why a job was rejected: because of a missing parent job or calendar, or of a circular
+/// dependency.
+fn unrelated(state: &State, spec: &JobSpec, reject: Reject) -> ApiError {
+    if let Err(error) = state.check_parents(spec) {
+        return match error {
+            ParentError::NotFound(_) => ApiError::NotFound(error.to_string()),
+            ParentError::Circle(_) => ApiError::Conflict(error.to_string()),
+        };
+    }
+    let missing = spec.rules().calendars.iter().find(|name| state.calendar(name).is_none());
+    match missing {
+        Some(name) => ApiError::NotFound(format!("calendar {name:?} does not exist")),
+        None => rejected(&spec.name, reject),
+    }
+}
+
+/// Returns a warning if an enabled job has a schedule without a future time.
+pub(super) fn never_due(job: &Job) -> Option<String> {
+    let schedule = job.spec.schedule.trim();
+    let is_meant =
+        || Schedule::parse_form(schedule, &job.spec.name).is_ok_and(|it| !it.is_manual());
+    let is_never = job.next.is_none() && !job.spec.disabled && !job.spec.is_child() && is_meant();
+    is_never.then(|| format!("schedule {schedule:?} is never due: the job runs only by hand"))
+}

@@ -1,0 +1,51 @@
+//! Job definitions for the scripts that edit them. These calls change nothing.
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::json::normalize;
+use cronclave_core::jobs::view::JobView;
+use cronclave_formats::job_definition::{bare, yaml};
+use serde_json::{Value, json};
+
+use crate::error::ApiError;
+use crate::tokens::read;
+use crate::{Asked, selection};
+
+/// Maximum number of jobs in one bulk edit, so that they fit into the body of one call.
+const JOBS_MAX: usize = 1_000;
+
+/// Returns the definition of a job with its revision.
+pub(super) fn of(job: &Job) -> Value {
+    let shown = serde_json::to_value(JobView::from(job)).unwrap_or_default();
+    json!({ "job": bare(shown), "revision": job.revision })
+}
+
+/// `POST /editor/jobs`: returns the definitions of those jobs in a list of names that exist.
+pub(super) async fn list(asked: Asked, body: Body) -> Result<Response, ApiError> {
+    let names: Vec<String> = read(&asked, body).await?;
+    if names.len() > JOBS_MAX {
+        let count = names.len();
+        let text = format!("{count} jobs are selected: edit at most {JOBS_MAX} at a time");
+        return Err(ApiError::BadRequest(text));
+    }
+    let view = asked.view(Asked::deadline()).await?;
+    let jobs = names.iter().filter_map(|name| view.state.job(&JobName::new(name).ok()?));
+    Ok(asked.answer(StatusCode::OK, &jobs.map(|job| of(job)).collect::<Vec<_>>()))
+}
+
+/// `POST /editor/convert`: returns a definition, which may be incomplete, as JSON and as YAML.
+pub(super) async fn convert(asked: Asked, body: Body) -> Result<Response, ApiError> {
+    let (body, warnings) = asked.payload_and_warnings(body).await?;
+    let mut job: Value = selection::parse(&body)?;
+    if !job.is_object() {
+        let text = "expected one job, with lines such as name: backup";
+        return Err(ApiError::BadRequest(text.to_owned()));
+    }
+    let text = yaml(&job);
+    normalize(&mut job);
+    Ok(asked
+        .answer(StatusCode::OK, &json!({ "yaml": text, "job": bare(job), "warnings": warnings })))
+}

@@ -1,0 +1,195 @@
+//! The page of a job: past and future runs, the reason why it did not run, and its definition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::response::Response;
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::dispatch::explain::{explain, next_after};
+use cronclave_core::dispatch::timing;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::view::JobView;
+use cronclave_core::node::job_problems;
+use cronclave_core::time::Wall;
+use cronclave_formats::job_definition::{bare, yaml};
+
+use super::formatting::{Moment, Run, lasted, link};
+use super::frame::Paused;
+use super::history::{Usual, newest};
+use super::job_problem::Trouble;
+use super::{Frame, Look, page};
+use crate::error::ApiError;
+use crate::job_in_path::{find, named};
+use crate::schedules::time;
+use crate::{Asked, job_warnings};
+
+/// Maximum number of executions in the bar chart.
+const STRIP_LEN: usize = 60;
+
+/// Width of a bar and height of the highest bar, in pixels.
+const BAR: usize = 14;
+const HEIGHT: u64 = 60;
+
+/// Number of executions in the list, at first and after "more".
+const ROWS: usize = 10;
+const ROWS_MAX: usize = 200;
+
+/// Maximum number of executions that are searched for a scheduled time.
+const LOOK_MAX: u64 = 1_000;
+
+/// Number of future scheduled times that are shown.
+const NEXT_MAX: usize = 10;
+
+#[derive(Template)]
+#[template(path = "job.html")]
+struct Job {
+    frame: Frame,
+    name: String,
+    link: String,
+    displayname: String,
+    owner: String,
+    standing: &'static str,
+    is_disabled: bool,
+    /// The pause of the job, if no banner shows it.
+    pause: Option<Paused>,
+    troubles: Vec<Trouble>,
+    usual: Option<Usual>,
+    /// Warnings about parts of the job that have no effect, or another than it seems.
+    warnings: Vec<String>,
+    schedule: String,
+    words: String,
+    zone: String,
+    waiting: String,
+    parents: Vec<(String, String)>,
+    children: Vec<(String, String)>,
+    successes: u64,
+    errors: u64,
+    missed: u64,
+    bars: Vec<Bar>,
+    strip_width: usize,
+    rows: Vec<Run>,
+    has_more: bool,
+    next: Vec<Moment>,
+    /// The time to explain, which is that of the newest run by default.
+    at: Moment,
+    answer: Option<String>,
+    yaml: String,
+    /// The settings of the executor that can be overridden for one run.
+    settings: Vec<(String, String)>,
+}
+
+/// An execution in the bar chart.
+struct Bar {
+    x: usize,
+    y: u64,
+    height: u64,
+    link: String,
+    outcome: &'static str,
+    due: Moment,
+    text: String,
+}
+
+/// Returns the bars, oldest first. The height of a bar grows with the square root of its duration,
+/// so that one long run does not make all other bars flat.
+fn strip(rows: &[Arc<Execution>], now: Wall) -> Vec<Bar> {
+    let shown = || rows.iter().take(STRIP_LEN).rev();
+    let root = |row: &Execution| lasted(row, now).map_or(0.0, |it| it.0.as_secs_f64().sqrt());
+    let highest = shown().map(|row| root(row)).fold(0.001, f64::max);
+    shown()
+        .enumerate()
+        .map(|(place, row)| {
+            let ran = lasted(row, now);
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "a part of a small height"
+            )]
+            let height = 6 + (root(row) / highest * (HEIGHT - 6) as f64) as u64;
+            let run = Run::new(row, now);
+            let took = ran.map_or_else(String::new, |took| format!(", {took}"));
+            Bar {
+                x: place * BAR,
+                y: HEIGHT - height,
+                height,
+                outcome: run.outcome,
+                text: format!("{}{took}", run.outcome),
+                due: run.due,
+                link: run.link,
+            }
+        })
+        .collect()
+}
+
+/// Returns the settings of the job, and always `env`, which is overridden most often.
+fn settings(config: &StringMap) -> Vec<(String, String)> {
+    let mut settings: BTreeMap<String, String> = config.into();
+    settings.entry("env".to_owned()).or_default();
+    settings.into_iter().collect()
+}
+
+pub(super) async fn show(
+    path: Result<Path<String>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let look = Look::at(&asked).await?;
+    let (state, now) = (&look.view.state, look.now);
+    let job = find(state, &name)?;
+    let spec = &job.spec;
+    let rows = newest(&asked, &name, LOOK_MAX).await;
+    let wanted = time(&asked.params, "at")?;
+    let answer = wanted.map(|at| explain(state, job, &rows, at, now).answer);
+    let mut next = Vec::new();
+    let mut last = now;
+    while next.len() < NEXT_MAX
+        && let Some(at) = next_after(state, job, last)
+    {
+        next.push(Moment(at));
+        last = at;
+    }
+    let schedule = timing::parse_in(state, spec);
+    let shown = serde_json::to_value(JobView::within(job, state)).unwrap_or_default();
+    let linked = |name: &JobName| (name.to_string(), link(name));
+    let bars = strip(&rows, now);
+    let is_long = asked.params.flag("runs");
+    let listed = rows.iter().take(if is_long { ROWS_MAX } else { ROWS });
+    let frame = look.frame("jobs", spec.name.as_str(), link(&name));
+    let pause = state.pauses().of_job(spec).map(Paused::new);
+    let pause = pause.filter(|own| frame.pauses.iter().all(|it| it.resume != own.resume));
+    let problems = job_problems::of_job(state, job, &look.members, now);
+    page(&Job {
+        frame,
+        name: name.to_string(),
+        link: link(&name),
+        displayname: spec.displayname.to_string(),
+        owner: spec.owner.to_string(),
+        standing: look.standing(job),
+        is_disabled: spec.disabled,
+        warnings: job_warnings::of(spec, &[]),
+        pause,
+        troubles: problems.iter().map(Trouble::new).collect(),
+        usual: Usual::of(&rows),
+        missed: job.totals.missed,
+        schedule: spec.schedule.trim().replace('\n', "; "),
+        words: schedule.map(|schedule| schedule.describe()).unwrap_or_default(),
+        zone: spec.timezone.to_string(),
+        waiting: job.late.reason.clone(),
+        parents: spec.rules().parents.iter().map(linked).collect(),
+        children: state.children_of(&name).map(linked).collect(),
+        successes: job.success_count,
+        errors: job.error_count,
+        strip_width: bars.len().max(1) * BAR,
+        bars,
+        rows: listed.map(|row| look.run(row)).collect(),
+        has_more: rows.len() > ROWS && !is_long,
+        next,
+        at: Moment(wanted.or_else(|| rows.first().map(|row| row.due)).unwrap_or(now)),
+        answer,
+        yaml: yaml(&bare(shown)),
+        settings: settings(&spec.executor_config),
+    })
+}

@@ -1,0 +1,128 @@
+//! The page of a node: its load, its runs, and what happens if it is switched off.
+
+use askama::Template;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::response::Response;
+use cronclave_core::dispatch::leader::fits;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::options::CatchUp;
+use cronclave_core::node::problems::Voters;
+use cronclave_core::node::request::{Member, MemberStatus, Reply, Request};
+use cronclave_core::state::State;
+use cronclave_process::machine_usage;
+use cronclave_process::machine_usage::Usage;
+
+use super::cluster::Shown;
+use super::formatting::{Duration, Moment, Run, counted, link};
+use super::{Frame, Look, aside, history, page};
+use crate::Asked;
+use crate::error::ApiError;
+
+/// Maximum number of rows in each list.
+const ROWS: usize = 30;
+
+#[derive(Template)]
+#[template(path = "node.html")]
+struct Node {
+    frame: Frame,
+    node: Shown,
+    usage: Option<Usage>,
+    /// The effect on the quorum if the node is switched off.
+    quorum: Option<&'static str>,
+    /// The open executions, each with what happens to it if the node dies.
+    running: Vec<(Run, &'static str)>,
+    runs: Vec<Run>,
+    /// The jobs that no other live node can run, by their next run.
+    only: Vec<Only>,
+    only_count: usize,
+    /// The number of jobs that other live nodes can run too.
+    shared: Option<String>,
+}
+
+impl Node {
+    fn gib(bytes: &u64) -> String {
+        format!("{:.1}", *bytes as f64 / f64::from(1_u32 << 30))
+    }
+}
+
+struct Only {
+    job: String,
+    link: String,
+    next: Option<Moment>,
+    effect: String,
+}
+
+impl Only {
+    fn new(state: &State, job: &Job) -> Self {
+        let rules = job.spec.rules();
+        let misfire = rules.misfire.or(state.misfire());
+        let effect = match rules.node_wait.into_iter().chain(misfire.grace).min() {
+            _ if job.next.is_none() && !job.spec.is_child() => "Cannot be started".to_owned(),
+            _ if misfire.policy == Some(CatchUp::None) => "Runs are missed".to_owned(),
+            Some(wait) => format!("Runs wait for up to {}, then are missed", Duration(wait)),
+            None => "Runs wait (by default for 1 hour), then are missed".to_owned(),
+        };
+        let name = &job.spec.name;
+        Self { job: name.to_string(), link: link(name), next: job.next.map(Moment), effect }
+    }
+}
+
+/// Returns what happens to an execution if its node dies.
+fn if_lost(state: &State, row: &Execution) -> &'static str {
+    let spec = state.job(&row.job).map(|job| &job.spec);
+    match spec.is_some_and(|it| row.attempt <= it.retries && !it.rules().retry.never_lost) {
+        true => "Lost, then retried",
+        false => "Lost, without a retry",
+    }
+}
+
+fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> Node {
+    let (state, node) = (&look.view.state, Shown::new(look, member));
+    let is_other = |other: &&Member| other.id != member.id && other.status == MemberStatus::Alive;
+    let others: Vec<&Member> = look.members.iter().filter(is_other).collect();
+    let (shared, mut only): (Vec<_>, Vec<_>) = state
+        .jobs()
+        .filter(|job| !job.spec.disabled && fits(&job.spec.tags, &member.tags))
+        .partition(|job| others.iter().any(|other| fits(&job.spec.tags, &other.tags)));
+    only.sort_by_key(|job| (job.next.is_none(), job.next));
+    let open = state.open().filter(|row| row.node.as_ref().is_some_and(|it| it.id == member.id));
+    let quorum = match Voters::of(&look.status).spare() {
+        None | Some(0) => "The cluster has no quorum without it: no job starts on any node.",
+        Some(_) if node.leads => "The cluster keeps its quorum, and elects another leader.",
+        Some(_) => "The cluster keeps its quorum.",
+    };
+    Node {
+        frame: look.frame("cluster", &node.name, format!("nodes/{}", node.path)),
+        quorum: (node.votes && member.status == MemberStatus::Alive).then_some(quorum),
+        running: open.take(ROWS).map(|row| (look.run(row), if_lost(state, row))).collect(),
+        only_count: only.len(),
+        only: only.iter().take(ROWS).map(|job| Only::new(state, job)).collect(),
+        shared: (!shared.is_empty()).then(|| counted(shared.len() as u64, "job")),
+        node,
+        usage,
+        runs,
+    }
+}
+
+pub(super) async fn show(
+    path: Result<Path<String>, PathRejection>,
+    asked: Asked,
+) -> Result<Response, ApiError> {
+    let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let look = Look::at(&asked).await?;
+    // A node that got a new disk is listed twice for a while.
+    let named = look.members.iter().filter(|member| member.name.as_str() == name);
+    let member = named.max_by_key(|member| member.status == MemberStatus::Alive).cloned();
+    let member =
+        member.ok_or_else(|| ApiError::NotFound(format!("node {name:?} is not in the cluster")))?;
+    let rows = history::on_node(&asked, &look.view.state, member.id, ROWS as u64).await;
+    let request = Request::Output { node: member.id, question: machine_usage::QUESTION };
+    let usage = match asked.ask(Asked::deadline(), request).await {
+        Ok(Reply::Output(answer)) => Usage::read(&answer),
+        Ok(_) | Err(_) => None,
+    };
+    let runs = rows.iter().map(|row| look.run(row)).collect();
+    aside(move || page(&node(&look, &member, usage, runs))).await
+}

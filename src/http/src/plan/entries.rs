@@ -1,0 +1,269 @@
+//! Converts the entries of a [file](cronclave_formats::cluster_file) to jobs and settings, with the
+//! checks of the calls that save them one by one, and back.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::sync::Arc;
+
+use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::executors::secret_refs;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::definitions::{Definition, Item, Kind, PauseOptions};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
+use cronclave_core::jobs::options::MANAGER_LEN_MAX;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::jobs::valid;
+use cronclave_core::jobs::view::MisfireView;
+use cronclave_core::schedule::{Zone, format_go_duration};
+use cronclave_core::state::State;
+use cronclave_core::values;
+use cronclave_formats::cluster_file::{
+    CalendarEntry, HIDDEN, LimitEntry, NotificationEntry, PauseEntry, RoleEntry,
+};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::audit::written;
+use crate::error::ApiError;
+use crate::query::invalid;
+use crate::{job_warnings, notifications, rules, tokens};
+
+/// The settings of notification channels that give access to them.
+const CREDENTIALS: [&str; 3] = ["url", "key", "headers"];
+
+/// Reads entries for one cluster.
+pub(super) struct Reader<'a> {
+    pub(super) state: &'a State,
+    pub(super) plugins: &'a Plugins,
+    /// The zone of times that name none.
+    pub(super) zone: Zone,
+    /// Maximum length of an entry as JSON, in bytes.
+    pub(super) len_max: usize,
+}
+
+impl Reader<'_> {
+    /// Rejects a job that would be misread, unless the stored one has the same ambiguity. That one
+    /// is returned as a warning, so that an export can always be applied.
+    fn old_ambiguity(&self, spec: &JobSpec) -> Result<Option<String>, ApiError> {
+        let Some(text) = valid::ambiguity(spec) else { return Ok(None) };
+        let stored = self.state.job(&spec.name).and_then(|job| valid::ambiguity(&job.spec));
+        if stored.as_ref() == Some(&text) { Ok(stored) } else { Err(wrong(text)) }
+    }
+
+    /// Returns the job or setting of an entry, with warnings.
+    pub(super) fn read(&self, kind: Kind, entry: &Value) -> Result<(Item, Vec<String>), ApiError> {
+        let text = entry.to_string();
+        if text.len() > self.len_max {
+            return Err(wrong(format!("the entry is larger than {} bytes", self.len_max)));
+        }
+        let repeated = job_warnings::repeated_key(text.as_bytes());
+        // Dkron accepts a job with a repeated key.
+        repeated.as_ref().filter(|_| kind != Kind::Job).map_or(Ok(()), |text| Err(wrong(text)))?;
+        let of_spec = |(SpecError::Payload(text) | SpecError::Invalid(text))| wrong(text);
+        let (definition, owner) = match kind {
+            Kind::Job => {
+                let read = parse_job_with_plugins(text.as_bytes(), self.plugins, &|spec| {
+                    valid::check_schedule_in(spec, self.state.zones())
+                });
+                let (spec, unknown) = read.map_err(of_spec)?;
+                let mut warnings = job_warnings::of(&spec, &unknown);
+                warnings.extend(self.old_ambiguity(&spec)?);
+                warnings.extend(time_warnings(entry).into_iter().chain(repeated));
+                // An earlier version may have stored the same job with other spellings.
+                let stored = self.state.job(&spec.name).map(|job| Arc::clone(&job.spec));
+                let stored = stored.filter(|it| **it == spec || written(it) == written(&spec));
+                let job =
+                    Definition::Job(spec.name.clone(), stored.or_else(|| Some(Arc::new(spec))));
+                return Ok((job.into(), warnings));
+            }
+            Kind::Timezone => {
+                let name = typed::<String>(entry)?.trim().to_owned();
+                let zone = self.state.zones().get(&name).map_err(wrong)?;
+                let present = self.state.timezone();
+                let is_same = self.state.zones().get(present).is_ok_and(|present| present == zone);
+                (Definition::Timezone(if is_same { present.to_owned() } else { name }), None)
+            }
+            Kind::Misfire => {
+                rules::check_misfire_keys(entry)?;
+                (Definition::Misfire(parse_misfire(text.as_bytes()).map_err(of_spec)?), None)
+            }
+            Kind::Calendar => {
+                let CalendarEntry { name, days, managed_by } = typed(entry)?;
+                let days = Some(rules::calendar(&days)?);
+                (Definition::Calendar(rules::calendar_name(&name)?, days), managed_by)
+            }
+            Kind::Limit => {
+                let LimitEntry { label, max, managed_by } = typed(entry)?;
+                let number = values::whole_number(&max).ok().and_then(|it| it.try_into().ok());
+                let max = number.ok_or_else(|| invalid("max", &max, "0 to 4294967295"))?;
+                (Definition::Limit(rules::label(&label)?, Some(max)), managed_by)
+            }
+            Kind::Role => {
+                let RoleEntry { name, rank, jobs, labels, managed_by } = typed(entry)?;
+                let role = tokens::role(&rank, jobs, labels)?;
+                (Definition::Role(tokens::role_name(&name)?, Some(role)), managed_by)
+            }
+            Kind::Notification => self.notification(typed(entry)?)?,
+            Kind::Pause => self.pause(typed(entry)?)?,
+        };
+        Ok((
+            Item::from(definition).owned_by(checked_owner(&owner.unwrap_or_default())?),
+            Vec::new(),
+        ))
+    }
+
+    fn notification(
+        &self,
+        entry: NotificationEntry,
+    ) -> Result<(Definition, Option<String>), ApiError> {
+        let NotificationEntry { name, channel, to, mut settings, on, jobs, labels, gap, .. } =
+            entry;
+        let name = tokens::checked("name", &name)?;
+        for (key, value) in settings.iter_mut().filter(|(_, value)| *value == HIDDEN) {
+            let stored = self.state.outlet(&name).and_then(|outlet| outlet.rule.settings.get(key));
+            let missing = || {
+                wrong(format!(
+                    "{key} is {HIDDEN}, but this cluster has no value for it: save it as a secret, \
+                     and write ${{secret:NAME}}"
+                ))
+            };
+            stored.ok_or_else(missing)?.clone_into(value);
+        }
+        let body = json!({
+            "channel": channel, "to": to, "settings": settings, "on": on, "jobs": jobs,
+            "labels": labels, "gap": gap,
+        });
+        let rule = Arc::new(notifications::rule(typed(&body)?)?);
+        Ok((Definition::Notification(name, Some(rule)), entry.managed_by))
+    }
+
+    fn pause(&self, entry: PauseEntry) -> Result<(Definition, Option<String>), ApiError> {
+        let PauseEntry { job, label, cluster, mut reason, edits, until, managed_by } = entry;
+        let set = |text: Option<String>| text.filter(|text| !text.trim().is_empty());
+        let not_valid = |key: &str, text: &str, error: values::ValueError| {
+            wrong(format!("{key} {text:?} is not valid: {error}"))
+        };
+        let flag = |key: &str, text: Option<String>| match set(text) {
+            Some(text) => values::boolean(&text).map_err(|error| not_valid(key, &text, error)),
+            None => Ok(false),
+        };
+        let scope = match (set(job), set(label), flag("cluster", cluster)?) {
+            (Some(job), None, false) => Scope::Job(JobName::new(job.trim()).map_err(wrong)?),
+            (None, Some(label), false) => Scope::Label(rules::label(&label)?),
+            (None, None, true) => Scope::Cluster,
+            _ => return Err(wrong("expected exactly one of job, label and cluster: true")),
+        };
+        let until = set(until).map(|text| {
+            values::time_in(&text, Some(&self.zone))
+                .map_err(|error| not_valid("until", &text, error))
+        });
+        reason.truncate(reason.floor_char_boundary(rules::REASON_LEN_MAX));
+        let options =
+            PauseOptions { reason, allows_edits: flag("edits", edits)?, until: until.transpose()? };
+        Ok((Definition::Pause(scope, Some(options)), managed_by))
+    }
+}
+
+/// Returns the item that deletes the job or setting with this name.
+pub(super) fn deletion(kind: Kind, name: &str) -> Result<Item, ApiError> {
+    let job = |name: &str| JobName::new(name).map_err(wrong);
+    let name = name.trim();
+    Ok(Item::from(match (kind, name.split_once(' ')) {
+        (Kind::Job, _) => Definition::Job(job(name)?, None),
+        (Kind::Calendar, _) => Definition::Calendar(name.to_owned(), None),
+        (Kind::Limit, _) => Definition::Limit(name.to_owned(), None),
+        (Kind::Notification, _) => Definition::Notification(name.to_owned(), None),
+        (Kind::Role, _) => Definition::Role(tokens::role_name(name)?, None),
+        (Kind::Pause, None) if name == "cluster" => Definition::Pause(Scope::Cluster, None),
+        (Kind::Pause, Some(("job", name))) => Definition::Pause(Scope::Job(job(name)?), None),
+        (Kind::Pause, Some(("label", it))) => Definition::Pause(Scope::Label(it.to_owned()), None),
+        (Kind::Pause, _) => return Err(invalid("pause", name, "cluster, job NAME or label LABEL")),
+        (Kind::Timezone | Kind::Misfire, _) => return Err(wrong("a default cannot be deleted")),
+    }))
+}
+
+/// Returns the entry of a job or setting, without empty fields; `None` if it does not exist.
+pub(super) fn entry(item: &Item) -> Option<Value> {
+    let mut entry = match &item.definition {
+        Definition::Job(_, spec) => return spec.as_deref().map(written),
+        Definition::Timezone(zone) => {
+            return Some(json!(if zone.is_empty() { "UTC" } else { zone }));
+        }
+        Definition::Misfire(misfire) => json!(MisfireView::from(*misfire)),
+        Definition::Calendar(name, it) => {
+            json!({ "name": name, "days": rules::days(it.as_ref()?) })
+        }
+        Definition::Limit(label, max) => json!({ "label": label, "max": (*max)? }),
+        Definition::Role(name, role) => {
+            let it = role.as_ref()?;
+            json!({ "name": name, "rank": it.rank.as_str(), "jobs": it.jobs, "labels": it.labels })
+        }
+        Definition::Notification(name, rule) => {
+            let rule = rule.as_ref()?;
+            let settings = rule.settings.iter().map(|(key, value)| {
+                let is_plain = secret_refs::names(value).next().is_none();
+                (key, if is_plain && CREDENTIALS.contains(&key) { HIDDEN } else { value })
+            });
+            json!({
+                "name": name, "channel": rule.channel, "settings": BTreeMap::from_iter(settings),
+                "on": rule.on.iter().map(|it| it.as_str()).collect::<Vec<_>>(),
+                "jobs": rule.jobs, "labels": rule.labels, "gap": format_go_duration(rule.gap),
+            })
+        }
+        Definition::Pause(scope, options) => {
+            let PauseOptions { reason, allows_edits, until } = options.as_ref()?;
+            let (key, value) = match scope {
+                Scope::Cluster => ("cluster", json!(true)),
+                Scope::Label(label) => ("label", json!(label)),
+                Scope::Job(job) => ("job", json!(job.as_str())),
+            };
+            let until = until.map(|at| at.to_string());
+            json!({ key: value, "reason": reason, "edits": allows_edits, "until": until })
+        }
+    };
+    entry["managed_by"] = json!(item.owner());
+    let empty = [Value::Null, json!(""), json!(false), json!([]), json!({})];
+    entry.as_object_mut()?.retain(|_, value| !empty.contains(value));
+    Some(entry)
+}
+
+/// Checks the name of an owner, and returns it without surrounding white space.
+pub(super) fn checked_owner(name: &str) -> Result<&str, ApiError> {
+    if name.chars().count() > MANAGER_LEN_MAX || name.chars().any(char::is_control) {
+        let right = format!("at most {MANAGER_LEN_MAX} characters, without line breaks");
+        return Err(invalid("owner", name, &right));
+    }
+    Ok(name.trim())
+}
+
+/// Parses an entry whose values are all texts, or lists and maps of them.
+pub(super) fn typed<T: DeserializeOwned>(entry: &Value) -> Result<T, ApiError> {
+    let mut entry = as_text(entry);
+    if let Value::Object(fields) = &mut entry {
+        let clean = |(key, value): (String, Value)| {
+            let key = key.to_lowercase();
+            let is_list = ["days", "on", "jobs", "labels"].contains(&key.as_str());
+            (key, if is_list && value.is_string() { json!([value]) } else { value })
+        };
+        *fields = std::mem::take(fields).into_iter().map(clean).collect();
+    }
+    serde_json::from_value(entry).map_err(wrong)
+}
+
+/// Converts numbers and booleans to text, and leaves out empty values.
+fn as_text(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().filter(|it| !it.is_null()).map(as_text).collect(),
+        Value::Object(fields) => {
+            let set = fields.iter().filter(|(_, value)| !value.is_null());
+            set.map(|(key, value)| (key.clone(), as_text(value))).collect()
+        }
+        Value::Bool(_) | Value::Number(_) => Value::String(value.to_string()),
+        Value::Null | Value::String(_) => value.clone(),
+    }
+}
+
+pub(super) fn wrong(error: impl Display) -> ApiError {
+    ApiError::BadRequest(error.to_string())
+}

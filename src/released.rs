@@ -1,0 +1,266 @@
+//! The paths that released versions have had, for programs that use this crate as a library. No
+//! crate of the workspace needs them. Methods under old names stay beside their types, in the
+//! module `released` of each crate.
+
+/// Jobs: what a job is, and everything that belongs to one.
+///
+/// Its submodules also have what is in [`state`](crate::state), [`history`](crate::history),
+/// [`executors`](crate::executors) and [`collections`](crate::collections) now.
+pub mod jobs {
+    pub use cronclave_core::jobs::*;
+    pub use cronclave_core::state::State;
+
+    /// Tokens and roles.
+    pub mod access {
+        pub use cronclave_core::jobs::access::*;
+        pub use cronclave_core::jobs::wildcard::matches;
+    }
+
+    /// Entries of the audit log, now in [`history`](crate::history::audit_entry).
+    pub mod audit {
+        pub use cronclave_core::history::audit_entry::*;
+    }
+
+    /// Dependencies between jobs, now in [`state`](crate::state::workflows).
+    pub mod chain {
+        pub use cronclave_core::state::workflows::*;
+    }
+
+    /// Scheduled times that already ran or were skipped, now in [`served_times`].
+    pub mod clock {
+        pub use cronclave_core::jobs::served_times::Served;
+    }
+
+    /// Commands and their results, now in [`state`](crate::state::command).
+    pub mod command {
+        pub use cronclave_core::state::claim::*;
+        pub use cronclave_core::state::command::*;
+        pub use cronclave_core::state::command_result::*;
+    }
+
+    /// The execution history, now in [`history`](crate::history).
+    pub mod history {
+        pub use cronclave_core::history::{memory_backend, store};
+
+        /// Changes and queries of the history.
+        pub mod change {
+            pub use cronclave_core::history::change::*;
+            pub use cronclave_core::history::query::*;
+            pub use cronclave_core::history::retention::*;
+        }
+    }
+
+    /// Jobs and executions.
+    pub mod job {
+        pub use cronclave_core::jobs::execution::*;
+        pub use cronclave_core::jobs::job::*;
+        pub use cronclave_core::jobs::run_status::*;
+    }
+
+    /// Jobs as clients send them.
+    pub mod json {
+        pub use cronclave_core::jobs::json::*;
+
+        pub use super::valid::EXECUTOR;
+    }
+
+    /// Late scheduled times, now in [`late_times`].
+    pub mod late {
+        pub use cronclave_core::jobs::late_times::*;
+    }
+
+    /// The format version of a cluster, now in [`state`](crate::state::level).
+    pub mod level {
+        pub use cronclave_core::state::level::*;
+    }
+
+    /// Limits on runs, now in [`state`](crate::state::limits).
+    pub mod limits {
+        pub use cronclave_core::state::limits::*;
+    }
+
+    /// Notification rules, now in [`notifications`], and their unsent notifications, now in
+    /// [`state`](crate::state::outlet).
+    pub mod notice {
+        pub use cronclave_core::jobs::notifications::*;
+        pub use cronclave_core::state::notifications::RULES_MAX;
+        pub use cronclave_core::state::outlet::*;
+    }
+
+    /// Pauses, now in [`state`](crate::state::pauses), and their scopes, now in [`pause_scope`].
+    pub mod pause {
+        pub use cronclave_core::jobs::pause_scope::*;
+        pub use cronclave_core::state::pauses::*;
+    }
+
+    /// Fields that are mostly empty, now in [`collections`](crate::collections::boxed_default).
+    pub mod rare {
+        pub use cronclave_core::collections::boxed_default::{BoxedDefault as Rare, Nothing};
+    }
+
+    /// Removal of passwords from texts, now in [`executors`](crate::executors::redact).
+    pub mod redact {
+        pub use cronclave_core::executors::redact::*;
+    }
+
+    /// Calendars, now in [`calendars`].
+    pub mod rest {
+        pub use cronclave_core::jobs::calendars::*;
+    }
+
+    /// Job options, now in [`options`].
+    pub mod rules {
+        pub use cronclave_core::jobs::options::*;
+    }
+
+    /// The order in which waiting executions get nodes, now in
+    /// [`state`](crate::state::placement_order).
+    pub mod run_queues {
+        pub use cronclave_core::state::placement_order::*;
+    }
+
+    /// Secrets, now in [`secrets`], and references to them, now in
+    /// [`executors`](crate::executors::secret_refs).
+    pub mod secret {
+        pub use cronclave_core::executors::secret_refs::*;
+        pub use cronclave_core::jobs::secrets::*;
+        pub use cronclave_core::state::secrets::SECRETS_MAX;
+    }
+
+    /// The settings of executors, now in [`executors`](crate::executors).
+    pub mod settings {
+        pub use cronclave_core::executors::{command_words as words, *};
+
+        /// The settings that were objects in version 0.4. [`object_settings`] returns all.
+        pub const STRUCTURED: [&str; 2] = ["taskdefBody", "pod"];
+    }
+
+    /// The replicated state, now in [`state`](crate::state).
+    pub mod state {
+        pub use cronclave_core::state::{LOST_COUNT_MAX, NodeRecord, State};
+    }
+
+    /// Numbers of ended executions, now in [`execution_totals`] and in
+    /// [`state`](crate::state::run_counts).
+    pub mod tally {
+        pub use cronclave_core::jobs::execution_totals::*;
+        pub use cronclave_core::state::run_counts::*;
+    }
+
+    /// Maps of strings, now in [`collections`](crate::collections::string_map).
+    pub mod texts {
+        pub use cronclave_core::collections::string_map::{Iter, StringMap as Texts};
+    }
+
+    /// Validation of jobs.
+    pub mod valid {
+        use cronclave_core::executors::Executor;
+        pub use cronclave_core::jobs::valid::*;
+
+        /// The executor that runs a command.
+        pub const EXECUTOR: &str = "shell";
+
+        /// The executor that sends an HTTP request.
+        pub const HTTP: &str = "http";
+
+        /// The executor that passes the job to a program of the operator.
+        pub const PROGRAM: &str = "exec";
+
+        /// The executor that runs a Docker container.
+        pub const DOCKER: &str = "docker";
+
+        /// The executor that runs an Amazon ECS task.
+        pub const ECS: &str = "ecs";
+
+        /// The executor that runs a Kubernetes pod.
+        pub const KUBERNETES: &str = "kubernetes";
+
+        /// The executors of version 0.4. [`Executor::names`] returns all.
+        pub const EXECUTORS: [&str; 11] = [
+            EXECUTOR,
+            HTTP,
+            PROGRAM,
+            DOCKER,
+            ECS,
+            KUBERNETES,
+            "grpc",
+            "kafka",
+            "nats",
+            "rabbitmq",
+            "gcppubsub",
+        ];
+
+        /// Returns whether the executor starts a process of the agent.
+        pub fn is_process(executor: &str) -> bool {
+            executor.parse().is_ok_and(Executor::is_process)
+        }
+
+        /// Returns whether the executor starts something that goes on if the agent is killed.
+        pub fn leaves_something(executor: &str) -> bool {
+            executor.parse().is_ok_and(Executor::outlives_agent)
+        }
+
+        /// Returns the error message for an unknown executor.
+        pub fn unknown(executor: &str) -> String {
+            executor.parse::<Executor>().map_or_else(|error| error.to_string(), |_| String::new())
+        }
+    }
+
+    #[cfg(test)]
+    mod tests {
+        use cronclave_core::executors::{Executor, object_settings};
+
+        #[test]
+        fn what_earlier_versions_had_is_still_there() {
+            let names = Executor::names();
+            assert!(super::valid::EXECUTORS.iter().all(|name| names.contains(name)));
+            let objects: Vec<&str> = object_settings().collect();
+            assert!(super::settings::STRUCTURED.iter().all(|name| objects.contains(name)));
+        }
+    }
+}
+
+/// The crates of the production shell, as modules.
+#[cfg(feature = "server")]
+pub mod shell {
+    pub use cronclave_agent::{node_io, run};
+    pub use cronclave_config as config;
+    pub use cronclave_core::codec::{text_encoding, text_encoding as saved_text};
+    pub use cronclave_disk as disk;
+    pub use cronclave_exec as exec;
+    pub use cronclave_formats::{
+        cluster_file, job_definition, job_definition as definition, setting_values, yaml,
+    };
+    pub use cronclave_handle::{client, counters, event_feed, http_auth};
+    pub use cronclave_http as http;
+    pub use cronclave_net::{peers as net, tls, trust};
+    pub use cronclave_notify as notify;
+    pub use cronclave_process::{exit, process_limits, process_limits as limits, stderr};
+    #[cfg(feature = "aws")]
+    pub use cronclave_providers::aws;
+    pub use cronclave_providers::{discovery, discovery as finder, kube, oidc};
+    pub use cronclave_telemetry as telemetry;
+    pub use cronclave_telemetry::limited_resources;
+
+    /// The execution history, now in [`disk::history`](cronclave_disk::history).
+    pub mod archive {
+        pub use cronclave_disk::history::{HistorySummary as Look, inspect as look, *};
+    }
+
+    /// The check of HTTP callers, now in [`http_auth`](cronclave_handle::http_auth).
+    pub mod door {
+        pub use cronclave_handle::http_auth::{AuthError as Stranger, HttpAuth as Door, *};
+    }
+
+    /// The events of a node, now in [`event_feed`](cronclave_handle::event_feed).
+    pub mod feed {
+        pub use cronclave_handle::event_feed::{FeedEvent as Told, RunCall as Called, *};
+    }
+
+    /// The node on tokio, now in [`node_io`](cronclave_agent::node_io).
+    pub mod world {
+        pub use cronclave_handle::client::{Call, Client, QUEUE_LEN_MAX};
+
+        pub use cronclave_agent::node_io::{InputChannels as Sources, ServerStorage as Keeper, *};
+    }
+}
