@@ -7,9 +7,13 @@
 //! the engine is set up for that (`live-restore`). So a broken connection says nothing about the
 //! container, and the engine is asked again until it answers. The output continues where it was
 //! interrupted.
+//!
+//! An output that is followed can be incomplete when its container ends: Docker drops a last line
+//! without a line break, and Podman drops any of the lines that it has not sent yet. So the rest is
+//! read from the stored output.
 
 use std::collections::BTreeMap;
-use std::future::Future;
+use std::future::{Future, pending};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -112,6 +116,8 @@ struct Reading {
     taken: u64,
     /// When the engine answered last.
     heard: Instant,
+    /// Whether the output was left before its end, so that any amount of it may be unread.
+    is_behind: bool,
 }
 
 impl Run<'_> {
@@ -168,9 +174,10 @@ impl Run<'_> {
     async fn follow(&self) -> RunResult {
         let Self { engine, name, .. } = self;
         let wait = format!("/containers/{name}/wait");
-        let (mut reading, mut is_told) = (Reading { taken: 0, heard: Instant::now() }, false);
+        let mut reading = Reading { taken: 0, heard: Instant::now(), is_behind: false };
+        let mut is_told = false;
         loop {
-            let copied = self.read(&mut reading).await;
+            let copied = self.read(&mut reading, true).await;
             if let Err(refusal) = &copied
                 && !std::mem::replace(&mut is_told, true)
             {
@@ -189,10 +196,8 @@ impl Run<'_> {
                 Ok(found) => {
                     reading.heard = Instant::now();
                     if let Some(result) = result(&found["State"]) {
-                        if matches!(&copied, Err(Refusal { status: None, .. })) {
-                            // The output since the interruption is still available.
-                            let _ = timeout(END_TIMEOUT, self.read(&mut reading)).await;
-                        }
+                        let limit = if reading.is_behind { SILENCE_MAX } else { END_TIMEOUT };
+                        let _ = timeout(limit, self.read(&mut reading, false)).await;
                         return result;
                     }
                 }
@@ -268,9 +273,11 @@ impl Run<'_> {
         check_progress(&held).map_err(|text| fail(&text))
     }
 
-    /// Copies the output of the container after the part that was already read, until it ends.
-    async fn read(&self, reading: &mut Reading) -> Result<(), Refusal> {
-        let path = format!("/containers/{}/logs?follow=true&stdout=true&stderr=true", self.name);
+    /// Copies the output of the container after the part that was already read. With `follow`, it
+    /// continues until the container ends.
+    async fn read(&self, reading: &mut Reading, follow: bool) -> Result<(), Refusal> {
+        let name = &self.name;
+        let path = format!("/containers/{name}/logs?follow={follow}&stdout=true&stderr=true");
         let asked = Instant::now();
         let output = Refusal::or(self.engine.request(Method::GET, &path)?).await;
         // Some engines answer only after the first line. One that takes longer than a connection
@@ -279,9 +286,24 @@ impl Run<'_> {
             reading.heard = Instant::now();
         }
         let mut output = output?;
+        // Podman begins to drop lines a quarter of a second after the end of the container.
+        let drops_lines = follow && output.headers().contains_key("libpod-api-version");
+        let wait = format!("/containers/{name}/wait");
+        let mut ended = pin!(async {
+            if !drops_lines || self.engine.post(&wait, None).await.is_err() {
+                pending::<()>().await;
+            }
+        });
         let (mut frames, mut known) = (Frames::default(), reading.taken);
         loop {
-            let chunk = output.chunk().await;
+            let chunk = tokio::select! {
+                biased;
+                () = &mut ended => {
+                    reading.is_behind = true;
+                    Ok(None)
+                }
+                chunk = output.chunk() => chunk,
+            };
             // The engine was reachable up to this moment, however long the container wrote nothing.
             reading.heard = Instant::now();
             let Some(bytes) = chunk.map_err(tell)? else { return Ok(()) };

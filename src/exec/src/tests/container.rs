@@ -1,5 +1,4 @@
-//! Tests of jobs in containers with a simulated engine, since a real one is not available
-//! everywhere.
+//! Tests of jobs in containers with a simulated engine. `tests/containers/run.sh` uses a real one.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -18,8 +17,8 @@ use tokio::sync::Notify;
 
 use super::*;
 
-/// State of the engine. It has one container at a time, whose command is `say`, `outlive` or
-/// `exit`.
+/// State of the engine. It has one container at a time, whose command is `say`, `outlive`,
+/// `docker`, `podman` or `exit`.
 #[derive(Debug, Default)]
 struct Known {
     images: Mutex<BTreeSet<String>>,
@@ -71,7 +70,7 @@ async fn pull(State(known): Shared, Query(asked): Query<BTreeMap<String, String>
 }
 
 /// Returns the output of the container. One with the command `say` runs until it is stopped.
-async fn logs(State(known): Shared) -> Response {
+async fn logs(State(known): Shared, Query(asked): Query<BTreeMap<String, String>>) -> Response {
     let frame = |text: &str| {
         let len = u32::try_from(text.len()).unwrap().to_be_bytes();
         Bytes::from([&[1, 0, 0, 0][..], &len, text.as_bytes()].concat())
@@ -83,8 +82,24 @@ async fn logs(State(known): Shared) -> Response {
             _ => broken(vec![frame("one\n")]),
         };
     }
+    let follows = asked["follow"] == "true";
+    // These lose a part of an output that is followed, as the engines with these names do.
+    if command[0] == "docker" || command[0] == "podman" {
+        if !follows {
+            return [frame("one\n"), frame("two\n"), frame("end")].concat().into_response();
+        }
+        if command[0] == "docker" {
+            return [frame("one\n"), frame("two\n")].concat().into_response();
+        }
+        let parts = [(0, frame("one\n")), (5, frame("end"))];
+        let parts = futures_util::stream::iter(parts).then(|(secs, part)| async move {
+            sleep(Duration::from_secs(secs)).await;
+            Ok::<Bytes, Infallible>(part)
+        });
+        return ([("libpod-api-version", "4.3.1")], Body::from_stream(parts)).into_response();
+    }
     let (sender, receiver) = mpsc::channel::<Result<Bytes, Infallible>>(4);
-    if command[0] == "say" {
+    if command[0] == "say" && follows {
         sender.send(Ok(frame(command[1].as_str().unwrap()))).await.unwrap();
         tokio::spawn(async move {
             known.stopped.notified().await;
@@ -186,6 +201,15 @@ async fn a_container_is_made_as_the_job_says_and_removed_when_it_has_ended() {
     assert_eq!(host["NanoCpus"], json!(1_500_000_000));
     let removed = known.removed.lock().unwrap().clone();
     assert!(removed.len() == 1 && removed[0].starts_with("cronclave-7-1-"), "{removed:?}");
+}
+
+#[tokio::test]
+async fn an_output_is_complete_although_the_engine_drops_lines_at_the_end() {
+    let (_known, address, _dir) = serve();
+    for command in ["docker 0", "podman 0"] {
+        let result = run(&address, &[("image", "a:1"), ("command", command)]).await;
+        assert_eq!(result.output, "one\ntwo\nend", "{command}");
+    }
 }
 
 #[tokio::test]
