@@ -27,7 +27,7 @@ use cronclave_core::jobs::execution::RunResult;
 use cronclave_net::outbound::{CONNECT_TIMEOUT, tell};
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::engine::Engine;
@@ -60,6 +60,9 @@ struct Run<'a> {
     name: String,
     /// Set as soon as the container may run.
     is_begun: AtomicBool,
+    /// Held while the engine creates or starts the container. A stop or a removal in that time
+    /// would have no effect.
+    starting: Mutex<()>,
 }
 
 /// Runs a container to its end, or until `killed`. `on_start` runs as soon as the container has
@@ -86,6 +89,7 @@ pub(super) async fn carry_out(
         // Agents of two clusters may share an engine, and use the same execution IDs.
         name: format!("cronclave-{}-{:08x}", task.spec.execution, rand::random::<u32>()),
         is_begun: AtomicBool::new(false),
+        starting: Mutex::new(()),
     };
     notes.note_soon(task.spec.execution, Workload::Container(run.name.clone())).await;
     let mut is_over = true;
@@ -95,8 +99,14 @@ pub(super) async fn carry_out(
             biased;
             result = &mut ended => result.unwrap_or_else(failed),
             reason = stop(limit, killed) => {
+                // The lock is fair, so a container that is being created is not started.
+                let goes_on = tokio::select! {
+                    biased;
+                    _ = timeout(END_TIMEOUT, run.starting.lock()) => true,
+                    _ = &mut ended => false,
+                };
                 // There is no need to wait for an image that is being pulled.
-                if run.is_begun.load(Ordering::Relaxed) {
+                if goes_on && run.is_begun.load(Ordering::Relaxed) {
                     // What the container writes while it ends is read as well.
                     is_over = run.stop(ended).await;
                 }
@@ -133,6 +143,7 @@ impl Run<'_> {
             created = self.create().await;
         }
         created.map_err(|refusal| format!("cannot create the container: {refusal}"))?;
+        let starting = self.starting.lock().await;
         self.is_begun.store(true, Ordering::Relaxed);
         let Self { engine, name, .. } = self;
         let (begin, path) = (Instant::now(), format!("/containers/{name}/start"));
@@ -147,6 +158,7 @@ impl Run<'_> {
             }
             sleep(PAUSE).await;
         }
+        drop(starting);
         Ok(tokio::join!(on_start, self.follow()).1)
     }
 
@@ -241,6 +253,7 @@ impl Run<'_> {
             },
         });
         let path = format!("/containers/create?name={}", self.name);
+        let _starting = self.starting.lock().await;
         self.engine.post(&path, Some(&body)).await.map(drop)
     }
 

@@ -30,6 +30,23 @@ struct Known {
     /// Number of answers that break off, until an engine that was restarted while its container ran
     /// is back.
     breaks: AtomicU32,
+    /// The call that takes some time: `create` or `start`.
+    slow_call: Mutex<&'static str>,
+    slow_call_begun: Notify,
+    /// The calls that have changed a container, in the order of their answers.
+    answered: Mutex<Vec<&'static str>>,
+}
+
+impl Known {
+    /// Records the answer to a call, after a delay if it is the slow one.
+    async fn answer(&self, call: &'static str) {
+        let is_slow = *self.slow_call.lock().unwrap() == call;
+        if is_slow {
+            self.slow_call_begun.notify_one();
+            sleep(Duration::from_millis(300)).await;
+        }
+        self.answered.lock().unwrap().push(call);
+    }
 }
 
 /// Returns an answer of an engine that ends while it sends it.
@@ -56,6 +73,7 @@ async fn create(State(known): Shared, Json(container): Json<Value>) -> Response 
         return refusal(StatusCode::NOT_FOUND, &format!("No such image: {image}"));
     }
     *known.container.lock().unwrap() = container;
+    known.answer("create").await;
     (StatusCode::CREATED, Json(json!({ "Id": "c1" }))).into_response()
 }
 
@@ -125,6 +143,7 @@ async fn inspect(State(known): Shared) -> Response {
 
 async fn stop(State(known): Shared, Query(asked): Query<BTreeMap<String, String>>) -> StatusCode {
     known.graces.lock().unwrap().push(asked["t"].clone());
+    known.answer("stop").await;
     if asked["t"] != "90" {
         known.stopped.notify_one();
     }
@@ -138,7 +157,13 @@ fn serve() -> (Arc<Known>, String, tempfile::TempDir) {
         .route("/containers/create", post(create))
         .route("/images/create", post(pull))
         .route("/containers/json", get(|| async { Json(json!([{ "Id": "left" }])) }))
-        .route("/containers/{name}/start", post(|| async { StatusCode::NO_CONTENT }))
+        .route(
+            "/containers/{name}/start",
+            post(|State(known): Shared| async move {
+                known.answer("start").await;
+                StatusCode::NO_CONTENT
+            }),
+        )
         .route("/containers/{name}/wait", post(|| async { Json(json!({ "StatusCode": 0 })) }))
         .route("/containers/{name}/logs", get(logs))
         .route("/containers/{name}/json", get(inspect))
@@ -154,6 +179,7 @@ fn serve() -> (Arc<Known>, String, tempfile::TempDir) {
             "/containers/{name}",
             delete(|State(known): Shared, Path(name): Path<String>| async move {
                 known.removed.lock().unwrap().push(name);
+                known.answer("remove").await;
                 StatusCode::NO_CONTENT
             }),
         )
@@ -262,6 +288,21 @@ async fn a_container_gets_its_kill_grace_until_its_node_has_to_stop() {
         assert_eq!((result.reason.as_str(), result.output.as_str()), (reason, "hellobye\n"));
     }
     assert_eq!(*known.graces.lock().unwrap(), ["2", "3", "90"]);
+}
+
+#[tokio::test]
+async fn a_cancellation_waits_until_the_engine_has_created_or_started_the_container() {
+    for (slow_call, answered) in
+        [("create", vec!["create", "remove"]), ("start", vec!["create", "start", "stop", "remove"])]
+    {
+        let (known, address, _dir) = serve();
+        *known.slow_call.lock().unwrap() = slow_call;
+        let (executor, events) = start(&address, &[("image", "a"), ("command", "say hello")]);
+        known.slow_call_begun.notified().await;
+        executor.kill(launch(&[]).execution, "enough".to_owned());
+        assert_eq!(finished(events).await.0.reason, "enough");
+        assert_eq!(*known.answered.lock().unwrap(), answered);
+    }
 }
 
 #[tokio::test]
