@@ -1,4 +1,4 @@
-# Three servers that found a cluster: `docker compose up -d`, then
+# Three servers that found a cluster: `docker compose up -d --wait`, then
 # `docker compose exec s1 cronclave token create ada --role admin` and http://localhost:8080.
 x-server: &server
   image: cronclave
@@ -7,6 +7,11 @@ x-server: &server
   restart: unless-stopped
   # What runs may end first.
   stop_grace_period: 15m
+  # A server is healthy while its cluster has a leader.
+  healthcheck:
+    test: [CMD, cronclave, status]
+    interval: 5s
+    start_period: 1m
   environment: &environment
     CRONCLAVE_SERVER: "true"
     CRONCLAVE_BOOTSTRAP_EXPECT: "3"
