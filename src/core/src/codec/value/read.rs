@@ -90,16 +90,18 @@ impl<'de> Reader<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, ValueError> {
-        match self.format {
+        let mut framed;
+        let values = match self.format {
             Format::One => {
                 let left = fields.iter().filter(|field| !field.contains(SINCE)).count();
-                visitor.visit_seq(Counted { reader: self, left })
+                Values { reader: self, left: Some(left) }
             }
             Format::Two => {
-                let inner = Self::new(self.format, self.bytes()?);
-                visitor.visit_seq(Framed(inner))
+                framed = Self::new(self.format, self.bytes()?);
+                Values { reader: &mut framed, left: None }
             }
-        }
+        };
+        visitor.visit_seq(values)
     }
 }
 
@@ -191,7 +193,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ValueError> {
         let left = self.unsigned()?;
-        visitor.visit_seq(Counted { reader: self, left })
+        visitor.visit_seq(Values { reader: self, left: Some(left) })
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(
@@ -199,7 +201,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         len: usize,
         visitor: V,
     ) -> Result<V::Value, ValueError> {
-        visitor.visit_seq(Counted { reader: self, left: len })
+        visitor.visit_seq(Values { reader: self, left: Some(len) })
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -213,7 +215,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ValueError> {
         let left = self.unsigned()?;
-        visitor.visit_map(Counted { reader: self, left })
+        visitor.visit_map(Values { reader: self, left: Some(left) })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -235,30 +237,47 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
     }
 }
 
-/// A known number of consecutive values.
-struct Counted<'r, 'de> {
+/// Consecutive values. One type serves all formats, because the code that reads a struct is
+/// compiled once for each such type.
+struct Values<'r, 'de> {
     reader: &'r mut Reader<'de>,
-    left: usize,
+    /// How many are left; `None` if they go on to the end of the input.
+    left: Option<usize>,
 }
 
-impl<'de> SeqAccess<'de> for Counted<'_, 'de> {
+impl Values<'_, '_> {
+    /// Counts the next value. Returns whether there is one.
+    fn advance(&mut self) -> bool {
+        match &mut self.left {
+            None => !self.reader.input.is_empty(),
+            Some(0) => false,
+            Some(left) => {
+                *left -= 1;
+                true
+            }
+        }
+    }
+}
+
+impl<'de> SeqAccess<'de> for Values<'_, 'de> {
     type Error = ValueError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, ValueError> {
-        let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
-        self.left = left;
+        if !self.advance() {
+            return Ok(None);
+        }
         seed.deserialize(&mut *self.reader).map(Some)
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        self.left
     }
 }
 
-impl<'de> MapAccess<'de> for Counted<'_, 'de> {
+impl<'de> MapAccess<'de> for Values<'_, 'de> {
     type Error = ValueError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
@@ -276,24 +295,7 @@ impl<'de> MapAccess<'de> for Counted<'_, 'de> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
-    }
-}
-
-/// The fields of a struct that were written.
-struct Framed<'de>(Reader<'de>);
-
-impl<'de> SeqAccess<'de> for Framed<'de> {
-    type Error = ValueError;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(
-        &mut self,
-        seed: T,
-    ) -> Result<Option<T::Value>, ValueError> {
-        if self.0.input.is_empty() {
-            return Ok(None);
-        }
-        seed.deserialize(&mut self.0).map(Some)
+        self.left
     }
 }
 
