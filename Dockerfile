@@ -10,7 +10,7 @@ WORKDIR /src
 COPY . .
 ARG TARGETARCH
 ENV CARGO_PROFILE_RELEASE_DEBUG=line-tables-only
-RUN cargo build --locked --release --bin cronclave --bin cronclave-rehearse --features rehearse \
+RUN cargo build --locked --release --bin cronclave --bin cronclave-rehearse \
     && packaging/symbols.sh target/release/cronclave "/files/$TARGETARCH" \
     && cp /etc/ssl/certs/ca-certificates.crt /files/ \
     && mkdir /files/data

@@ -103,13 +103,13 @@ def report(program, before, after):
     if not reached:
         sys.exit(f"fuzz: no line of the product was reached, or addr2line cannot read {program}")
     columns = [
-        collections.Counter(name for file, _ in column for name in ("/".join(file.split("/")[:3]), "total"))
+        collections.Counter(name for file, _ in column for name in ("/".join(file.split("/")[:4]), "total"))
         for column in (known, reached, new)
     ]
-    print(f"\n{'lines with a branch':32}{'linked':>8}{'reached':>9}{'new':>12}")
+    print(f"\n{'lines with a branch':40}{'linked':>8}{'reached':>9}{'new':>12}")
     for module in sorted(columns[1]):
         linked, hit, gained = (column[module] for column in columns)
-        print(f"{module:32}{linked:8}{hit:9}{hit / linked:6.0%}{gained:6}")
+        print(f"{module:40}{linked:8}{hit:9}{hit / linked:6.0%}{gained:6}")
     print("\nreached for the first time:" if new else "\nno line was reached for the first time")
     for file, numbers in sorted(by_file(new).items(), key=lambda it: -len(it[1]))[:FILES_SHOWN]:
         print(f"  {file}: {' '.join(numbers[:12])}{' ...' * (len(numbers) > 12)}")

@@ -21,7 +21,36 @@
 //! on the arguments of its boot and on its inputs. A recorded list of `(Now, Input)` therefore
 //! reproduces a bug, and it is also what the fuzzers generate.
 //!
-//! # Modules
+//! # Crates
+//!
+//! Each folder `src/NAME` is the crate `cronclave-NAME`. A crate uses only those above it. This
+//! package connects them: `main.rs` is the program, and `released.rs` keeps the paths that programs
+//! know from released versions.
+//!
+//! | crate | contents |
+//! |---|---|
+//! | `core` | the state machine; none of its libraries can open a socket or start a thread |
+//! | `formats` | files and texts for people: YAML, JSON, jobs, time zone rules |
+//! | `process` | this process and its children: signals, limits, environment, exit codes |
+//! | `handle` | what the others hold of a running node: requests, events, counters, callers |
+//! | `net` | sessions with other nodes, their keys, TLS, HTTP clients |
+//! | `disk` | the data directory: log, snapshots, history, and tools to repair it |
+//! | `providers` | clients for AWS, Kubernetes, Vault and OpenID Connect |
+//! | `brokers` | clients for Kafka, NATS, RabbitMQ, Pub/Sub and gRPC |
+//! | `exec` | runs executions: processes, containers, pods, requests, messages |
+//! | `notify` | sends notifications about runs |
+//! | `telemetry` | metrics, traces, and the state for systemd |
+//! | `http` | the REST API, and the web UI with its files in `ui/` |
+//! | `config` | the checked configuration of a node |
+//! | `agent` | the production driver on tokio, which connects the node to all of these |
+//! | `cli` | the command line |
+//! | `rehearse` | the program `cronclave-rehearse`, which simulates the jobs of a backup |
+//!
+//! The crates from `formats` to `agent` are called the shell. The simulator is in `sim/`: `engine`
+//! has the simulated cluster and its checkers, `lab` runs it in a browser, and `src` has the tools
+//! that run seeds, stored plans and planted faults. `tests/` has the tests with real processes.
+//!
+//! # Modules of the core
 //!
 //! | module | contents |
 //! |---|---|
@@ -40,17 +69,11 @@
 //! | [`dispatch`] | from a due run in the log to a process on a node, and back to the history |
 //! | [`node`] | the state machine that connects these parts |
 //! | [`driver`] | the body of the loop that every driver runs |
-//! | `shell` | the production driver on tokio: sockets, files, processes, HTTP |
-//! | `cli` | the command line |
-//!
-//! All modules but `shell` and `cli` are the crate `cronclave-core` in `src/core`, which this crate
-//! re-exports. It has no dependency that could open a socket or start a thread. `cli` is a crate
-//! too, and so is most of `shell`, whose page lists its crates.
 //!
 //! Dependencies point in one direction: `time`, `id` <- `schedule`, `codec` <- `executors` <-
-//! `jobs` <- `history` <- `state` <- `dispatch` <- `node` <- `driver` <- `shell` <- `cli`.
-//! `consensus` and `membership` lie below `node` and know nothing of jobs. `tests/tidy.rs` checks
-//! this in the sources, and that no modules of a folder depend on each other in a loop.
+//! `jobs` <- `history` <- `state` <- `dispatch` <- `node` <- `driver`. `consensus` and
+//! `membership` lie below `node` and know nothing of jobs. `tests/tidy.rs` checks this in the
+//! sources, and that no modules of a folder depend on each other in a loop.
 //!
 //! # What a driver has to do
 //!

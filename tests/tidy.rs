@@ -17,9 +17,9 @@ const LINE_LEN_MAX: usize = 100;
 /// The longest file, in lines, tests included.
 const FILE_LEN_MAX: usize = 800;
 
-/// The modules of the crate, the lowest first, and which of those before it a module may use
+/// The modules of the core, the lowest first, and which of those before it a module may use
 /// besides [`BASE`]. `None` stands for all of them.
-const LAYERS: [(&str, Option<&[&str]>); 21] = [
+const LAYERS: [(&str, Option<&[&str]>); 18] = [
     ("time", Some(&[])),
     ("id", Some(&[])),
     ("planted", Some(&[])),
@@ -41,9 +41,6 @@ const LAYERS: [(&str, Option<&[&str]>); 21] = [
     ("node", None),
     ("driver", None),
     ("fuzzing", None),
-    ("shell", None),
-    ("cli", None),
-    ("main", None),
 ];
 
 /// The modules that all others may use.
@@ -70,8 +67,9 @@ const PURE: [&str; 16] = [
 ];
 
 /// Folders whose modules do not import each other in a loop.
-const WITHOUT_LOOPS: [&str; 21] = [
-    "src/cli",
+const WITHOUT_LOOPS: [&str; 23] = [
+    "src/agent/src",
+    "src/cli/src",
     "src/core/src/collections",
     "src/core/src/consensus",
     "src/core/src/dispatch",
@@ -82,16 +80,17 @@ const WITHOUT_LOOPS: [&str; 21] = [
     "src/core/src/membership",
     "src/core/src/node",
     "src/core/src/state",
-    "src/shell",
-    "src/shell/common",
-    "src/disk",
-    "src/exec",
-    "src/http",
-    "src/net",
+    "src/disk/src",
+    "src/exec/src",
+    "src/formats/src",
+    "src/handle/src",
+    "src/http/src",
+    "src/net/src",
     "src/net/src/peers",
     "src/net/src/trust",
-    "src/providers",
-    "src/telemetry",
+    "src/process/src",
+    "src/providers/src",
+    "src/telemetry/src",
 ];
 
 /// The line that a pure module begins with, after its documentation.
@@ -110,6 +109,9 @@ const LEFTOVERS: [(&str, &str, &str); 6] = [
 /// Tests that wait for `make test-services`, which the gate runs.
 const WITH_SERVERS: &str = "needs a server: make test-services";
 
+/// Tests that the gate runs as well. It finds them in the modules named `long`.
+const LONG: &str = "long: make test-long";
+
 struct File {
     /// Its path in the repository.
     path: String,
@@ -117,10 +119,9 @@ struct File {
 }
 
 impl File {
-    /// The top-level module of the crate that it belongs to.
+    /// The top-level module of the core that it belongs to.
     fn module(&self) -> Option<&str> {
-        let inside = self.path.strip_prefix("src/")?.strip_suffix(".rs")?;
-        let inside = inside.strip_prefix("core/").unwrap_or(inside);
+        let inside = self.path.strip_prefix("src/core/src/")?.strip_suffix(".rs")?;
         inside.split('/').next().filter(|module| *module != "lib")
     }
 
@@ -224,7 +225,9 @@ fn nothing_is_left_over() {
     for file in files() {
         for (at, line) in file.text.lines().enumerate() {
             for (first, second, remedy) in LEFTOVERS {
-                if line.contains(&format!("{first}{second}")) && !line.contains(WITH_SERVERS) {
+                let is_long = file.path.contains("/long/") || file.path.ends_with("/long.rs");
+                let is_run = line.contains(if is_long { LONG } else { WITH_SERVERS });
+                if line.contains(&format!("{first}{second}")) && !is_run {
                     broken.push(format!("{}:{}: {first}{second}: {remedy}", file.path, at + 1));
                 }
             }
@@ -340,17 +343,42 @@ fn every_pure_module_denies_clocks_and_random_orders() {
     report("A pure module denies what .clippy.toml lists", &format!("Add {DENY}"), &broken);
 }
 
-/// A crate that is no default member is built, but `cargo test` leaves out its tests.
+/// The workspace takes every folder of `src` as a member, and tests it by default.
 #[test]
-fn every_crate_of_the_program_is_tested_by_default() {
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
-    let members = manifest.split_once("\ndefault-members").unwrap().1.split(']').next().unwrap();
-    let folder = |file: File| Some(file.path.strip_suffix("/lib.rs")?.to_owned());
-    let mut broken: Vec<String> = files().into_iter().filter_map(folder).collect();
-    broken.retain(|folder| folder.starts_with("src/"));
-    assert!(broken.len() > 10, "the crates were not found");
-    broken.retain(|folder| !members.contains(&format!("\"{folder}\"")));
-    report("The tests of each crate run by default", "Add it to default-members", &broken);
+fn src_holds_only_crates_of_the_usual_form() {
+    let mut broken = Vec::new();
+    for entry in fs::read_dir(root().join("src")).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        let manifest = fs::read_to_string(path.join("Cargo.toml")).unwrap_or_default();
+        let is_crate = manifest.contains(&format!("\nname = \"cronclave-{name}\"\n"))
+            && path.join("src/lib.rs").exists();
+        let map = fs::read_to_string(root().join("src/lib.rs")).unwrap();
+        let is_in_map = map.contains(&format!("//! | `{name}` |"));
+        if !(is_crate && is_in_map || ["lib.rs", "main.rs", "released.rs"].contains(&name)) {
+            broken.push(format!("src/{name}"));
+        }
+    }
+    let rule = "src/NAME is the crate cronclave-NAME, with a row in the map of src/lib.rs";
+    report(rule, "Move it into a crate, or make it one", &broken);
+}
+
+/// To look for examples takes seconds in each crate, so only the package `cronclave` does it.
+#[test]
+fn examples_are_where_they_run() {
+    let mut broken = Vec::new();
+    for file in files().iter().filter(|file| file.path != "src/lib.rs") {
+        let is_comment = |line: &str| line.starts_with("///") || line.starts_with("//!");
+        let lines = file.text.lines().map(str::trim).enumerate().filter(|it| is_comment(it.1));
+        let fences = lines.filter(|(_, line)| line[3..].trim().starts_with("```"));
+        for (at, _) in
+            fences.step_by(2).filter(|(_, line)| line.ends_with(['`']) || line.ends_with("rust"))
+        {
+            broken.push(format!("{}:{}", file.path, at + 1));
+        }
+    }
+    let remedy = "Move it there or into a test, or mark it as text";
+    report("An example in Rust stands in src/lib.rs", remedy, &broken);
 }
 
 #[test]
@@ -374,14 +402,38 @@ fn crates_are_not_reached_by_path_of_this_machine() {
     report("No path of one machine is committed", "Make it relative", &broken);
 }
 
-#[test]
-fn links_between_the_pages_lead_somewhere() {
+fn pages() -> Vec<PathBuf> {
     let mut pages = vec![root().join("README.md"), root().join("CONTRIBUTING.md")];
     pages.extend(fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path()));
     pages.extend(fs::read_dir(root().join("docs/internals")).unwrap().map(|it| it.unwrap().path()));
     pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
+    pages
+}
+
+#[test]
+fn files_that_the_pages_name_exist() {
+    let (mut named, mut broken) = (0, Vec::new());
+    for page in pages() {
+        for path in fs::read_to_string(&page).unwrap().split('`') {
+            let is_ours = ["src/", "sim/", "tests/"].iter().any(|top| path.starts_with(top));
+            let is_pattern = path.contains([' ', '*', '{']) || path.contains("NAME");
+            if is_ours && !is_pattern {
+                named += 1;
+                if !root().join(path).exists() {
+                    broken
+                        .push(format!("{}: {path}", page.strip_prefix(root()).unwrap().display()));
+                }
+            }
+        }
+    }
+    assert!(named > 100, "the names were not found");
+    report("A file that a page names exists", "Correct the name", &broken);
+}
+
+#[test]
+fn links_between_the_pages_lead_somewhere() {
     let mut broken = Vec::new();
-    for page in pages {
+    for page in pages() {
         let text = fs::read_to_string(&page).unwrap();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             let path = link.split('#').next().unwrap_or_default();

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::check::coverage::{Coverage, Situation};
-use crate::plan::Options;
-use crate::run::Report;
+use cronclave_sim_engine::check::coverage::{Coverage, Situation};
+use cronclave_sim_engine::plan::Options;
+use cronclave_sim_engine::run::Report;
 
 /// With fewer seeds than this, not every situation has to occur.
 pub const SEEDS_FOR_COVERAGE: u64 = 300;

@@ -11,8 +11,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use crate::plan::{Action, Options, Plan, Range, Step, Target};
-use crate::run::{Class, Look, Report, World, run};
+use cronclave_sim_engine::plan::{Action, Options, Plan, Range, Step, Target};
+use cronclave_sim_engine::run::{Class, Look, Report, World, run};
 
 /// Limits for the search.
 #[derive(Clone, Copy, Debug)]

@@ -277,8 +277,7 @@ fn the_examples_for_pipelines_plan_with_a_viewer_and_apply_with_an_admin() {
     }
 }
 
-#[test]
-fn a_change_beyond_one_log_entry_is_saved_in_parts() {
+pub(crate) fn save_a_change_in_parts() {
     let repository = Repository::new();
     let more = format!("metadata: {{note: {}}}\n", "x".repeat(1_000));
     let jobs: Vec<String> = (0..4_500).map(|number| job(&format!("j{number}"), &more)).collect();

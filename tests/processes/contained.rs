@@ -6,6 +6,7 @@ use std::process::Command;
 use serde_json::json;
 
 use crate::cluster::{Cluster, lines, wait};
+use crate::skip::skip;
 
 /// Gives a program processes of its own, of which it is the first.
 const UNSHARE: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -14,8 +15,7 @@ const UNSHARE: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
 fn what_jobs_leave_behind_is_waited_for() {
     let probe = Command::new("unshare").args(UNSHARE).arg("true").output();
     if !probe.is_ok_and(|output| output.status.success()) {
-        eprintln!("NOT RUN: this system gives nobody processes of his own");
-        return;
+        return skip("it needs a PID namespace, which this system does not allow");
     }
     let mut cluster = Cluster::prepare(1, 0, &[]);
     let script = cluster.path("contained");

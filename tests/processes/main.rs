@@ -18,6 +18,7 @@ mod leftovers;
 mod library;
 mod lives;
 mod load;
+mod long;
 mod nodes;
 mod notify;
 mod on_call;
@@ -30,6 +31,8 @@ mod released;
 mod runs;
 mod service;
 mod signals;
+#[path = "../support/skip.rs"]
+mod skip;
 mod small_disk;
 mod snapshots;
 mod status;

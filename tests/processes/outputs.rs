@@ -144,8 +144,7 @@ fn a_reader_that_is_slow_holds_up_nothing_and_is_told_what_it_misses() {
     assert!(text.contains(" bytes are missing here]\n"), "{} bytes came", text.len());
 }
 
-#[test]
-fn a_hundred_megabytes_are_kept_and_fetched_whole_from_another_node() {
+pub(crate) fn fetch_a_hundred_megabytes() {
     const LEN: usize = 100_000_000;
     let cluster = Cluster::start(3, 1);
     let follower = (cluster.leader() + 1) % 3;

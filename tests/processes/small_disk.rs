@@ -6,6 +6,8 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::skip::skip;
+
 /// Set in a process that has its mounts to itself.
 const INSIDE: &str = "CRONCLAVE_TEST_OWN_MOUNTS";
 
@@ -30,7 +32,7 @@ pub(crate) fn has_own_mounts(test: &str) -> bool {
     if let Some(reason) = forbidden() {
         let known = FORBIDDEN.iter().any(|known| reason.contains(known));
         assert!(known, "mounts of its own fail for a reason that is no prohibition: {reason}");
-        eprintln!("NOT RUN: {test}: this system gives nobody mounts of his own: {reason}");
+        skip(&format!("it needs a mount namespace ({})", reason.trim()));
         return false;
     }
     // The directories of the test are made in this one, which outlives its mounts.

@@ -18,11 +18,11 @@ const OFTEN: [&str; 6] =
 
 /// How often the lagging server dies while it catches up, and how much later in it each time. Each
 /// snapshot is about twice as long as the one before, since jobs are only added.
-const KILLS: u32 = 6;
+pub(crate) const KILLS: u32 = 6;
 const STEP: Duration = Duration::from_millis(50);
 
 /// How often the server that writes snapshots dies.
-const WRITER_KILLS: u32 = 10;
+pub(crate) const WRITER_KILLS: u32 = 10;
 
 /// Clients whose writes fill the log quickly: one for each server.
 fn load(cluster: &Cluster, servers: &[usize]) -> Load {
@@ -62,12 +62,16 @@ fn applied(cluster: &Cluster, server: usize) -> u64 {
 
 #[test]
 fn a_server_that_dies_while_it_installs_snapshots_catches_up_in_the_end() {
+    kill_a_receiver(2);
+}
+
+pub(crate) fn kill_a_receiver(kills: u32) {
     let mut cluster = Cluster::start_with(3, 0, &OFTEN);
     let leader = cluster.leader();
     let lagging = (leader + 1) % 3;
     let others = [leader, (leader + 2) % 3];
     let mut load = load(&cluster, &others);
-    for kill in 0..KILLS {
+    for kill in 0..kills {
         wait("the lagging server to be there", || cluster.status(lagging));
         poll(STEP * kill, || None::<()>);
         let newest = others.map(|other| covered(&cluster, other)).into_iter().max();
@@ -85,11 +89,15 @@ fn a_server_that_dies_while_it_installs_snapshots_catches_up_in_the_end() {
     assert!(covered(&cluster, lagging) > 0, "it has a snapshot of its own");
     cluster.settle(3, 0);
     (0..3).for_each(|server| load.check(&cluster, server));
-    eprintln!("{KILLS} kills, {} writes acknowledged", load.acknowledged());
+    eprintln!("{kills} kills, {} writes acknowledged", load.acknowledged());
 }
 
 #[test]
 fn a_server_that_dies_while_it_writes_snapshots_begins_with_the_last_whole_one() {
+    kill_a_writer(4);
+}
+
+pub(crate) fn kill_a_writer(kills: u32) {
     let mut cluster = Cluster::start_with(1, 0, &OFTEN);
     let mut load = Load::of((0..3).map(|number| Client {
         number,
@@ -97,7 +105,7 @@ fn a_server_that_dies_while_it_writes_snapshots_begins_with_the_last_whole_one()
         text_len: TEXT_LEN,
     }));
     let (mut met, mut finished) = (0, 0);
-    for kill in 0..WRITER_KILLS {
+    for kill in 0..kills {
         let before = covered(&cluster, 0);
         let begun = Instant::now();
         // Half of the kills come while one is written, the others when it has its name. Without a

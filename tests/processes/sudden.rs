@@ -17,10 +17,10 @@ const SEED: &str = "CRONCLAVE_TEST_SEED";
 /// How many lone servers are killed side by side, and how often each. With [`CLUSTER_KILLS`] these
 /// are more than 200.
 const LONE_SERVERS: usize = 4;
-const LONE_KILLS: usize = 42;
+pub(crate) const LONE_KILLS: usize = 42;
 
 /// How many servers of a cluster of three are killed.
-const CLUSTER_KILLS: usize = 40;
+pub(crate) const CLUSTER_KILLS: usize = 40;
 
 /// Segments so small that kills meet the begin of new ones.
 const SMALL_SEGMENTS: [&str; 2] = ["--log-segment-size", "64KiB"];
@@ -46,20 +46,24 @@ fn seed() -> u64 {
 }
 
 #[test]
-fn lone_servers_keep_what_they_acknowledged_through_many_kills() {
+fn lone_servers_keep_what_they_acknowledged_through_a_few_kills() {
+    kill_lone_servers(4);
+}
+
+pub(crate) fn kill_lone_servers(kills: usize) {
     let seed = seed();
     std::thread::scope(|scope| {
         for number in 0..LONE_SERVERS {
             scope.spawn(move || {
                 let mut rng = StdRng::seed_from_u64(seed + number as u64);
                 let more: &[&str] = if number % 2 == 0 { &[] } else { &SMALL_SEGMENTS };
-                kill_a_lone_server(&mut rng, more);
+                kill_a_lone_server(&mut rng, more, kills);
             });
         }
     });
 }
 
-fn kill_a_lone_server(rng: &mut StdRng, more: &[&str]) {
+fn kill_a_lone_server(rng: &mut StdRng, more: &[&str], kills: usize) {
     let mut cluster = Cluster::start_with(1, 0, more);
     // Some writes are as long as a tenth of a small segment.
     let url = cluster.url(0, "/v1/jobs");
@@ -67,7 +71,7 @@ fn kill_a_lone_server(rng: &mut StdRng, more: &[&str]) {
     let client = |(number, text_len)| Client { number, urls: vec![url.clone()], text_len };
     let mut load = Load::of(lens.map(client));
     load.await_more(WRITES);
-    for kill in 1..=LONE_KILLS {
+    for kill in 1..=kills {
         // One in four dies at any moment of its start, the others in the middle of writes.
         if rng.random_range(0..4) > 0 {
             load.await_more(WRITES);
@@ -84,17 +88,21 @@ fn kill_a_lone_server(rng: &mut StdRng, more: &[&str]) {
     load.await_more(WRITES);
     load.stop();
     load.check(&cluster, 0);
-    eprintln!("{LONE_KILLS} kills, {} writes acknowledged", load.acknowledged());
+    eprintln!("{kills} kills, {} writes acknowledged", load.acknowledged());
 }
 
 #[test]
-fn a_cluster_keeps_what_it_acknowledged_through_kills_of_any_of_its_servers() {
+fn a_cluster_keeps_what_it_acknowledged_through_a_few_kills() {
+    kill_servers_of_a_cluster(6);
+}
+
+pub(crate) fn kill_servers_of_a_cluster(kills: usize) {
     let mut rng = StdRng::seed_from_u64(seed());
     let mut cluster = Cluster::start_with(3, 0, &SMALL_SEGMENTS);
     let mut load = Load::start(&cluster, &[0, 1, 2], 4);
     load.await_more(WRITES);
     let (mut killed, mut checked) = (0, 0);
-    while killed < CLUSTER_KILLS {
+    while killed < kills {
         let count = match rng.random_range(0..10_u8) {
             0 => 3,
             1..=3 => 2,

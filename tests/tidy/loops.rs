@@ -383,7 +383,8 @@ mod tests {
     #[test]
     fn a_loop_is_found_with_the_imports_that_close_it() {
         let found = find("src/core/src/made", &FILES);
-        let text = "src/core/src/made: a -> b -> a\n    src/core/src/made/a.rs:4: made::Second\n    \
+        let text = "src/core/src/made: a -> b -> a\n    \
+                    src/core/src/made/a.rs:4: made::Second\n    \
                     src/core/src/made/b.rs:2: made::First";
         assert_eq!(found, [text]);
     }

@@ -1,4 +1,4 @@
-// The state of the lab in the fragment of its address. `link` in sim/src/lab writes the same format.
+// The state of the lab in the fragment of its address. `lab_link` of cronclave-sim writes the same format.
 import { EXPERIMENTS, REPLAY, TRIALS } from "./experiments.js";
 import { SECOND } from "./format.js";
 

@@ -1,4 +1,4 @@
-// Calls the WebAssembly module. ../lib.rs is the other side, and sim/src/lab describes the requests.
+// Calls the WebAssembly module. ../src/exports.rs is the other side, and ../src/lib.rs describes the requests.
 
 /** Starts the compiled `module`. Returns a function that answers a request, or throws its error. */
 export const instantiate = async (module, progressed = () => {}) => {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use cronclave_sim::mutants::auto::{Options, run};
+use cronclave_sim::mutants::{Options, run};
 
 /// Changes the pure half of Cronclave in many small ways, and prints which changes no test finds.
 #[derive(Parser)]

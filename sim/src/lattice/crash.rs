@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use cronclave_sim_engine::plan::{Action, Keep, Target};
+
 use super::script::Script;
 use super::sets::{Places, quorum, tolerated};
 use super::{Experiment, Kind};
-use crate::plan::{Action, Keep, Target};
 
 /// Returns all experiments with crashes in clusters of `size` servers.
 pub(super) fn all(size: usize) -> Vec<Experiment> {

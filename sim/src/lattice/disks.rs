@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use cronclave_core::node::io::SILENCE_MAX;
+use cronclave_sim_engine::plan::{Action, Disk, Keep, Place};
 
 use super::script::Script;
 use super::sets::{Places, quorum, tolerated};
 use super::{Experiment, Kind};
-use crate::plan::{Action, Disk, Keep, Place};
 
 /// Returns all experiments with disks in clusters of `size` servers.
 pub(super) fn all(size: usize) -> Vec<Experiment> {

@@ -42,11 +42,12 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use cronclave_sim_engine::plan::Plan;
+
 pub use self::page::page;
 pub use self::planted::Planted;
 pub use self::run::{Failure, Options, Row, Seen, Summary, run};
 use self::script::{Script, hash};
-use crate::plan::Plan;
 
 /// The largest cluster.
 pub const SIZE_MAX: usize = 7;

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
+use cronclave_sim_engine::plan::{Keep, Way};
+
 use super::script::{SILENCE, Script};
 use super::sets::{Places, partitions, quorum};
 use super::{Experiment, Kind, shapes};
-use crate::plan::{Keep, Way};
 
 /// Returns all experiments with partitions in clusters of `size` servers.
 pub(super) fn all(size: usize) -> Vec<Experiment> {

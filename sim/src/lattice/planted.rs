@@ -3,10 +3,11 @@
 
 use std::path::Path;
 
+use cronclave_sim_engine::planted::{OpenraftFault, WorldFault};
+
 use super::{Experiment, Kind, SIZE_MAX, Slice, disks, experiments, hash};
-use crate::mutant::{OpenraftFault, WorldFault};
-use crate::mutants::build::Workshop;
-use crate::mutants::program::Program;
+use crate::planted::build::Workshop;
+use crate::planted::program::Program;
 
 /// A fault that is planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,10 +9,11 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use cronclave_sim_engine::plan::{Action, Expect, Plan};
+use cronclave_sim_engine::run::{Look, Report, World};
+
 use super::{Experiment, Kind, Planted, Slice, experiments};
-use crate::mutants::program::Program;
-use crate::plan::{Action, Expect, Plan};
-use crate::run::{Look, Report, World};
+use crate::planted::program::Program;
 use crate::shrink::run_safely;
 
 /// Number of experiments after which the progress is printed.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use cronclave_core::node::io::SILENCE_MAX;
+use cronclave_sim_engine::plan::{Action, Expect, Keep, Options, Plan, Range, Step, Target, Way};
+use cronclave_sim_engine::random::RandomStream;
 
 use super::sets::Places;
-use crate::plan::{Action, Expect, Keep, Options, Plan, Range, Step, Target, Way};
-use crate::random::RandomStream;
 
 /// Time at which the cluster is founded and the load begins.
 const LOADED: Duration = Duration::from_millis(2_000);

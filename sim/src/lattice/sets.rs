@@ -1,6 +1,6 @@
 //! Sets of places, and partitions.
 
-use crate::plan::Target;
+use cronclave_sim_engine::plan::Target;
 
 /// A set of places relative to the marked leader. Bit 0 is the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

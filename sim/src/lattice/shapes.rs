@@ -15,10 +15,11 @@
 
 use std::time::Duration;
 
+use cronclave_sim_engine::plan::Way;
+
 use super::script::Script;
 use super::sets::{Places, quorum};
 use super::{Experiment, Kind};
-use crate::plan::Way;
 
 /// The links of a network, between positions from 0.
 struct Shape {

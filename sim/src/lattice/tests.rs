@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use cronclave_sim_engine::plan::{Action, Expect};
+
 use super::*;
-use crate::plan::{Action, Expect};
 
 #[test]
 fn every_experiment_has_a_name_of_its_own_and_a_plan_that_is_read_back() {
@@ -23,9 +24,10 @@ fn every_experiment_marks_the_leader_and_expects_something_of_places() {
     for Experiment { id, plan, .. } in experiments(Slice::Whole) {
         let marks = plan.steps.iter().filter(|step| step.action == Action::Mark).count();
         assert_eq!(marks, 1, "{id}");
-        let expects = |step: &&crate::plan::Step| {
-            let is_after =
-                |target: &crate::plan::Target| matches!(target, crate::plan::Target::After(_));
+        let expects = |step: &&cronclave_sim_engine::plan::Step| {
+            let is_after = |target: &cronclave_sim_engine::plan::Target| {
+                matches!(target, cronclave_sim_engine::plan::Target::After(_))
+            };
             matches!(step.action, Action::Expect(_)) && step.action.targets().iter().any(is_after)
         };
         assert!(

@@ -1,194 +1,155 @@
-//! Tests of the judgement on planted faults, with simulators that simulate nothing.
+//! Tests of what is planted, and of what is told about it.
 
+use super::edits::apply;
+use super::places::{find, test_modules};
 use super::*;
 
-/// Finds every fault with the first checker that is named for it, from its fifth seed on.
-struct Watchful;
-
-/// Finds nothing, and lets no campaign pass.
-struct Blind;
-
-/// Complains about everything, also without a fault.
-struct Nervous;
-
-/// Complains about every fault, with a checker that is named for none.
-struct Hasty;
-
-fn summary(violated: &[&str]) -> RunSummary {
-    let violated = violated.iter().map(|&name| name.to_owned()).collect();
-    RunSummary { violated, counts: BTreeMap::new() }
+/// A file with these lines in a function, with all faults in it, and their names.
+fn planted(body: &str) -> (String, Vec<String>) {
+    let source = format!("fn f() {{ {body} }}");
+    let places = find("src/core/src/node/a.rs", &source, &mut 1).unwrap();
+    let planted = apply(&source, &places).text;
+    assert!(syn::parse_file(&planted).is_ok(), "{planted}");
+    let names =
+        places.iter().map(|place| place.name.replace("src/core/src/node/a.rs f: ", "")).collect();
+    let inner = planted.strip_prefix("fn f() { ").and_then(|text| text.strip_suffix(" }"));
+    (inner.unwrap().replace("crate::switch::is", "is"), names)
 }
 
-/// The fault that a plan names. By its name alone: not every build can plant each.
-fn mutant_of(plan: &Plan) -> Option<Mutant> {
-    let name = plan.options.mutant.as_deref()?;
-    Mutant::all().find(|mutant| mutant.name() == name)
+#[test]
+fn a_comparison_takes_its_bound_in_or_leaves_it_out() {
+    let (text, names) = planted("a < b + c");
+    assert_eq!(names, ["`a < b + c` with `<=`", "`b + c` with `-`"]);
+    let sum = "(match ((b ), ( c)) { (l, r) => if is(2) { l - r } else { l + r } })";
+    let expected = format!(
+        "(match (&(a ), &( {sum})) {{ (l, r) => if is(1) {{ l <= r }} else {{ l < r }} }})"
+    );
+    assert_eq!(text, expected);
 }
 
-/// The run with which `Watchful` begins to see.
-fn seen_from(cases: &Cases) -> u64 {
-    (cases.seeds.start() + 4).min(*cases.seeds.end())
+#[test]
+fn a_chain_of_conditions_is_changed_without_doubling_it() {
+    let (text, names) = planted("a && b || c == d");
+    assert_eq!(names[..2], ["`a && b || c == d` with `&&`", "`a && b` with `||`"]);
+    let and = "(if (a ) != is(2) { b} else { is(2) })";
+    assert_eq!(text, format!("(if ({and} ) == is(1) {{ ((c == d) != is(3))}} else {{ !is(1) }})"));
 }
 
-impl Simulator for Watchful {
-    fn run(&self, plan: &Plan) -> RunSummary {
-        let Some(detection) = mutant_of(plan).map(Mutant::detection) else { return summary(&[]) };
-        let cases = detection.runs.cases().unwrap();
-        match detection.found_by {
-            FoundBy::Checkers(names) if plan.options.seed >= seen_from(&cases) => {
-                summary(&names[..1])
-            }
-            FoundBy::Checkers(_) => summary(&["another"]),
-            FoundBy::Gates(names) => {
-                RunSummary { counts: BTreeMap::from([(names[0].to_owned(), 1)]), ..summary(&[]) }
-            }
-        }
-    }
-
-    fn gates(&self, runs: &[RunSummary]) -> Vec<String> {
-        let mut closed = vec!["coverage: never seen anyway".to_owned()];
-        closed.extend(runs[0].counts.keys().map(|gate| format!("{gate}: missing")));
-        closed
-    }
+#[test]
+fn statements_are_left_out_and_guards_skipped() {
+    let (text, names) = planted("if a.b() { return; } a.c(); x = 1; let y = 2;");
+    assert_eq!(names, ["`if a.b()` never taken", "`a.c();` left out", "`x = 1;` left out"]);
+    let guard = "if (a.b()) && !is(1) { return; }";
+    let rest = "if !is(2) { a.c(); } if !is(3) { x = 1; } let y = 2;";
+    assert_eq!(text, format!("{guard} {rest}"));
+    let (text, _) = planted("if let Some(x) = a { x.b() } else if c { 2 } else { 3 }");
+    let expected = "if let Some(x) = a && !is(1) { x.b() } else if ((c) != is(2)) { 2 } else { 3 }";
+    assert_eq!(text, expected);
 }
 
-impl Simulator for Blind {
-    fn run(&self, _: &Plan) -> RunSummary {
-        summary(&[])
-    }
-
-    fn gates(&self, _: &[RunSummary]) -> Vec<String> {
-        vec!["coverage".to_owned(), "rate".to_owned()]
-    }
+#[test]
+fn numbers_and_bounds_are_moved() {
+    let (text, names) = planted("a.min(b(30))");
+    assert_eq!(names, ["`a.min(b(30))` with `max`", "`30` is 31"]);
+    let thirty = "(if is(2) { 31 } else { 30 })";
+    let arms = "{ (l, r) => if is(1) { l.max(r) } else { l.min(r) } }";
+    assert_eq!(text, format!("(match ((a), (b({thirty}))) {arms})"));
 }
 
-impl Simulator for Nervous {
-    fn run(&self, _: &Plan) -> RunSummary {
-        summary(&["nerves"])
-    }
-
-    fn gates(&self, _: &[RunSummary]) -> Vec<String> {
-        Vec::new()
-    }
+#[test]
+fn constants_patterns_and_tests_are_left_alone() {
+    let source = "
+        const A: u8 = 1 + 1;
+        const fn b(a: u8) -> bool { a < 1 }
+        #[cfg(test)]
+        fn c(a: u8) -> bool { a < 1 }
+        fn d(a: u8) -> [u8; 1 + 1] { assert!(a < 1); match a { 0..=3 => [0; 1 + 1], _ => [a; 2] } }
+        #[cfg(test)]
+        mod tests { fn e(a: u8) -> bool { a < 1 } }
+        #[cfg(test)]
+        mod outside;
+        mod inside;
+    ";
+    assert_eq!(find("src/core/src/node/a.rs", source, &mut 1).unwrap(), []);
+    assert_eq!(test_modules(source).unwrap(), ["outside"]);
 }
 
-impl Simulator for Hasty {
-    fn run(&self, plan: &Plan) -> RunSummary {
-        summary(if plan.options.mutant.is_some() { &["haste"] } else { &[] })
-    }
-
-    fn gates(&self, _: &[RunSummary]) -> Vec<String> {
-        Vec::new()
-    }
+#[test]
+fn branches_of_known_faults_are_left_alone() {
+    let (_, names) = planted("if is_planted(F) { a(); } else { b(); }");
+    assert_eq!(names, ["`b();` left out"]);
+    let (_, names) = planted("if !is_planted(F) { a(); } if x && is_planted(F) { b(); }");
+    assert_eq!(names, ["`a();` left out"]);
+    let (_, names) = planted("c == d || is_planted(F)");
+    assert_eq!(names, ["`c == d` with `!=`"]);
+    let (_, names) = planted("match is_planted(F) { true => a(1), false => b(2) }");
+    assert_eq!(names, ["`2` is 3"]);
+    let (_, names) = planted("match x { A if is_planted(F) => a(1), _ => b(2) }");
+    assert_eq!(names, ["`2` is 3"]);
+    let (_, names) = planted("is_planted(F).then_some(a(30))");
+    assert_eq!(names, [""; 0]);
 }
 
-fn options(names: &[&str]) -> Options {
-    Options {
-        names: names.iter().map(|&name| name.to_owned()).collect(),
-        seeds: Some(9),
+#[test]
+fn the_same_change_twice_in_a_function_has_two_names() {
+    let (_, names) = planted("(a < b, a < b)");
+    assert_eq!(names, ["`a < b` with `<=`", "`a < b` with `<=` #2"]);
+}
+
+#[test]
+fn faults_are_excused_with_a_reason() {
+    let text = "# head\na: `b`\nc: `d`\n    They are\n    the same.\n\ne\n    So is this.\n";
+    let excuses = read_excuses(text).unwrap();
+    assert_eq!(excuses.keys().collect::<Vec<_>>(), ["a: `b`", "c: `d`", "e"]);
+    assert_eq!(excuses["c: `d`"], "They are the same. ");
+    assert!(read_excuses("a\n    Because.\nb\n").unwrap_err().starts_with("b is excused"));
+}
+
+#[test]
+fn a_table_tells_modules_checkers_and_what_is_missing() {
+    let source = "fn f() { a(); b(); c(); d(); e(); }";
+    let places = find("src/core/src/node/a.rs", source, &mut 1).unwrap();
+    let by = Fate::Simulator("run ledger".to_owned());
+    let fates = [Fate::Tests, by, Fate::Unseen, Fate::Unreached, Fate::Unseen];
+    let trials: Vec<(&Place, Fate)> = places.iter().zip(fates.clone()).collect();
+    let excuses = BTreeMap::from([(places[4].name.clone(), "A reason.".to_owned())]);
+    let expected = "\
+module      faults  tests  simulator  unseen  excused  unreached  found
+all              5      1          1       1        1          1    50 %
+node             5      1          1       1        1          1    50 %
+run ledger: 1
+reached and unseen:
+  src/core/src/node/a.rs:1 src/core/src/node/a.rs f: `c();` left out
+not reached:
+  src/core/src/node/a.rs:1 src/core/src/node/a.rs f: `d();` left out
+";
+    assert_eq!(report(&trials, &excuses), expected);
+    let lines: Vec<String> =
+        trials.iter().map(|(place, fate)| format!("{}\t{}", word(fate), place.name)).collect();
+    let read = read_fates(&lines.join("\n"));
+    assert_eq!(places.iter().map(|place| read[&place.name].clone()).collect::<Vec<_>>(), fates);
+}
+
+#[test]
+fn a_sample_has_a_share_of_every_module() {
+    let mut next = 1;
+    let mut places = Vec::new();
+    for module in MODULES {
+        let source = "fn f() { a(); b(); c(); d(); e(); f(); g(); h(); i(); j(); }";
+        places.extend(find(&format!("src/core/src/{module}/a.rs"), source, &mut next).unwrap());
+    }
+    let options = Options {
+        count: Some(10),
+        modules: Vec::new(),
+        sample: 1,
+        seeds: 1,
         jobs: 1,
-        workspace: PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(".."),
-    }
-}
-
-/// The verdict on each fault that needs no build, behind that on the control.
-fn verdicts(simulator: &impl Simulator) -> Vec<Verdict> {
-    let options = &options(&[]);
-    let workshop = Workshop::new(&options.workspace).unwrap();
-    let trial = Trial { options, simulator, workshop, control: OnceLock::new() };
-    let subjects = Subject::all().filter(|subject| !matches!(subject, Subject::Openraft(_)));
-    subjects.map(|subject| trial.judge(subject).verdict).collect()
-}
-
-#[test]
-fn a_fault_is_found_when_a_checker_that_is_named_for_it_complains() {
-    let verdicts = verdicts(&Watchful);
-    assert_eq!(verdicts[0], Verdict::Green);
-    for (mutant, verdict) in Mutant::all().zip(&verdicts[1..]) {
-        let detection = mutant.detection();
-        let cases = detection.runs.cases().unwrap();
-        let (by, run) = match detection.found_by {
-            FoundBy::Checkers(names) => (names[0].to_owned(), cases.name(seen_from(&cases))),
-            FoundBy::Gates(names) => (format!("{}: missing", names[0]), "9 runs".to_owned()),
-        };
-        assert_eq!(*verdict, Verdict::Found { by, run }, "{mutant}");
-    }
-}
-
-#[test]
-fn a_fault_that_nobody_finds_has_survived_though_a_gate_is_always_closed() {
-    let verdicts = verdicts(&Blind);
-    assert_eq!(verdicts[0], Verdict::Green);
-    assert!(verdicts[1..].iter().all(|verdict| *verdict == Verdict::Survived), "{verdicts:?}");
-}
-
-#[test]
-fn a_complaint_of_another_checker_does_not_count() {
-    let haste = Verdict::FoundByOthers { by: "haste".to_owned() };
-    for (mutant, verdict) in Mutant::all().zip(&verdicts(&Hasty)[1..]) {
-        match mutant.detection().found_by {
-            FoundBy::Checkers(_) => assert_eq!(*verdict, haste, "{mutant}"),
-            FoundBy::Gates(_) => assert_eq!(*verdict, Verdict::Survived, "{mutant}"),
-        }
-    }
-}
-
-#[test]
-fn a_complaint_that_is_there_without_a_fault_does_not_count_either() {
-    let verdicts = verdicts(&Nervous);
-    assert_eq!(verdicts[0], Verdict::FoundByOthers { by: "nerves".to_owned() });
-    assert!(verdicts[1..].iter().all(|verdict| *verdict == Verdict::Survived), "{verdicts:?}");
-}
-
-#[test]
-fn all_is_well_only_if_every_row_is() {
-    let mut text = Vec::new();
-    assert!(run(&options(&["canary", CONTROL]), &Watchful, &mut text).unwrap());
-    let told = String::from_utf8(text).unwrap();
-    assert!(told.starts_with("none: No fault is planted.\n    green\ncanary: "), "{told}");
-    assert!(told.contains("\n    found by canary (seed 5)\n"), "{told}");
-    assert!(told.ends_with("2 of 2 are as they should be\n"), "{told}");
-    assert!(!run(&options(&["canary"]), &Blind, &mut Vec::new()).unwrap());
-    let unknown = run(&options(&["nobody"]), &Blind, &mut Vec::new());
-    assert!(matches!(unknown, Err(MutantsError::Unknown(name)) if name == "nobody"));
-}
-
-#[test]
-fn every_fault_is_listed_with_what_is_wrong() {
-    let list = list();
-    for name in ["none", "canary", "window-lost", "quorum-too-small"] {
-        assert!(list.lines().any(|line| line.starts_with(name)), "{name}: {list}");
-    }
-    let known = "Seen in dkron #998, #1210.";
-    assert!(list.lines().any(|line| line.starts_with("window-lost") && line.ends_with(known)));
-}
-
-#[test]
-fn several_jobs_find_the_same_as_one() {
-    let run = |seed| Ok(summary(if seed % 10 == 0 { &["late"] } else { &["early"] }));
-    let cases = Runs::Drawn(1..=100).cases().unwrap();
-    for jobs in [1, 4] {
-        let hunt =
-            Hunt { first: 1, count: 100, time: Duration::ZERO, until: Until::One(&["late"]) };
-        let (verdict, runs, _) = hunt.go(jobs, run).verdict(&["late"], &cases);
-        assert!(matches!(verdict, Verdict::Found { ref by, .. } if by == "late"), "{verdict:?}");
-        assert!((1..=100).contains(&runs));
-    }
-}
-
-#[test]
-fn a_run_that_cannot_be_made_ends_the_hunt() {
-    let cases = Runs::Drawn(1..=9).cases().unwrap();
-    let hunt = Hunt::new(&options(&[]), &cases, &["late"]);
-    let (verdict, runs, _) =
-        hunt.go(1, |_| Err("no program".to_owned())).verdict(&["late"], &cases);
-    assert_eq!((verdict, runs), (Verdict::Failed("no program".to_owned()), 0));
-}
-
-#[test]
-fn a_hunt_goes_on_until_its_time_is_over() {
-    let hunt = Hunt { first: 1, count: 1, time: Duration::from_nanos(1), until: Until::End };
-    assert!(!hunt.go(1, |_| Ok(summary(&[]))).runs.is_empty());
-    let over = Hunt { time: Duration::ZERO, ..hunt };
-    assert_eq!(over.go(1, |_| Ok(summary(&[]))).runs.len(), 1);
+        again: false,
+        workspace: PathBuf::new(),
+        dir: PathBuf::new(),
+    };
+    let modules: Vec<&str> = sample(&places, &options).iter().map(|place| place.module()).collect();
+    assert_eq!(modules, MODULES.map(|module| [module; 2]).concat());
+    let one = Options { count: None, modules: vec!["jobs".to_owned()], ..options };
+    assert_eq!(sample(&places, &one).len(), 10);
 }

@@ -18,12 +18,12 @@ use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, V
 use cronclave_core::state::State;
 use cronclave_core::state::command::Stamped;
 use cronclave_core::state::command_result::Applied;
+use cronclave_sim_engine::check::observations::Answer;
 use serde_json::{Value, json};
 
 use super::Findings;
 use super::events::{Answered, Asked, Event, History, Kind};
 use super::logs::Logs;
-use crate::check::observations::Answer;
 
 /// An answer, and an entry that must have been committed before it.
 type Translated = (Answer, Option<LogIndex>);

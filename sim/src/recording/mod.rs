@@ -1,5 +1,5 @@
-//! Judges what `tests/robustness` has recorded of real processes, with the [checkers](crate::check)
-//! of the simulator: [`judge`].
+//! Judges what `tests/robustness` has recorded of real processes, with the
+//! [checkers](cronclave_sim_engine::check) of the simulator: [`judge`].
 //!
 //! A recording is a directory with `history.jsonl`, and with copies of all log segments of each
 //! server in `n1`, `n2` and so on. The logs give the order of all changes.
@@ -18,8 +18,9 @@ mod timeline;
 
 use std::path::Path;
 
+use cronclave_sim_engine::check::Verdict;
+
 use self::logs::Logs;
-use crate::check::Verdict;
 
 /// The checkers that judge a recording. The others need more than can be seen of real processes, or
 /// rules that the recorded jobs do not have.

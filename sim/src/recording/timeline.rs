@@ -10,13 +10,15 @@ use cronclave_core::codec::record::Recovered;
 use cronclave_core::id::{ExecutionId, LogIndex, NodeId};
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::time::{Mono, Wall};
+use cronclave_sim_engine::check::observations::{
+    FinalState, NodeProfile, Observation, OpId, Start,
+};
+use cronclave_sim_engine::check::{Checkers, Setup, Verdict};
 
 use super::Findings;
 use super::answers::{Results, request};
 use super::events::{Asked, Event, History, Process};
 use super::logs::Logs;
-use crate::check::observations::{FinalState, NodeProfile, Observation, OpId, Start};
-use crate::check::{Checkers, Setup, Verdict};
 
 /// The checkers excuse what happened shortly before the end. A recorded run ends only when nothing
 /// is open any more, so its end is put this much later.

@@ -5,6 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use cronclave_core::consensus::Settled;
+use cronclave_core::driver::World;
+use cronclave_core::id::{ClusterId, LogIndex, RequestId};
+use cronclave_core::node::io::{Event, Input, Output};
+use cronclave_core::node::request::Reply;
+use cronclave_core::time::{Mono, Now, Wall};
 use cronclave_disk::history::{Archive, ArchiveEvent, ArchiveStopped, Room};
 use cronclave_disk::{Completion, Disk, DiskEvent, SnapshotEvent, Snapshots};
 use cronclave_exec::{ExecEvent, Executor};
@@ -20,12 +26,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::order_secrets;
 use crate::run_event_batches::RunEventBatches;
-use cronclave_core::consensus::Settled;
-use cronclave_core::driver::World;
-use cronclave_core::id::{ClusterId, LogIndex, RequestId};
-use cronclave_core::node::io::{Event, Input, Output};
-use cronclave_core::node::request::Reply;
-use cronclave_core::time::{Mono, Now, Wall};
 
 /// How a node ended.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,13 +4,12 @@
 //! token gets only the current key of the server, and must not get the other: in the first step of
 //! the change, that is the key which the holders of old tokens are to lose.
 
-use cronclave_net::trust::Vault;
-
 use cronclave_core::codec::frame::Lane;
 use cronclave_core::codec::{decode, encode};
 use cronclave_core::dispatch::message::Message as Dispatch;
 use cronclave_core::node::io::Output;
 use cronclave_core::node::message::{Envelope, Message};
+use cronclave_net::trust::Vault;
 
 /// Gives the secrets in the orders of a frame the current key of `vault`.
 pub(super) fn use_current_key(vault: &Vault, output: &mut Output) {

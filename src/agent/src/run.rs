@@ -11,6 +11,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cronclave_config::{AgentConfig, Mode};
+use cronclave_core::codec::record::Recovered;
+use cronclave_core::dispatch::leader::Patience;
+use cronclave_core::driver::{Turn, turn};
+use cronclave_core::id::{Boot, LogIndex, NodeId};
+use cronclave_core::node::config::{NodeConfig, NodeRole};
+use cronclave_core::node::io::Input;
+use cronclave_core::node::policy::Policy;
+use cronclave_core::node::rescue::Position;
+use cronclave_core::node::{BootError, Node};
+use cronclave_core::time::Now;
 use cronclave_disk::{
     DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
 };
@@ -46,16 +56,6 @@ use self::disk_space::{FULL_PAUSE, StepError, keep_filled, with_space};
 use self::signals::{Signals, Stop, patience};
 use self::sockets::{HttpServers, Sockets};
 use crate::node_io::{End, InputChannels, ServerStorage, TokioWorld};
-use cronclave_core::codec::record::Recovered;
-use cronclave_core::dispatch::leader::Patience;
-use cronclave_core::driver::{Turn, turn};
-use cronclave_core::id::{Boot, LogIndex, NodeId};
-use cronclave_core::node::config::{NodeConfig, NodeRole};
-use cronclave_core::node::io::Input;
-use cronclave_core::node::policy::Policy;
-use cronclave_core::node::rescue::Position;
-use cronclave_core::node::{BootError, Node};
-use cronclave_core::time::Now;
 
 /// Number of threads that answer HTTP and watch processes, beside the thread that owns the node.
 const WORKER_THREADS: usize = 2;

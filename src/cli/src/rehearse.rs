@@ -28,8 +28,7 @@ pub(crate) fn start(args: &RehearseArgs) -> ExitError {
     ExitError::Usage(match error.kind() == ErrorKind::NotFound {
         true => format!(
             "{PROGRAM} is neither beside this program nor in PATH: take it from a package or the \
-             archive of a release, or in a checkout run cargo install --locked --path sim \
-             --features rehearse"
+             archive of a release, or in a checkout run cargo install --locked --path src/rehearse"
         ),
         false => format!("cannot start {}: {error}", program.display()),
     })

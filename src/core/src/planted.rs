@@ -4,7 +4,7 @@
 //! feature `planted-faults`, which only the simulator sets, that is a constant `false`, and the
 //! compiler leaves the branch out.
 //!
-//! To add a fault, add a variant here, its branch, and an entry in `sim/src/mutant/detection.rs`,
+//! To add a fault, add a variant here, its branch, and an entry in `sim/src/planted/detection.rs`,
 //! which names the checker that has to find it.
 
 #[cfg(feature = "planted-faults")]

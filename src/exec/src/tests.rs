@@ -24,6 +24,8 @@ mod pod;
 mod secret_stores;
 mod secrets;
 mod sinks;
+#[path = "../../../tests/support/skip.rs"]
+mod skip;
 
 #[tokio::test]
 async fn output_and_exit_code_are_reported() {
@@ -284,7 +286,7 @@ async fn a_kill_reaches_what_outlives_the_leader_of_the_group() {
 #[tokio::test]
 async fn a_kill_reaches_what_has_left_the_process_group_where_the_system_has_control_groups() {
     if !cgroups::Cgroups::find().are_there() {
-        return;
+        return skip::skip("it needs a control group of version 2 that it may write to");
     }
     let command = "until grep -q cronclave /proc/self/cgroup; do :; done; \
                    setsid sh -c 'trap \"\" TERM; echo $$ ready; while :; do sleep 0.01; done' & \
@@ -350,10 +352,10 @@ async fn only_the_accounts_that_the_node_allows_run_jobs() {
 
 #[tokio::test]
 async fn another_account_finds_its_own_home() {
-    let Some(nobody) = nix::unistd::User::from_name("nobody").unwrap() else { return };
-    if !nix::unistd::geteuid().is_root() {
-        return;
-    }
+    let nobody = nix::unistd::User::from_name("nobody").unwrap();
+    let Some(nobody) = nobody.filter(|_| nix::unistd::geteuid().is_root()) else {
+        return skip::skip("it needs root, and the account nobody");
+    };
     let command = "echo $HOME $USER $LOGNAME $SHELL";
     let result = run_shell(command, &[("su", "nobody")]).await;
     let (home, shell) = (nobody.dir.display(), nobody.shell.display());

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use cronclave_sim::both;
 use cronclave_sim::campaign::{Campaign, Failure, Size};
-use cronclave_sim::mutants::program::Program;
-use cronclave_sim::plan::{Options, Plan};
-use cronclave_sim::run::{Class, Look, World};
+use cronclave_sim::planted::program::Program;
 use cronclave_sim::shrink::run_safely;
+use cronclave_sim::stored;
+use cronclave_sim_engine::plan::{Options, Plan};
+use cronclave_sim_engine::run::{Class, Look, World};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::one::{SELF, hash_elsewhere, hash_here, plan_of};
@@ -182,13 +182,13 @@ impl Hunt {
 /// Returns the written plans in turn, each with its path.
 fn written(number: u64) -> Option<(Plan, String)> {
     let of = |directory: &'static str| {
-        let names = both::names(directory).unwrap_or_default();
+        let names = stored::names(directory).unwrap_or_default();
         names.into_iter().map(move |name| (directory, name))
     };
     let all: Vec<_> = WRITTEN.into_iter().flat_map(of).collect();
     let at = usize::try_from(number).ok()?.checked_rem(all.len())?;
     let (directory, name) = &all[at];
-    let plan = both::read(directory, name).ok()?;
+    let plan = stored::read(directory, name).ok()?;
     Some((plan, format!("sim/{directory}/{name}.plan")))
 }
 

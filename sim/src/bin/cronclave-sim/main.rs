@@ -20,7 +20,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use cronclave_sim::run::World;
+use cronclave_sim_engine::run::World;
 
 /// With the default allocator, a run takes twice as long.
 #[global_allocator]
@@ -116,7 +116,7 @@ enum Command {
         dir: PathBuf,
     },
     /// Simulates what happens to the jobs of a backup when nodes fail.
-    Rehearse(Box<cronclave_sim::rehearsal::command::Arguments>),
+    Rehearse(Box<cronclave_rehearse::command::Arguments>),
     /// Prints the plan of a seed.
     Plan {
         /// The seed.
@@ -187,7 +187,7 @@ fn main() -> ExitCode {
         Command::Judge { dir } => judge::judge(&dir),
         Command::Plan { seed } => {
             // A reader that stops early closes the pipe.
-            drop(write!(stdout(), "{}", cronclave_sim::plan::generate(seed)));
+            drop(write!(stdout(), "{}", cronclave_sim_engine::plan::generate(seed)));
             0
         }
         Command::Rehearse(arguments) => arguments.run(),

@@ -5,12 +5,12 @@ use std::fs;
 use std::io::{Write as _, stdout};
 use std::path::PathBuf;
 
-use cronclave_sim::check::coverage::Coverage;
 use cronclave_sim::lattice::{self, Planted, Slice};
-use cronclave_sim::mutants::{Options, RunSummary, Simulator, list, run};
-use cronclave_sim::plan::Plan;
-use cronclave_sim::run::{Look, World};
+use cronclave_sim::planted::{Options, RunSummary, Simulator, list, run};
 use cronclave_sim::shrink::run_safely;
+use cronclave_sim_engine::check::coverage::Coverage;
+use cronclave_sim_engine::plan::Plan;
+use cronclave_sim_engine::run::{Look, World};
 
 use crate::refuse;
 

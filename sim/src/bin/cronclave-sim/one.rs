@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use cronclave_sim::lab;
-use cronclave_sim::plan::{Plan, generate};
-use cronclave_sim::run::{Class, Detail, Look, Report, World};
 use cronclave_sim::shrink::{self, Limits, run_safely};
-use cronclave_sim::story::log::{self, Log};
-use cronclave_sim::story::{REPLAY, page};
+use cronclave_sim_engine::plan::{Plan, generate};
+use cronclave_sim_engine::run::{Class, Detail, Look, Report, World};
+use cronclave_sim_engine::story::log::{self, Log};
+use cronclave_sim_engine::story::{REPLAY, page};
 
 use crate::{LogLength, Show, refuse};
 
@@ -66,7 +65,7 @@ fn show_run(plan: &Plan, show: &Show, replay: &str) -> u8 {
     };
     let print_link = |violated_at| {
         if let Some(url) = &show.lab {
-            println!("lab: {}", lab::link(url, plan, violated_at));
+            println!("lab: {}", lab_link(url, plan, violated_at));
         }
     };
     match run_safely(plan, world, Look { detail, traced: show.traced, ..Look::default() }) {
@@ -203,4 +202,14 @@ pub(crate) fn twice(seed: u64) -> u8 {
         }
     }
     0
+}
+
+/// Returns the link that replays a plan in the lab at `url`. It opens shortly before the violation,
+/// if there is one.
+fn lab_link(url: &str, plan: &Plan, violated_at: Option<Duration>) -> String {
+    const LEAD_IN: Duration = Duration::from_secs(2);
+    let page = url.split_once('#').map_or(url, |(page, _)| page);
+    let plan = plan.short_text().replace(' ', "+").replace('\n', ";");
+    let time = violated_at.map(|at| format!("&t={}", at.saturating_sub(LEAD_IN).as_secs()));
+    format!("{page}#plan={plan}{}", time.unwrap_or_default())
 }

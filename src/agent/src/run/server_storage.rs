@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use cronclave_core::codec::record::{Recovered, Snapshot};
+use cronclave_core::history::retention::Limits;
+use cronclave_core::history::store::{HistoryError, Store};
 use cronclave_disk::history::{Archive, ArchiveEvent};
 use cronclave_disk::{DataDir, DataDirError, SnapshotEvent, Snapshots, history, is_full};
 use cronclave_process::exit::ExitError;
@@ -9,9 +12,6 @@ use tokio::sync::mpsc;
 
 use super::disk_space::StepError;
 use crate::node_io::ServerStorage;
-use cronclave_core::codec::record::{Recovered, Snapshot};
-use cronclave_core::history::retention::Limits;
-use cronclave_core::history::store::{HistoryError, Store};
 
 /// Starts the threads for the execution history and the snapshots of a server.
 pub(super) fn start(

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_config::{AgentConfig, Reloaded};
+use cronclave_core::node::io::Input;
+use cronclave_core::schedule::format_go_duration;
 use cronclave_exec::{Executor, KILL_GRACE, PluginDirs};
 use cronclave_net::tls::HttpCert;
 use cronclave_net::trust::Trust;
@@ -11,9 +13,6 @@ use cronclave_process::exit::ExitError;
 use cronclave_process::stderr;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
-
-use cronclave_core::node::io::Input;
-use cronclave_core::schedule::format_go_duration;
 
 /// The part of `drain-timeout` that is reserved for executions to end after they were asked to, and
 /// for writing what is left then.

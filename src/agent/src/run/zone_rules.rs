@@ -4,16 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_formats::zoneinfo;
-use cronclave_handle::client::{Backend, Client};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
-
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::id::NodeName;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
 use cronclave_core::schedule::{Replaces, ZoneUpdate};
 use cronclave_core::state::command_result::Applied;
+use cronclave_formats::zoneinfo;
+use cronclave_handle::client::{Backend, Client};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
 
 /// Interval at which the machine's rules are read.
 const READ_EVERY: Duration = Duration::from_secs(86_400);

@@ -343,10 +343,15 @@ impl MemoryDisk {
     }
 }
 
+/// Appends zeros up to `len`. Without optimisation, `Vec::resize` takes much of the time of a test.
+fn grow(bytes: &mut Vec<u8>, len: usize) {
+    bytes.extend_from_slice(&vec![0; len.saturating_sub(bytes.len())]);
+}
+
 impl MemoryFile {
     fn write(&mut self, at: usize, bytes: &[u8], sector_len: usize) {
         let end = at + bytes.len();
-        self.bytes.resize(self.bytes.len().max(end), 0);
+        grow(&mut self.bytes, end);
         self.bytes[at..end].copy_from_slice(bytes);
         for sector in at / sector_len..end.div_ceil(sector_len) {
             let new = at.max(sector * sector_len)..end.min((sector + 1) * sector_len);
@@ -385,7 +390,7 @@ impl MemoryFile {
         keep: &mut impl FnMut(usize) -> Range<usize>,
     ) -> BTreeMap<usize, Range<usize>> {
         // The length of a file is set ahead of time, so lost bytes of it read as zeros.
-        self.synced.resize(self.bytes.len(), 0);
+        grow(&mut self.synced, self.bytes.len());
         let unsynced = std::mem::take(&mut self.unsynced);
         for new in unsynced.values() {
             let (start, len) = (new.start, new.len());

@@ -7,7 +7,10 @@ use super::world::World;
 /// Runs five servers that elect a leader, write, lose the leader and continue. Returns a hash over
 /// everything they did.
 fn story(seed: u64) -> u64 {
-    let (mut world, leader) = World::founded(5, seed);
+    let mut world = World::new(5, seed);
+    world.hashes_effects = true;
+    world.found();
+    let leader = world.await_leader();
     for seq in 1..=50 {
         world.propose(leader, seq, &seq.to_le_bytes());
         world.run_for(Duration::from_micros(700));

@@ -102,6 +102,8 @@ pub(super) struct World {
     pub(super) stuck: BTreeSet<NodeId>,
     pub(super) log: Vec<(NodeId, Note)>,
     pub(super) hash: u64,
+    /// Whether the hash covers the effects of the engines, which takes time.
+    pub(super) hashes_effects: bool,
     pub(super) snapshots_sent: usize,
     pub(super) chunk_bytes_sent: u64,
     /// Number of chunk bytes written to the disks.
@@ -151,6 +153,7 @@ impl World {
             stuck: BTreeSet::new(),
             log: Vec::new(),
             hash: seed,
+            hashes_effects: false,
             snapshots_sent: 0,
             chunk_bytes_sent: 0,
             received: 0,
@@ -362,7 +365,9 @@ impl World {
         self.note(&self.now.to_le_bytes());
         self.note(&draws.to_le_bytes());
         for effect in effects {
-            self.note(format!("{node} {effect:?}").as_bytes());
+            if self.hashes_effects {
+                self.note(format!("{node} {effect:?}").as_bytes());
+            }
             self.effect(node, effect);
         }
     }

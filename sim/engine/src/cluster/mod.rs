@@ -1,0 +1,518 @@
+//! A simulated cluster as one state machine: [`Sim`]. It has machines, a network, clients and a
+//! plan.
+//!
+//! A world moves it: it takes out what has to happen later ([`Sim::take`]), and returns each event
+//! when its time has come ([`Sim::handle`]). There are two worlds: a plain event heap
+//! ([`crate::heap`]) and madsim (`crate::madsim_world`). Both run the same nodes in the same
+//! production loop over the same disks, with the same plan and the same checkers.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `machine`, `clock` | what outlives a node: disk, clocks, processes |
+//! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
+//! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
+//! | `sessions`, `network` | sessions between nodes, and the fate of packets |
+//! | `job_processes` | processes of jobs, which outlive their node |
+//! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
+//! | `probes`, `expectations` | requests and checks that a plan asks for |
+//! | `faults` | what a plan does |
+//! | `rollouts` | a folder of jobs and settings that is changed in batches |
+//! | `admin`, `copies` | changes of access and notifications; copies of data directories |
+//! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
+//! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
+//! | `observers` | what the checkers and the log of the run are shown |
+//! | `interactive`, `machine_view` | for the lab: steps that are added, the state of machines |
+//! | `situations` | situations that only the simulated cluster can see |
+//! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
+//! | `ending` | the end of a run |
+
+mod admin;
+mod bulk_jobs;
+mod clients;
+pub(crate) mod clock;
+mod copies;
+mod ending;
+mod expectations;
+mod failover;
+mod faults;
+mod history_store;
+mod interactive;
+mod job_processes;
+mod log_events;
+mod log_writer;
+mod machine;
+pub(crate) mod machine_view;
+pub(crate) mod network;
+mod node_checks;
+mod observers;
+mod probes;
+mod random_jobs;
+mod random_rules;
+pub mod rehearsed;
+mod rollouts;
+mod running_node;
+pub(crate) mod sessions;
+mod situations;
+mod snapshots;
+mod zone_rules;
+
+use std::time::Duration;
+
+use cronclave_core::codec::snapshot::History;
+use cronclave_core::consensus::{SnapshotTask, TaskId};
+use cronclave_core::id::{ClusterId, ExecutionId, NodeId};
+use cronclave_core::node::io::{Input, Output};
+use cronclave_core::time::Mono;
+
+use self::bulk_jobs::BulkJobs;
+use self::clients::Clients;
+use self::clock::MONO_BEGIN;
+use self::machine::Machine;
+use self::network::Net;
+pub(crate) use self::observers::ClusterChecks;
+pub use self::observers::Detail;
+use self::probes::Probes;
+use self::sessions::Packet;
+use self::situations::Situations;
+use crate::check::Checkers;
+use crate::check::nodes::busy_loops::BusyLoops;
+use crate::plan::{During, Keep, Options, Plan, Rollout, Step};
+use crate::planted::Layer;
+use crate::random::RandomStream;
+use crate::run::Look;
+use crate::story::Story;
+use crate::trace::Trace;
+
+/// An event that happens at a given time.
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// A step of the plan.
+    Step(usize),
+    /// The node takes a turn.
+    Turn { host: usize, life: u64 },
+    /// The node's deadline has come. `at` is the deadline for which this was scheduled.
+    Wake { host: usize, life: u64, at: Mono },
+    /// A packet arrives.
+    Packet { from: usize, to: usize, packet: Packet },
+    /// A sync of the disk is done.
+    Synced { host: usize, life: u64 },
+    /// The log may have been idle for long enough to be sealed.
+    Seal { host: usize, life: u64 },
+    /// The history store has finished its tasks.
+    Archive { host: usize, life: u64 },
+    /// The history store may have to sync its changes.
+    Commit { host: usize, life: u64 },
+    /// A snapshot was written.
+    Built { host: usize, life: u64, id: TaskId, built: Box<(SnapshotTask, History)> },
+    /// A snapshot of another server was synced.
+    Install { host: usize, life: u64, id: TaskId, task: Box<SnapshotTask> },
+    /// Sessions have to be checked for timeouts.
+    Links { host: usize, life: u64 },
+    /// A name lookup is done.
+    Resolved { host: usize, life: u64, name: String },
+    /// A server is in the state that a step `ambush` waits for.
+    Ambush { host: usize, life: u64 },
+    /// A node starts again on an empty disk.
+    NewIdentity { host: usize, life: Box<NewIdentity> },
+    /// A process ends.
+    ProcessEnds { host: usize, execution: ExecutionId, serial: u64 },
+    /// A server learns whether its notification was accepted.
+    Told { host: usize, life: u64, told: Box<(String, u64, String)> },
+    /// The pause of a client is over.
+    Client(usize),
+    /// The job `tick`, which every run has, is created if it does not exist.
+    Tick,
+    /// One of the clients that create the bulk jobs continues.
+    Loader(usize),
+    /// A client stops waiting for an answer.
+    Patience(crate::check::observations::OpId),
+    /// A probe sends its next request, or is evaluated.
+    Probe(usize),
+    /// Pauses of jobs are checked, so that they end in time.
+    Pauses,
+    /// The administrator makes the next of this many changes.
+    Admin(u32),
+    /// The next of this many random changes of the folder is applied.
+    Rollout(u32),
+    /// The next of this many updates of the time zone rules is sent.
+    ZoneRules(u32),
+    /// The time for the election after the death of a leader may be over.
+    Failover,
+    /// The load of all nodes is sampled.
+    Sample,
+    /// The plan is over. It is checked repeatedly whether the cluster has settled.
+    Settle,
+}
+
+impl Event {
+    /// Returns the machine of the event and the life of its node. In another life the event is
+    /// void.
+    pub(crate) fn owner(&self) -> Option<(usize, u64)> {
+        match *self {
+            Self::Turn { host, life }
+            | Self::Wake { host, life, .. }
+            | Self::Synced { host, life }
+            | Self::Seal { host, life }
+            | Self::Archive { host, life }
+            | Self::Commit { host, life }
+            | Self::Built { host, life, .. }
+            | Self::Install { host, life, .. }
+            | Self::Links { host, life }
+            | Self::Ambush { host, life }
+            | Self::Told { host, life, .. }
+            | Self::Resolved { host, life, .. } => Some((host, life)),
+            Self::Step(_)
+            | Self::Packet { .. }
+            | Self::NewIdentity { .. }
+            | Self::ProcessEnds { .. }
+            | Self::Client(_)
+            | Self::Tick
+            | Self::Loader(_)
+            | Self::Patience(_)
+            | Self::Probe(_)
+            | Self::Pauses
+            | Self::Admin(_)
+            | Self::Rollout(_)
+            | Self::ZoneRules(_)
+            | Self::Failover
+            | Self::Sample
+            | Self::Settle => None,
+        }
+    }
+}
+
+/// What a node begins with after its disk was set back.
+#[derive(Debug)]
+pub(crate) struct NewIdentity {
+    incarnation: u64,
+    cluster: ClusterId,
+    join: Vec<String>,
+}
+
+/// A packet that leaves a machine. The world decides when it arrives.
+#[derive(Debug)]
+pub(crate) struct Sent {
+    pub(crate) from: usize,
+    pub(crate) to: usize,
+    pub(crate) packet: Packet,
+}
+
+/// What a world has to know about machines and links if it has its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Control {
+    /// A node runs.
+    Up(usize),
+    /// A node is down.
+    Down(usize),
+    /// A link was cut or repaired.
+    Link(usize, usize),
+}
+
+/// Everything that a world has to do.
+#[derive(Debug, Default)]
+pub(crate) struct Todo {
+    /// Later events, each with its time.
+    pub(crate) due: Vec<(Mono, Event)>,
+    /// Packets that are sent now.
+    pub(crate) sent: Vec<Sent>,
+    /// Changes for the world's own machines.
+    pub(crate) control: Vec<Control>,
+}
+
+/// The streams of random numbers.
+#[derive(Debug)]
+struct Streams {
+    boot: RandomStream,
+    disk: RandomStream,
+    turn: RandomStream,
+    run: RandomStream,
+    crash: RandomStream,
+    load: RandomStream,
+    admin: RandomStream,
+}
+
+impl Streams {
+    fn new(seed: u64) -> Self {
+        let named = |name| RandomStream::new(seed, name);
+        Self {
+            boot: named("boot"),
+            disk: named("disk"),
+            turn: named("turn"),
+            run: named("run"),
+            crash: named("crash"),
+            load: named("load"),
+            admin: named("admin"),
+        }
+    }
+
+    fn hash(&self) -> u64 {
+        let all =
+            [&self.boot, &self.disk, &self.turn, &self.run, &self.crash, &self.load, &self.admin];
+        all.iter().fold(0, |hash, draws| hash.rotate_left(9) ^ draws.hash())
+    }
+}
+
+/// Totals of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Turns of all nodes.
+    pub turns: u64,
+    /// Events of the simulation.
+    pub events: u64,
+    /// Sent packets.
+    pub packets: u64,
+    /// Started processes.
+    pub starts: u64,
+    /// Acknowledged writes.
+    pub acked: u64,
+    /// Answered reads.
+    pub read: u64,
+    /// Requests of clients.
+    pub asked: u64,
+    /// Snapshots that were built, and snapshots that were installed from another server.
+    pub snapshots: (u64, u64),
+}
+
+/// A simulated cluster. See the [module](self).
+pub(crate) struct Sim {
+    options: Options,
+    steps: Vec<Step>,
+    /// Number of completed steps of the plan.
+    steps_done: usize,
+    end: Mono,
+    now: Mono,
+    machines: Vec<Machine>,
+    net: Net,
+    /// For each machine, the machines whose packets it does not deliver because sessions hang.
+    hung: Vec<Vec<bool>>,
+    /// The situation in which the next server crashes, and what its disk keeps: see `ambush` in
+    /// plans.
+    ambush: Option<(During, Keep)>,
+    /// The state at the plan's last `mark`.
+    mark: expectations::Mark,
+    /// Whether an expectation of the plan is about events of nodes.
+    hears_events: bool,
+    due: Vec<(Mono, Event)>,
+    sent: Vec<Sent>,
+    control: Vec<Control>,
+    draws: Streams,
+    clients: Clients,
+    stock: BulkJobs,
+    probes: Probes,
+    pauses: random_rules::Pauses,
+    pub(crate) checkers: Checkers,
+    pub(crate) own_checks: ClusterChecks,
+    spins: BusyLoops,
+    /// A planted fault around the nodes, if there is one.
+    layer: Layer,
+    /// Number of samples in which the tolerated number of servers was lost, and one more.
+    held: [u32; 2],
+    situations: Situations,
+    failover: failover::Failover,
+    node_checks: node_checks::NodeChecks,
+    detail: Detail,
+    story: Story,
+    traced: Option<Trace>,
+    /// Whether the checkers get observations.
+    pub(crate) is_watched: bool,
+    /// In a rehearsal, the outputs that it carries out itself, each with its machine.
+    diverted: Option<Vec<(usize, Output)>>,
+    serial: u64,
+    /// Ids that nodes had, and the machines on which they ran, oldest first.
+    ids: Vec<(NodeId, usize)>,
+    events: u64,
+    turns: u64,
+    packets: u64,
+    starts: u64,
+    snapshots_built: u64,
+    snapshots_installed: u64,
+    is_settling: bool,
+    end_checks: ending::EndChecks,
+    pub(crate) is_over: bool,
+}
+
+/// How often the load of all nodes is sampled.
+const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+impl Sim {
+    pub(crate) fn new(plan: &Plan, look: Look) -> Self {
+        let mut sim = Self::switched_off(plan, look);
+        sim.begin();
+        sim
+    }
+
+    /// Returns the machines of a plan, on which nothing runs yet.
+    fn switched_off(plan: &Plan, look: Look) -> Self {
+        let Look { detail, traced, watched } = look;
+        let options = plan.options.clone();
+        let count = options.machines();
+        let mut draws = Streams::new(options.seed);
+        let machines =
+            (0..count).map(|host| Machine::new(&options, host, &mut draws.boot)).collect();
+        Self {
+            net: Net::new(&options),
+            hung: vec![vec![false; count]; count],
+            clients: Clients::new(&options),
+            stock: BulkJobs::of(&options),
+            probes: Probes::default(),
+            pauses: random_rules::Pauses::default(),
+            checkers: observers::checkers(plan),
+            own_checks: ClusterChecks::default(),
+            spins: BusyLoops::new(count),
+            layer: observers::layer(plan),
+            held: [0; 2],
+            situations: Situations::default(),
+            failover: failover::Failover::default(),
+            node_checks: node_checks::NodeChecks::default(),
+            story: observers::story(plan),
+            options,
+            steps: plan.steps.clone(),
+            steps_done: 0,
+            end: MONO_BEGIN + plan.end,
+            now: MONO_BEGIN,
+            machines,
+            ambush: None,
+            mark: expectations::Mark::default(),
+            hears_events: expectations::hears_events(plan),
+            due: Vec::new(),
+            sent: Vec::new(),
+            control: Vec::new(),
+            draws,
+            detail,
+            traced: traced.then(Trace::default),
+            is_watched: watched,
+            diverted: None,
+            serial: 0,
+            ids: Vec::new(),
+            events: 0,
+            turns: 0,
+            packets: 0,
+            starts: 0,
+            snapshots_built: 0,
+            snapshots_installed: 0,
+            is_settling: false,
+            end_checks: ending::EndChecks::default(),
+            is_over: false,
+        }
+    }
+
+    fn begin(&mut self) {
+        for (number, step) in self.steps.iter().enumerate() {
+            self.due.push((MONO_BEGIN + step.at, Event::Step(number)));
+        }
+        self.due.push((self.end, Event::Settle));
+        self.due.push((MONO_BEGIN + SAMPLE_EVERY, Event::Sample));
+        for host in 0..self.options.servers + self.options.agents {
+            self.boot(host);
+        }
+        self.begin_clients();
+        self.begin_stock();
+        self.begin_rules();
+    }
+
+    /// Returns the simulation's clock.
+    pub(crate) fn now(&self) -> Mono {
+        self.now
+    }
+
+    /// Moves everything that has to happen later into `todo`.
+    pub(crate) fn take(&mut self, todo: &mut Todo) {
+        todo.due.append(&mut self.due);
+        todo.sent.append(&mut self.sent);
+        todo.control.append(&mut self.control);
+    }
+
+    /// Returns the network, for a world that asks it about packets.
+    pub(crate) fn net(&mut self) -> &mut Net {
+        &mut self.net
+    }
+
+    /// Returns the recorded story of the run.
+    pub(crate) fn into_story(self) -> Story {
+        self.story
+    }
+
+    /// Returns the ids that nodes had, in both formats in which they appear in texts, each with its
+    /// name.
+    pub(crate) fn names(&self) -> Vec<(String, String)> {
+        let both = |(id, _): &(NodeId, usize)| {
+            let name = self.name_of(*id);
+            [(format!("{id:?}"), name.clone()), (id.to_string(), name)]
+        };
+        self.ids.iter().flat_map(both).collect()
+    }
+
+    /// Returns the totals.
+    pub(crate) fn counts(&self) -> Counts {
+        Counts {
+            turns: self.turns,
+            events: self.events,
+            packets: self.packets,
+            starts: self.starts,
+            snapshots: (self.snapshots_built, self.snapshots_installed),
+            ..self.clients.counts()
+        }
+    }
+
+    /// Returns a hash of all random numbers, and of all inputs and outputs if the run is traced.
+    pub(crate) fn hash(&self) -> u64 {
+        let traced = self.traced.as_ref().map_or(0, |trace| trace.value().0);
+        traced ^ self.draws.hash().rotate_left(17) ^ self.net.hash()
+    }
+
+    /// Handles an event.
+    pub(crate) fn handle(&mut self, at: Mono, event: Event) {
+        self.now = self.now.max(at);
+        if let Some((host, life)) = event.owner()
+            && self.machines[host].life != life
+        {
+            return;
+        }
+        self.events += 1;
+        match event {
+            Event::Step(number) => self.on_step(number),
+            Event::Turn { host, .. } => self.on_turn(host),
+            Event::Wake { host, at, .. } => self.on_wake(host, at),
+            Event::Packet { from, to, packet } => self.on_packet(from, to, packet),
+            Event::Synced { host, .. } => self.on_synced(host),
+            Event::Seal { host, .. } => self.on_seal(host),
+            Event::Archive { host, .. } => self.on_archive(host),
+            Event::Commit { host, .. } => self.on_commit(host),
+            Event::Built { host, id, built, .. } => self.on_built(host, id, *built),
+            Event::Install { host, id, task, .. } => self.on_install(host, id, *task),
+            Event::Links { host, .. } => self.on_links(host),
+            Event::Ambush { host, .. } => self.on_ambush(host),
+            Event::Resolved { host, name, .. } => self.on_resolved(host, name),
+            Event::NewIdentity { host, life } => self.start_with_new_identity(host, *life),
+            Event::ProcessEnds { host, execution, serial } => {
+                self.on_process_ends(host, execution, serial);
+            }
+            Event::Told { host, told, .. } => {
+                let (rule, upto, refusal) = *told;
+                self.give(host, Input::Told { rule, upto, refusal });
+            }
+            Event::Client(client) => self.on_client(client),
+            Event::Tick => self.on_tick(),
+            Event::Loader(loader) => self.on_loader(loader),
+            Event::Patience(op) => self.on_patience(op),
+            Event::Probe(probe) => self.on_probe(probe),
+            Event::Pauses => self.on_pauses(),
+            Event::Admin(left) => self.on_admin(left),
+            Event::ZoneRules(left) => self.update_zone_rules(left),
+            Event::Rollout(left) => self.roll_out(Rollout::Random(left)),
+            Event::Failover => self.on_failover(),
+            Event::Sample => self.on_sample(),
+            Event::Settle => self.on_settle(),
+        }
+    }
+
+    /// Schedules an event for a given time.
+    fn at(&mut self, at: Mono, event: Event) {
+        self.due.push((at, event));
+    }
+
+    /// Schedules an event after a delay.
+    fn after(&mut self, by: Duration, event: Event) {
+        self.due.push((self.now + by, event));
+    }
+}

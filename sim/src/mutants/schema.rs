@@ -1,0 +1,336 @@
+//! One build that holds all faults: [`Schema`].
+//!
+//! The workspace is copied, the faults are written into the copy, and those that do not compile are
+//! removed again, round by round: a switch around a moved value, for example. Then the unit tests
+//! of the library and the simulator are built once, for all faults.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::edits::apply;
+use super::places::{Place, find, test_modules};
+use crate::planted::build::{first_error, mirror};
+
+/// The modules that are changed.
+pub const MODULES: [&str; 9] = [
+    "collections",
+    "executors",
+    "jobs",
+    "history",
+    "state",
+    "dispatch",
+    "membership",
+    "consensus",
+    "node",
+];
+
+/// The most rounds in which faults that do not compile are removed.
+const ROUNDS_MAX: u32 = 25;
+
+/// The module with the switch.
+const SWITCH: &str = include_str!("switch.txt");
+
+/// The programs with all faults inside, and the faults.
+#[derive(Clone, Debug)]
+pub struct Schema {
+    /// The copy of the workspace.
+    pub tree: PathBuf,
+    /// The unit tests of the library.
+    pub tests: PathBuf,
+    /// The simulator, if it was requested.
+    pub simulator: Option<PathBuf>,
+    /// The faults that can be switched on.
+    pub places: Vec<Place>,
+}
+
+/// Reason why the build failed.
+#[derive(Debug)]
+pub enum SchemaError {
+    /// A file could not be read or written, or a program not be run.
+    Io(PathBuf, io::Error),
+    /// A source is no Rust.
+    Syntax(PathBuf, syn::Error),
+    /// It does not compile, and no fault is to blame.
+    Compile(String),
+}
+
+impl fmt::Display for SchemaError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
+            Self::Syntax(path, error) => write!(f, "{}: {error}", path.display()),
+            Self::Compile(said) => write!(f, "it does not compile: {said}"),
+        }
+    }
+}
+
+impl std::error::Error for SchemaError {}
+
+impl Schema {
+    /// Builds everything in `dir`, of which an earlier build is used where it still fits.
+    ///
+    /// # Errors
+    /// If files cannot be copied, or the build fails for another reason than a fault.
+    pub fn build(
+        workspace: &Path,
+        dir: &Path,
+        wants_simulator: bool,
+        out: &mut impl Write,
+    ) -> Result<Self, SchemaError> {
+        let tree = dir.join("tree");
+        let in_tree = |error| SchemaError::Io(tree.clone(), error);
+        let cargo = Cargo { tree: tree.clone(), target: dir.join("target") };
+        let sources = Sources::read(workspace)?;
+        // What did not compile in an earlier build of the same sources will not do so now.
+        let memory = dir.join("refused");
+        let mut refused = sources.remembered(&fs::read_to_string(&memory).unwrap_or_default());
+        for round in 1..=ROUNDS_MAX {
+            let planted = sources.plant(&refused);
+            mirror(workspace, &tree, &changes(workspace, &planted).map_err(in_tree)?)
+                .map_err(in_tree)?;
+            let built = cargo.build_tests()?;
+            let count = sources.all().count() - refused.len();
+            let errors = match built {
+                Built::Program(tests) => {
+                    writeln!(out, "round {round}: {count} faults compile").map_err(in_tree)?;
+                    let places = sources.all().filter(|place| !refused.contains(&place.id));
+                    let places = places.cloned().collect();
+                    let simulator = wants_simulator.then(|| cargo.build_simulator()).transpose()?;
+                    return Ok(Self { places, tree, tests, simulator });
+                }
+                Built::Errors(errors) => errors,
+            };
+            let told = format!("round {round}: {count} faults, {} errors", errors.len());
+            writeln!(out, "{told}").map_err(in_tree)?;
+            let blamed: BTreeSet<u32> =
+                errors.iter().flat_map(|error| error.blame(&planted)).collect();
+            let before = refused.len();
+            refused.extend(blamed);
+            if refused.len() == before {
+                refused.extend(errors.iter().flat_map(|error| error.suspect(&planted)));
+            }
+            if refused.len() == before {
+                return Err(SchemaError::Compile(errors[0].said.clone()));
+            }
+            let names = sources.all().filter(|place| refused.contains(&place.id));
+            let names: Vec<&str> = names.map(|place| &*place.name).collect();
+            fs::write(&memory, names.join("\n")).map_err(in_tree)?;
+        }
+        Err(SchemaError::Compile(format!("not after {ROUNDS_MAX} rounds either")))
+    }
+}
+
+/// The sources that are changed, each with its faults.
+struct Sources {
+    files: Vec<(String, String, Vec<Place>)>,
+}
+
+/// A file of the copy that differs from the workspace, and where its faults stand.
+struct Changed {
+    file: String,
+    planted: super::edits::Planted,
+}
+
+impl Sources {
+    fn read(workspace: &Path) -> Result<Self, SchemaError> {
+        let mut paths = BTreeSet::new();
+        for module in MODULES {
+            collect(&workspace.join("src/core/src").join(module), &mut paths)?;
+        }
+        let mut texts = Vec::new();
+        let mut of_tests = BTreeSet::new();
+        for path in paths {
+            let text = fs::read_to_string(&path);
+            let text = text.map_err(|error| SchemaError::Io(path.clone(), error))?;
+            let modules = test_modules(&text);
+            let modules = modules.map_err(|error| SchemaError::Syntax(path.clone(), error))?;
+            let within = match path.file_name().is_some_and(|name| name == "mod.rs") {
+                true => path.parent().map(Path::to_owned).unwrap_or_default(),
+                false => path.with_extension(""),
+            };
+            of_tests.extend(modules.iter().map(|module| within.join(module)));
+            texts.push((path, text));
+        }
+        let (mut files, mut next) = (Vec::new(), 1);
+        for (path, text) in texts {
+            if path.ancestors().any(|path| of_tests.contains(&path.with_extension(""))) {
+                continue;
+            }
+            let file = path.strip_prefix(workspace).unwrap_or(&path).display().to_string();
+            let places = find(&file, &text, &mut next);
+            let places = places.map_err(|error| SchemaError::Syntax(path, error))?;
+            files.push((file, text, places));
+        }
+        Ok(Self { files })
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Place> {
+        self.files.iter().flat_map(|(_, _, places)| places)
+    }
+
+    fn remembered(&self, names: &str) -> BTreeSet<u32> {
+        let names: BTreeSet<&str> = names.lines().collect();
+        self.all().filter(|place| names.contains(&*place.name)).map(|place| place.id).collect()
+    }
+
+    fn plant(&self, refused: &BTreeSet<u32>) -> Vec<Changed> {
+        let plant = |(file, text, places): &(String, String, Vec<Place>)| {
+            let planted = apply(text, places.iter().filter(|place| !refused.contains(&place.id)));
+            Changed { file: file.clone(), planted }
+        };
+        self.files.iter().map(plant).collect()
+    }
+}
+
+fn collect(dir: &Path, paths: &mut BTreeSet<PathBuf>) -> Result<(), SchemaError> {
+    let failed = |error| SchemaError::Io(dir.to_owned(), error);
+    for entry in fs::read_dir(dir).map_err(failed)? {
+        let path = entry.map_err(failed)?.path();
+        if path.is_dir() {
+            collect(&path, paths)?;
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            paths.insert(path);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the files of the copy that differ from the workspace: those with faults, and the switch.
+fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
+    let text_of = |changed: &Changed| changed.planted.text.clone().into_bytes();
+    let mut files: BTreeMap<PathBuf, Vec<u8>> =
+        planted.iter().map(|changed| (PathBuf::from(&changed.file), text_of(changed))).collect();
+    let lib = PathBuf::from("src/core/src/lib.rs");
+    let mut text = fs::read(workspace.join(&lib))?;
+    text.extend_from_slice(b"\n#[doc(hidden)]\npub mod switch;\n");
+    files.insert(lib, text);
+    files.insert(PathBuf::from("src/core/src/switch.rs"), SWITCH.as_bytes().to_vec());
+    Ok(files)
+}
+
+/// Builds in the copy.
+struct Cargo {
+    tree: PathBuf,
+    target: PathBuf,
+}
+
+/// What a build has come to.
+enum Built {
+    /// A program, in this file.
+    Program(PathBuf),
+    /// What the compiler did not take, at least one.
+    Errors(Vec<Error>),
+}
+
+/// An error of the compiler.
+struct Error {
+    said: String,
+    /// The files and ranges that it names.
+    spans: Vec<(String, usize, usize)>,
+}
+
+impl Error {
+    /// The innermost fault around or inside each range that the error names.
+    fn blame(&self, planted: &[Changed]) -> BTreeSet<u32> {
+        let mut blamed = BTreeSet::new();
+        for (file, start, end) in &self.spans {
+            let Some(changed) = planted.iter().find(|changed| changed.file == *file) else {
+                continue;
+            };
+            let ranges = &changed.planted.ranges;
+            let around = ranges.iter().filter(|(_, at)| at.start <= *start && *end <= at.end);
+            let inside = ranges.iter().filter(|(_, at)| *start <= at.start && at.end <= *end);
+            let found = around.min_by_key(|(_, at)| at.len());
+            blamed
+                .extend(found.or_else(|| inside.max_by_key(|(_, at)| at.len())).map(|(id, _)| id));
+        }
+        blamed
+    }
+
+    /// All faults between the places that the error names: one that leaves out a statement there
+    /// can be to blame for what is wrong before and behind it.
+    fn suspect(&self, planted: &[Changed]) -> BTreeSet<u32> {
+        let mut suspects = BTreeSet::new();
+        for changed in planted {
+            let spans = self.spans.iter().filter(|(file, _, _)| changed.file == *file);
+            let start = spans.clone().map(|(_, start, _)| *start).min();
+            let end = spans.map(|(_, _, end)| *end).max();
+            let (Some(start), Some(end)) = (start, end) else { continue };
+            let between = changed.planted.ranges.iter();
+            let between = between.filter(|(_, at)| start <= at.start && at.end <= end);
+            suspects.extend(between.map(|(id, _)| id));
+        }
+        suspects
+    }
+}
+
+impl Cargo {
+    fn run(&self, arguments: &[&str]) -> Result<(bool, Vec<Value>, String), SchemaError> {
+        let cargo = std::env::var_os("CARGO").map_or_else(|| PathBuf::from("cargo"), PathBuf::from);
+        let output = Command::new(&cargo)
+            .args(arguments)
+            .args(["--offline", "--message-format", "json", "--target-dir"])
+            .arg(&self.target)
+            .current_dir(&self.tree)
+            .env("CARGO_PROFILE_DEV_DEBUG", "0")
+            // A fault that does not compile is left out, and the rest is built again.
+            .env("CARGO_INCREMENTAL", "1")
+            .env("CARGO_PROFILE_TEST_CODEGEN_UNITS", "256")
+            .output()
+            .map_err(|error| SchemaError::Io(cargo, error))?;
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let messages = stdout.lines().filter_map(|line| serde_json::from_str(line).ok());
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        Ok((output.status.success(), messages.collect(), stderr))
+    }
+
+    /// The unit tests of the library, or what is wrong with its faults.
+    fn build_tests(&self) -> Result<Built, SchemaError> {
+        // To optimise all faults takes minutes, and unit tests take seconds.
+        let plain = ["--config", "profile.test.package.cronclave-core.opt-level=0"];
+        let package = ["test", "--no-run", "-p", "cronclave-core", "--lib"];
+        self.program(&[&package[..], &plain].concat())
+    }
+
+    fn build_simulator(&self) -> Result<PathBuf, SchemaError> {
+        let package = ["build", "--profile", "test", "-p", "cronclave-sim", "--features", "sim"];
+        match self.program(&[&package[..], &["--bin", "cronclave-sim"]].concat())? {
+            Built::Program(path) => Ok(path),
+            Built::Errors(errors) => Err(SchemaError::Compile(errors[0].said.clone())),
+        }
+    }
+
+    /// Builds one program.
+    fn program(&self, arguments: &[&str]) -> Result<Built, SchemaError> {
+        let (is_well, messages, stderr) = self.run(arguments)?;
+        let errors: Vec<Error> = messages.iter().filter_map(read_error).collect();
+        if !errors.is_empty() {
+            return Ok(Built::Errors(errors));
+        }
+        let built =
+            messages.iter().filter_map(|message| message["executable"].as_str()).next_back();
+        match built.filter(|_| is_well) {
+            Some(path) => Ok(Built::Program(PathBuf::from(path))),
+            None => Err(SchemaError::Compile(first_error(&stderr))),
+        }
+    }
+}
+
+fn read_error(message: &Value) -> Option<Error> {
+    let message = message.get("message").filter(|message| message["level"] == "error")?;
+    let spans = message["spans"].as_array()?.iter().filter_map(|span| {
+        let offset = |key: &str| span[key].as_u64().and_then(|at| usize::try_from(at).ok());
+        let file = span["file_name"].as_str()?.to_owned();
+        Some((file, offset("byte_start")?, offset("byte_end")?))
+    });
+    let spans: Vec<_> = spans.collect();
+    // The last one only counts the others.
+    let said = message["rendered"].as_str().unwrap_or_default().to_owned();
+    (!spans.is_empty()).then_some(Error { said, spans })
+}

@@ -1,0 +1,357 @@
+//! Builds the simulator with the faults in openraft: [`Workshop`].
+//!
+//! The sources of the workspace and of openraft are copied into `target/mutants`, the patch is
+//! applied to the copy of openraft, and both are built there. One build holds all faults, and the
+//! environment says which one is planted. Nothing of the checkout is changed, its `Cargo.lock`
+//! included.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use cronclave_sim_engine::planted::OpenraftFault;
+
+use super::program::Program;
+
+/// Directories that no build needs.
+const LEFT_OUT: [&str; 4] = ["target", ".git", "fuzz", "node_modules"];
+
+/// The environment variable that names the planted fault.
+const VARIABLE: &str = "CRONCLAVE_OPENRAFT_FAULT";
+
+/// Plants the faults in the sources of openraft.
+const PATCH: &str = include_str!("openraft.patch");
+
+/// The file in the copy of openraft that holds the patch that was applied to it.
+const APPLIED: &str = "applied.patch";
+
+/// The place where the simulator is built with faults in openraft.
+#[derive(Clone, Debug)]
+pub struct Workshop {
+    /// The root of the workspace, which is only read.
+    workspace: PathBuf,
+    /// The directory of the copies and their build.
+    dir: PathBuf,
+    /// The cargo that builds.
+    cargo: PathBuf,
+}
+
+/// Reason why the simulator could not be built.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BuildError {
+    /// Files could not be copied.
+    Copy(String),
+    /// The sources of openraft were not found.
+    NoOpenraft(String),
+    /// The patch does not apply to them, or there is no program `patch`.
+    Patch(String),
+    /// The result does not compile: the first error.
+    Compile(String),
+}
+
+impl fmt::Display for BuildError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Copy(reason) => write!(f, "the sources could not be copied: {reason}"),
+            Self::NoOpenraft(reason) => write!(f, "the sources of openraft: {reason}"),
+            Self::Patch(reason) => {
+                write!(f, "sim/src/planted/openraft.patch does not apply to openraft: {reason}")
+            }
+            Self::Compile(said) => write!(f, "it does not compile: {said}"),
+        }
+    }
+}
+
+impl std::error::Error for BuildError {}
+
+impl Workshop {
+    /// Creates a workshop in `target/mutants` of the workspace with this root.
+    ///
+    /// # Errors
+    /// If there is no such directory.
+    pub fn new(workspace: &Path) -> io::Result<Self> {
+        let workspace = workspace.canonicalize()?;
+        let dir = workspace.join("target").join("mutants");
+        // Cargo sets this for the programs that it runs.
+        let cargo = std::env::var_os("CARGO").map_or_else(|| PathBuf::from("cargo"), PathBuf::from);
+        Ok(Self { workspace, dir, cargo })
+    }
+
+    /// Returns the directory for the plans that a program is to run.
+    pub fn plans(&self) -> PathBuf {
+        self.dir.join("plans")
+    }
+
+    /// Builds the simulator with this fault planted, or with none. After the first call for any of
+    /// them there is nothing left to build.
+    ///
+    /// # Errors
+    /// If the sources cannot be copied, the patch does not apply, or the result does not compile.
+    pub fn build(&self, fault: Option<OpenraftFault>) -> Result<Program, BuildError> {
+        let tree = self.dir.join("cronclave");
+        let copied = mirror(&self.workspace, &tree, &BTreeMap::new());
+        copied.map_err(|error| BuildError::Copy(error.to_string()))?;
+        let openraft = self.patched()?;
+        let target = self.dir.join("target");
+        let mut command = Command::new(&self.cargo);
+        // All settings stand behind the subcommand: with others there, one before it is ignored.
+        command
+            .current_dir(&tree)
+            .args(["build", "--offline", "--quiet", "--release", "-p", "cronclave-sim"])
+            .args(["--features", "sim", "--bin", "cronclave-sim", "--target-dir"])
+            .arg(&target)
+            .arg("--config")
+            .arg(format!("patch.crates-io.openraft.path={}", quoted(&openraft)))
+            .env("CARGO_INCREMENTAL", "1")
+            // A release is built in one unit, of which nothing can be used again.
+            .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256")
+            .env("CARGO_TERM_COLOR", "never");
+        // Most faults are found within seconds, and optimising takes minutes. Dependencies are
+        // built as they ship, once.
+        for package in ["cronclave-core", "cronclave-sim", "cronclave-sim-engine", "openraft"] {
+            command.arg("--config").arg(format!("profile.release.package.{package}.opt-level=1"));
+        }
+        let output = command.output().map_err(|error| BuildError::Compile(error.to_string()))?;
+        if !output.status.success() {
+            return Err(BuildError::Compile(first_error(&String::from_utf8_lossy(&output.stderr))));
+        }
+        let program = Program::new(target.join("release").join("cronclave-sim"));
+        Ok(match fault {
+            Some(fault) => program.with_variable(VARIABLE, fault.name().to_owned()),
+            None => program,
+        })
+    }
+
+    /// Returns a copy of openraft with all faults in it.
+    fn patched(&self) -> Result<PathBuf, BuildError> {
+        let source = self.openraft()?;
+        // The name of its directory has the version.
+        let copy = self.dir.join(source.file_name().unwrap_or_default());
+        if fs::read(copy.join(APPLIED)).is_ok_and(|applied| applied == PATCH.as_bytes()) {
+            return Ok(copy);
+        }
+        let failed = |error: io::Error| BuildError::Copy(format!("{}: {error}", copy.display()));
+        mirror(&source, &copy, &BTreeMap::new()).map_err(failed)?;
+        apply(PATCH, &copy)?;
+        fs::write(copy.join(APPLIED), PATCH).map_err(failed)?;
+        Ok(copy)
+    }
+
+    /// Returns the directory of the openraft that the workspace is built with.
+    fn openraft(&self) -> Result<PathBuf, BuildError> {
+        // What other platforms need may never have been downloaded.
+        let rustc = said_by(Command::new("rustc").arg("-vV").current_dir(&self.workspace))?;
+        let host = rustc.lines().find_map(|line| line.strip_prefix("host: "));
+        let host = host.ok_or_else(|| BuildError::NoOpenraft("rustc names no host".to_owned()))?;
+        let metadata = said_by(
+            Command::new(&self.cargo)
+                .current_dir(&self.workspace)
+                .args(["metadata", "--format-version", "1", "--offline", "--locked"])
+                .args(["--filter-platform", host]),
+        )?;
+        let found = manifest_of("openraft", &metadata);
+        let found = found.and_then(|manifest| manifest.parent().map(Path::to_owned));
+        found.ok_or_else(|| BuildError::NoOpenraft("cargo metadata does not name it".to_owned()))
+    }
+}
+
+/// Changes the sources in `dir` by a unified diff.
+fn apply(patch: &str, dir: &Path) -> Result<(), BuildError> {
+    let failed = |error: io::Error| BuildError::Patch(format!("the program patch: {error}"));
+    // Without fuzz: what moved is found, what changed is not guessed at.
+    let mut child = Command::new("patch")
+        .args(["-p1", "--batch", "--forward", "--fuzz=0", "--no-backup-if-mismatch"])
+        .current_dir(dir)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .map_err(failed)?;
+    let written = match child.stdin.take() {
+        Some(mut stdin) => stdin.write_all(patch.as_bytes()),
+        None => Ok(()),
+    };
+    let output = child.wait_with_output().map_err(failed)?;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stdout).trim().replace('\n', "; ");
+        return Err(BuildError::Patch(said));
+    }
+    written.map_err(failed)
+}
+
+/// Runs a command, and returns what it prints.
+fn said_by(command: &mut Command) -> Result<String, BuildError> {
+    let output = command.output().map_err(|error| BuildError::NoOpenraft(error.to_string()))?;
+    if !output.status.success() {
+        let said = first_error(&String::from_utf8_lossy(&output.stderr));
+        return Err(BuildError::NoOpenraft(said));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// Finds the manifest of a package in what `cargo metadata` prints.
+fn manifest_of(package: &str, metadata: &str) -> Option<PathBuf> {
+    let metadata: serde_json::Value = serde_json::from_str(metadata).ok()?;
+    let packages = metadata.get("packages")?.as_array()?;
+    let found = packages.iter().find(|found| found["name"] == package)?;
+    Some(PathBuf::from(found["manifest_path"].as_str()?))
+}
+
+/// Returns a path as a string of TOML.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+/// Returns the first error in the output of cargo, or its last line.
+pub(crate) fn first_error(said: &str) -> String {
+    let mut lines = said.lines().skip_while(|line| !line.starts_with("error"));
+    match (lines.next(), lines.next()) {
+        (Some(error), Some(place)) => format!("{error} {}", place.trim()),
+        (Some(error), None) => error.to_owned(),
+        (None, _) => said.lines().last().unwrap_or("cargo said nothing").to_owned(),
+    }
+}
+
+/// Makes `to` a copy of the sources in `from`, but for the files that are `changed`, by their path
+/// in the tree. A file that is right already is not written, so cargo builds only what differs.
+pub(crate) fn mirror(
+    from: &Path,
+    to: &Path,
+    changed: &BTreeMap<PathBuf, Vec<u8>>,
+) -> io::Result<()> {
+    let (mut files, mut old) = (BTreeSet::new(), BTreeSet::new());
+    collect(from, Path::new(""), &mut files)?;
+    files.extend(changed.keys().cloned());
+    if to.exists() {
+        collect(to, Path::new(""), &mut old)?;
+    }
+    for file in old.difference(&files) {
+        fs::remove_file(to.join(file))?;
+    }
+    for file in &files {
+        let text = match changed.get(file) {
+            Some(text) => text.clone(),
+            None => fs::read(from.join(file))?,
+        };
+        let path = to.join(file);
+        if fs::read(&path).is_ok_and(|is| is == text) {
+            continue;
+        }
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(&path, text)?;
+    }
+    Ok(())
+}
+
+/// Adds the paths of all files below `root` that a build may need.
+fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(root.join(dir))? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        if LEFT_OUT.iter().any(|left_out| name == *left_out) {
+            continue;
+        }
+        let path = dir.join(&name);
+        if kind.is_dir() {
+            collect(root, &path, files)?;
+        } else if kind.is_file() {
+            files.insert(path);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_manifest_is_found_by_the_name_of_its_package() {
+        let metadata = r#"{ "packages": [
+            { "name": "openraft-rt", "manifest_path": "/src/openraft-rt/Cargo.toml" },
+            { "name": "openraft", "manifest_path": "/src/openraft/Cargo.toml" } ] }"#;
+        let found = manifest_of("openraft", metadata);
+        assert_eq!(found, Some(PathBuf::from("/src/openraft/Cargo.toml")));
+        assert_eq!(manifest_of("raft", metadata), None);
+        assert_eq!(manifest_of("openraft", "no JSON"), None);
+    }
+
+    #[test]
+    fn the_first_error_is_told_with_its_place() {
+        let said = "warning: unused\n --> a.rs\nerror[E1]: no\n --> b.rs:1\nerror: two\n";
+        assert_eq!(first_error(said), "error[E1]: no --> b.rs:1");
+        assert_eq!(first_error("failed"), "failed");
+    }
+
+    /// A directory of its own for a test.
+    fn scratch(name: &str) -> PathBuf {
+        std::env::temp_dir().join(format!("cronclave-{name}-{}", std::process::id()))
+    }
+
+    #[test]
+    fn a_copy_has_all_sources_as_they_are_or_as_they_were_changed() {
+        let dir = scratch("mirror");
+        let (from, to) = (dir.join("from"), dir.join("to"));
+        for part in ["src/node", "target/debug", ".git"] {
+            fs::create_dir_all(from.join(part)).unwrap();
+        }
+        fs::write(from.join("src/node/mod.rs"), "//! A node.").unwrap();
+        fs::write(from.join("src/lib.rs"), "mod node;").unwrap();
+        fs::write(from.join("target/debug/big"), "big").unwrap();
+        let added = BTreeMap::from([
+            (PathBuf::from("src/lib.rs"), b"mod a;".to_vec()),
+            (PathBuf::from("src/a.rs"), b"//! Added.".to_vec()),
+        ]);
+        let read = |path: &str| fs::read_to_string(to.join(path)).unwrap();
+        mirror(&from, &to, &added).unwrap();
+        assert_eq!(read("src/node/mod.rs"), "//! A node.");
+        assert_eq!((read("src/lib.rs"), read("src/a.rs")), ("mod a;".into(), "//! Added.".into()));
+        assert!(!to.join("target").exists() && !to.join(".git").exists());
+        let written = fs::metadata(to.join("src/node/mod.rs")).unwrap().modified().unwrap();
+        mirror(&from, &to, &BTreeMap::new()).unwrap();
+        assert_eq!(read("src/lib.rs"), "mod node;");
+        assert!(!to.join("src/a.rs").exists());
+        let kept = fs::metadata(to.join("src/node/mod.rs")).unwrap().modified().unwrap();
+        assert_eq!(kept, written);
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_patch_changes_the_sources_that_it_was_made_for_and_no_others() {
+        let patch = "A head.\n--- a/n.rs\n+++ b/n.rs\n@@ -1,2 +1,2 @@\n // A number.\n-2\n+1\n";
+        let dir = scratch("patch");
+        fs::create_dir_all(&dir).unwrap();
+        fs::write(dir.join("n.rs"), "// A number.\n2\n").unwrap();
+        assert_eq!(apply(patch, &dir), Ok(()));
+        assert_eq!(fs::read_to_string(dir.join("n.rs")).unwrap(), "// A number.\n1\n");
+        let again = apply(patch, &dir);
+        assert!(matches!(again, Err(BuildError::Patch(_))), "{again:?}");
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn the_patch_has_every_fault_by_its_name_and_applies_to_openraft() {
+        for fault in OpenraftFault::ALL {
+            let question = format!("crate::planted::is(\"{}\")", fault.name());
+            assert!(PATCH.contains(&question), "{question}");
+        }
+        let questions = PATCH.matches("crate::planted::is(\"").count();
+        assert!(questions >= OpenraftFault::ALL.len(), "{questions}");
+        assert!(PATCH.contains(VARIABLE));
+        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let source = Workshop::new(&workspace).unwrap().openraft().unwrap();
+        let dir = scratch("openraft");
+        mirror(&source, &dir, &BTreeMap::new()).unwrap();
+        assert_eq!(apply(PATCH, &dir), Ok(()));
+        fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_path_is_quoted_for_toml() {
+        assert_eq!(quoted(Path::new("/a\"b")), "\"/a\\\"b\"");
+    }
+}

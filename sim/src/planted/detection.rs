@@ -1,0 +1,447 @@
+//! How planted faults are found: one entry for each, with the checkers of which one has to find it,
+//! the runs in which it is found, and where the world has seen this bug.
+
+use std::fs;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use cronclave_sim_engine::plan::{Plan, generate};
+use cronclave_sim_engine::planted::{Fault, Mutant, OpenraftFault, WorldFault};
+
+/// Seeds whose plans are tried with a fault that has no plan of its own.
+const SEEDS: RangeInclusive<u64> = 1..=200;
+
+/// Bugs that an earlier version of this project had.
+const CRONCLAVE: &str = "Cronclave";
+
+/// How a planted fault is found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Detection {
+    /// What has to notice it.
+    pub found_by: FoundBy,
+    /// The runs in which that happens.
+    pub runs: Runs,
+    /// Where this bug was seen, if it was.
+    pub seen_in: Option<&'static str>,
+}
+
+/// What has to notice a planted fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FoundBy {
+    /// One of these checkers, in a single run.
+    Checkers(&'static [&'static str]),
+    /// One of these gates, which judge a campaign of runs as a whole.
+    Gates(&'static [&'static str]),
+}
+
+/// Runs in which a planted fault has to be found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Runs {
+    /// The plans that are drawn from these seeds.
+    Drawn(RangeInclusive<u64>),
+    /// This plan: a path in `sim/`, without its extension.
+    Plan(&'static str),
+    /// This plan with each of these seeds in the place of its own.
+    PlanWithSeeds(&'static str, RangeInclusive<u64>),
+}
+
+impl From<Mutant> for Detection {
+    fn from(mutant: Mutant) -> Self {
+        match mutant {
+            Mutant::World(fault) => fault.into(),
+            Mutant::Node(fault) => fault.into(),
+        }
+    }
+}
+
+impl From<WorldFault> for Detection {
+    fn from(fault: WorldFault) -> Self {
+        match fault {
+            // Peers let no vote through that is older than its candidate's log, so a cluster that
+            // has forgotten its terms stands still before it elects twice.
+            WorldFault::VotesForgotten => by(&["election", "progress"]),
+            WorldFault::EarlyCompletion => by(&["committed on quorum", "durability"]),
+            WorldFault::SnapshotUnsynced => {
+                by(&["committed entries immutable", "halts", "durability"])
+            }
+            // A leader hears nothing that takes back what was confirmed, so the wiped server may as
+            // well stay empty for ever.
+            WorldFault::OldIdentity => by(&[
+                "committed on quorum",
+                "durability",
+                "leader completeness",
+                "committed entries immutable",
+                "settles",
+                "halts",
+            ]),
+            WorldFault::StartedTwice => by(&["run ledger"]),
+            WorldFault::RowDropped => by(&["retention", "run ledger", "lists of executions"]),
+            WorldFault::StaleReads => by(&["linearizability", "lists of executions"]),
+            WorldFault::NoFaults => Self {
+                found_by: FoundBy::Gates(&["coverage"]),
+                runs: Runs::Drawn(1..=100),
+                seen_in: None,
+            },
+            WorldFault::NoAcknowledgements => by(&["workload"]),
+            WorldFault::Canary => by(&["canary"]),
+        }
+    }
+}
+
+impl From<Fault> for Detection {
+    #[expect(clippy::too_many_lines, reason = "it is a table")]
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::AbsentServerNotAsked => {
+                by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
+            }
+            Fault::BatchSavedInPart | Fault::PlanIgnoresPauses => {
+                by(&["planned runs"]).plan("scenarios/folder_through_outages")
+            }
+            Fault::CancelledRunRetried => {
+                by(&["cancelled runs"]).plan_with("scenarios/rules_of_runs", 1..=2)
+            }
+            Fault::ChildForgottenByTheNextLeader => {
+                by(&["chains", "settles"]).plan_with("scenarios/rules_through_outages", 1..=6)
+            }
+            Fault::ChildOpenedTwice => by(&["chains"]).plan("scenarios/rules_of_runs"),
+            Fault::ClocksOfAgentsCount => {
+                by(&["run ledger", "cluster clock"]).plan("scenarios/clocks_of_agents_ahead")
+            }
+            Fault::CopyAccepted => by(&["copies"]).plan("scenarios/copy_beside_its_original"),
+            Fault::DeadCopyKeepsItsPlace => {
+                by(&["expectations"]).plan("corpus/original-after-its-copy").seen_in(CRONCLAVE)
+            }
+            Fault::DeadNodeChosen => by(&["targets"]).plan("scenarios/agent_long_gone"),
+            Fault::DeadSinceTheLeadership => by(&["membership"])
+                .plan_with("corpus/reborn-before-gossip-knows", 1..=3)
+                .seen_in(CRONCLAVE),
+            Fault::DeposedLeaderObeyed => {
+                by(&["run ledger"]).plan("scenarios/late_orders_of_a_deposed_leader")
+            }
+            Fault::ExpelledAgentStays => by(&["access"]).plan("scenarios/administrator_at_work"),
+            Fault::FailedSyncForgotten => by(&["failed syncs"])
+                .plan_with("scenarios/power_cut_after_a_failed_sync", 4..=4)
+                .seen_in("PostgreSQL before 11.1, which trusted the second sync"),
+            Fault::FoundAgainStaysAnError => by(&["job counters"]),
+            Fault::GossipCountsAsQuorum => by(&["progress", "membership"])
+                .plan("scenarios/leave_beside_a_dead_server")
+                .seen_in(CRONCLAVE),
+            Fault::GraceForgotten => by(&["membership"]),
+            Fault::HalfAMinuteForANode => by(&["reasons"]).plan("scenarios/nodes_away_for_minutes"),
+            Fault::HistoryAgeIgnored => by(&["retention"]).plan("scenarios/history_at_its_limits"),
+            Fault::HistoryBytesNotFreed => {
+                by(&["retention"]).plan("scenarios/history_at_its_limits")
+            }
+            Fault::HistoryRowTooMany => by(&["retention"]).plan("scenarios/history_at_its_limits"),
+            Fault::HistoryTiesByLocalNumber => by(&["retention", "lists of executions"])
+                .plan_with("scenarios/history_at_its_limits", 1..=2)
+                .seen_in(CRONCLAVE),
+            Fault::JoinMixesRuns => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
+            Fault::JudgedBeforeTheCut => by(&["halts"])
+                .plan_with("corpus/replaced-tail-accuses-its-leader", 14..=14)
+                .seen_in(CRONCLAVE),
+            Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
+                .plan_with("corpus/started-again-behind-a-late-snapshot", 1..=2)
+                .seen_in(CRONCLAVE),
+            Fault::LateSuccessStartsNoChild => {
+                by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
+            }
+            Fault::LaunchBeforeJournal => by(&["run ledger"]),
+            Fault::LeadsBeforeItsOwnTail => by(&["run ledger"])
+                .plan_with("scenarios/quorum_back_to_its_leader", 7..=10)
+                .seen_in(CRONCLAVE),
+            Fault::LeaseAwaitedAfterDeath => {
+                by(&["failover"]).plan("scenarios/two_leaders_die_at_once")
+            }
+            Fault::LeftBehindCountsAsOver => {
+                by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
+            }
+            Fault::LimitOffByOne => by(&["limits"]).plan("scenarios/rules_of_runs"),
+            Fault::LostRunAlwaysRetried => {
+                by(&["lost runs"]).plan_with("scenarios/nodes_away_for_minutes", 3..=4)
+            }
+            Fault::LostStaysInItsDay => {
+                by(&["job counters"]).plan("scenarios/lost_runs_end_after_all")
+            }
+            Fault::MisfireLatestRunsAll => {
+                by(&["reasons"]).plan_with("scenarios/rules_through_outages", 5..=10)
+            }
+            Fault::MissedWithinGrace => {
+                by(&["reasons"]).plan("scenarios/clock_of_a_lone_server_put_forward")
+            }
+            Fault::MoreLateThanTheMax => by(&["reasons"])
+                .plan_with("scenarios/late_runs_after_an_outage", 8..=10)
+                .seen_in(CRONCLAVE),
+            Fault::DistanceIgnored => by(&["leader at the fault", "writes"])
+                .plan("scenarios/servers_half_a_second_apart")
+                .seen_in(CRONCLAVE),
+            Fault::ElectionsNeverSlowDown => {
+                by(&["progress"]).plan("scenarios/votes_on_slow_disks").seen_in(CRONCLAVE)
+            }
+            Fault::SkipNotPassedOn => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
+            Fault::TimeNotInherited => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
+            Fault::TimeoutsStayLong => {
+                by(&["expectations"]).plan("scenarios/slow_network_recovers")
+            }
+            Fault::ConflictOfTheLeader => {
+                by(&["durability"]).plan("scenarios/one_job_of_many_clients").seen_in(CRONCLAVE)
+            }
+            Fault::LaterValueAnswered => by(&["durability"])
+                .plan_with("scenarios/writes_repeated_after_a_lost_answer", 1..=1)
+                .seen_in(CRONCLAVE),
+            Fault::NextInAnotherZone => by(&["next instants"]),
+            Fault::NodeWaitCutShort => by(&["reasons"]).plan("scenarios/lost_runs_end_after_all"),
+            // Only one seed in three has notifications.
+            Fault::NoticeForgottenWhenSent => by(&["notices"]).drawn(3..=60),
+            Fault::NoticeWaitsForAWrongClock => by(&["settles"])
+                .plan_with("corpus/notice-of-clocks-that-were-ahead", 1..=5)
+                .seen_in(CRONCLAVE),
+            Fault::NoticesDroppedWithAChange => {
+                by(&["notices"]).plan("scenarios/administrator_at_work")
+            }
+            Fault::OldAddressDialledOnce => {
+                by(&["reasons", "progress"]).plan("corpus/agent-after-a-copy").seen_in(CRONCLAVE)
+            }
+            Fault::OldListOfExecutions => {
+                by(&["lists of executions"]).plan("scenarios/one_job_of_many_clients")
+            }
+            Fault::OneNodeTooMany => by(&["targets"]),
+            Fault::OwnWallClock => {
+                by(&["run ledger", "progress"]).plan("scenarios/clock_of_a_leader_of_three_ahead")
+            }
+            Fault::EndedPauseForgotten => {
+                by(&["pauses"]).plan("scenarios/many_pauses_end_together").seen_in(CRONCLAVE)
+            }
+            Fault::PauseEndForgotten => {
+                by(&["pauses", "settles"]).plan("scenarios/pauses_with_an_end")
+            }
+            Fault::PauseEndsWithItsEntry => by(&["pauses"]).plan("scenarios/pauses_with_an_end"),
+            Fault::PauseIgnoredByTheNextLeader => {
+                by(&["pauses"]).plan_with("scenarios/rules_through_outages", 11..=12)
+            }
+            Fault::PauseStaysADeadline => by(&["spins"]).seen_in(CRONCLAVE),
+            Fault::PausedJobCannotChange => by(&["run ledger"])
+                .plan("corpus/paused-job-edited-after-its-zone")
+                .seen_in(CRONCLAVE),
+            Fault::PauseStaysAhead => {
+                by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
+            }
+            Fault::ProblemStaysRecovered => {
+                by(&["job counters"]).plan("scenarios/pauses_with_an_end")
+            }
+            Fault::PutOffBeforeItsPause => by(&["pauses"])
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 14..=14)
+                .seen_in(CRONCLAVE),
+            Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
+                .plan("scenarios/agents_later_than_the_new_leader")
+                .seen_in("etcd #7331, RedisRaft PR 22, raft-rs 8c95a3f"),
+            Fault::RefusalHidesEarlierAttempt => {
+                by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
+            }
+            Fault::ResultBehindADeletion => by(&["notices"])
+                .plan("corpus/result-behind-the-deletion-of-its-rule")
+                .seen_in(CRONCLAVE),
+            Fault::ResultForADeletedRule => {
+                by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
+            }
+            Fault::ResultForgottenWhenTold => by(&["run ledger", "settles"]),
+            Fault::RetryBesideTheLostOne => {
+                by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
+            }
+            Fault::RetryGivesWayAtOnce => {
+                by(&["reasons"]).plan("scenarios/lost_runs_end_after_all")
+            }
+            Fault::RetryOfALaterJob => {
+                by(&["what is started"]).plan("scenarios/job_replaced_before_its_retry")
+            }
+            Fault::RetryTiedToItsNode => by(&["queues"]).plan("scenarios/one_job_of_many_clients"),
+            Fault::RetryWaitsForTheOldClock => {
+                by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
+            }
+            Fault::RoleInUseDeleted => by(&["access"]).plan("scenarios/administrator_at_work"),
+            // Only one seed in three has secrets.
+            Fault::SecretForEveryJob => by(&["what is started"]).drawn(3..=60),
+            Fault::MinoritySetsClock => {
+                by(&["run ledger"]).plan("corpus/two-of-five-clocks-ahead").seen_in(CRONCLAVE)
+            }
+            Fault::SnapshotOpenedLate => {
+                by(&["expectations"]).plan("scenarios/snapshot_receiver_dies").seen_in(CRONCLAVE)
+            }
+            Fault::SnapshotStaysOpen => by(&["settles"]),
+            Fault::StandsBesideItsLeader => {
+                by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")
+            }
+            Fault::StartNotSealed => by(&["run ledger", "settles"])
+                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 4..=4),
+            Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
+            Fault::TornRecordAccepted => by(&["halts", "log matching"]),
+            Fault::TotalThatFalls => {
+                by(&["job counters"]).seen_in("Dkron, which counts again what it replays")
+            }
+            Fault::TruncateForgotten => {
+                by(&["log matching", "halts"]).plan("scenarios/restart_after_a_replaced_log_end")
+            }
+            Fault::UnknownLevelIgnored => {
+                by(&["levels"]).plan("scenarios/older_version_after_an_upgrade")
+            }
+            Fault::UnwatchedEndForgotten => by(&["run ledger", "settles"]),
+            Fault::VoteInDoubt => by(&[
+                "leader completeness",
+                "committed on quorum",
+                "durability",
+                "committed entries immutable",
+            ])
+            .plan("scenarios/doubt_beside_a_laggard"),
+            Fault::VoteNotAwaited => {
+                by(&["election"]).seen_in("openraft ee460f37, Yugabyte #32875")
+            }
+            Fault::WindowLost => by(&["run ledger"]).seen_in("dkron #998, #1210"),
+            Fault::OlderZoneRulesTaken
+            | Fault::ZoneRulesKeepNextTimes
+            | Fault::ZoneRulesRewriteThePast => {
+                by(&["run ledger", "next instants", "equal states"])
+                    .plan("scenarios/zone_rules_change_between_leaders")
+            }
+        }
+    }
+}
+
+impl From<OpenraftFault> for Detection {
+    fn from(fault: OpenraftFault) -> Self {
+        match fault {
+            OpenraftFault::AppendReplyBeforeFlush => {
+                by(&["committed on quorum"]).seen_in("openraft ee460f37, cubefs PR 4070")
+            }
+            OpenraftFault::ClaimBeforeCommit => by(&["committed on quorum"]),
+            OpenraftFault::CommitBeyondTheLog => {
+                by(&["committed entries immutable", "halts", "equal states"])
+                    .seen_in("openraft #1500, which is its dual")
+            }
+            OpenraftFault::CommitsEarlierTermsByCount => {
+                by(&["committed entries immutable", "leader completeness", "durability"])
+                    .seen_in("LogCabin #44, canonical/raft #220, async-raft #106")
+            }
+            OpenraftFault::JointCountsNewHalf => {
+                by(&["committed on quorum", "election", "leader completeness"])
+                    .plan_with("scenarios/joint_quorum_with_a_slow_disk", 1..=10)
+                    .seen_in("raft-rs #416")
+            }
+            OpenraftFault::LeaderCountsUnflushed => {
+                by(&["committed on quorum"]).seen_in("openraft a9f696a9")
+            }
+            OpenraftFault::QuorumTooLarge => by(&["progress", "settles"]),
+            OpenraftFault::QuorumTooSmall => {
+                by(&["election", "committed on quorum", "stands still"])
+            }
+            OpenraftFault::ReadWithoutQuorum => by(&["linearizability", "lists of executions"])
+                .plan("scenarios/read_of_a_deposed_leader")
+                .seen_in("openraft d60f1e85"),
+            OpenraftFault::SnapshotKeepsConflict => {
+                by(&["committed entries immutable", "log matching", "halts"])
+                    .plan("scenarios/snapshot_over_a_conflicting_log")
+                    .seen_in("openraft 674e78aa, hashicorp/raft #697")
+            }
+            OpenraftFault::VoteCountedTwice => by(&["election"]),
+            OpenraftFault::VoteWithoutLogCheck => {
+                by(&["leader completeness"]).plan("scenarios/doubt_beside_a_laggard")
+            }
+        }
+    }
+}
+
+/// One of these checkers has to find the fault, in the plan of one of [`SEEDS`] unless a plan or
+/// other seeds are named.
+fn by(checkers: &'static [&'static str]) -> Detection {
+    Detection { found_by: FoundBy::Checkers(checkers), runs: Runs::Drawn(SEEDS), seen_in: None }
+}
+
+impl Detection {
+    fn drawn(self, seeds: RangeInclusive<u64>) -> Self {
+        Self { runs: Runs::Drawn(seeds), ..self }
+    }
+
+    fn plan(self, path: &'static str) -> Self {
+        Self { runs: Runs::Plan(path), ..self }
+    }
+
+    /// For a plan that shows the fault with some seeds alone. Without the fault it has to hold with
+    /// all of them.
+    fn plan_with(self, path: &'static str, seeds: RangeInclusive<u64>) -> Self {
+        Self { runs: Runs::PlanWithSeeds(path, seeds), ..self }
+    }
+
+    fn seen_in(self, place: &'static str) -> Self {
+        Self { seen_in: Some(place), ..self }
+    }
+}
+
+/// The plans in which a planted fault has to be found, one for each seed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Cases {
+    /// The seeds.
+    pub seeds: RangeInclusive<u64>,
+    /// The path of the plan in `sim/` and the plan, unless each seed draws its own.
+    plan: Option<(&'static str, Plan)>,
+}
+
+impl Runs {
+    /// Reads the plan, if there is one.
+    ///
+    /// # Errors
+    /// If it cannot be read or is not valid.
+    pub fn cases(&self) -> Result<Cases, String> {
+        let (path, seeds) = match self {
+            Self::Drawn(seeds) => return Ok(Cases { seeds: seeds.clone(), plan: None }),
+            Self::Plan(path) => (*path, None),
+            Self::PlanWithSeeds(path, seeds) => (*path, Some(seeds.clone())),
+        };
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("{path}.plan"));
+        let told = |error: String| format!("{}: {error}", file.display());
+        let text = fs::read_to_string(&file).map_err(|error| told(error.to_string()))?;
+        let plan: Plan = text.parse().map_err(|error| told(format!("{error}")))?;
+        let own = plan.options.seed;
+        Ok(Cases { seeds: seeds.unwrap_or(own..=own), plan: Some((path, plan)) })
+    }
+}
+
+impl Cases {
+    /// Returns whether all seeds run the same plan.
+    pub fn have_a_plan(&self) -> bool {
+        self.plan.is_some()
+    }
+
+    /// Returns the plan of a seed.
+    pub fn at(&self, seed: u64) -> Plan {
+        match &self.plan {
+            None => generate(seed),
+            Some((_, plan)) if plan.options.seed == seed => plan.clone(),
+            Some((_, plan)) => plan.clone().under(seed),
+        }
+    }
+
+    /// Returns what to call the run of a seed.
+    pub fn name(&self, seed: u64) -> String {
+        match &self.plan {
+            None => format!("seed {seed}"),
+            Some((path, _)) => format!("{path}, seed {seed}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_fault_has_something_that_finds_it_and_runs_that_can_be_read() {
+        let openraft = OpenraftFault::ALL.iter().copied().map(Detection::from);
+        for detection in Mutant::all().map(Detection::from).chain(openraft) {
+            let (FoundBy::Checkers(names) | FoundBy::Gates(names)) = detection.found_by;
+            assert!(!names.is_empty(), "{detection:?}");
+            let cases = detection.runs.cases().unwrap();
+            assert!(!cases.seeds.is_empty(), "{detection:?}");
+            assert_eq!(cases.at(7).options.seed, 7);
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Tests of the judgement on planted faults, with simulators that simulate nothing.
+
+use super::*;
+
+/// Finds every fault with the first checker that is named for it, from its fifth seed on.
+struct Watchful;
+
+/// Finds nothing, and lets no campaign pass.
+struct Blind;
+
+/// Complains about everything, also without a fault.
+struct Nervous;
+
+/// Complains about every fault, with a checker that is named for none.
+struct Hasty;
+
+fn summary(violated: &[&str]) -> RunSummary {
+    let violated = violated.iter().map(|&name| name.to_owned()).collect();
+    RunSummary { violated, counts: BTreeMap::new() }
+}
+
+/// The fault that a plan names. By its name alone: not every build can plant each.
+fn mutant_of(plan: &Plan) -> Option<Mutant> {
+    let name = plan.options.mutant.as_deref()?;
+    Mutant::all().find(|mutant| mutant.name() == name)
+}
+
+/// The run with which `Watchful` begins to see.
+fn seen_from(cases: &Cases) -> u64 {
+    (cases.seeds.start() + 4).min(*cases.seeds.end())
+}
+
+impl Simulator for Watchful {
+    fn run(&self, plan: &Plan) -> RunSummary {
+        let Some(detection) = mutant_of(plan).map(Detection::from) else { return summary(&[]) };
+        let cases = detection.runs.cases().unwrap();
+        match detection.found_by {
+            FoundBy::Checkers(names) if plan.options.seed >= seen_from(&cases) => {
+                summary(&names[..1])
+            }
+            FoundBy::Checkers(_) => summary(&["another"]),
+            FoundBy::Gates(names) => {
+                RunSummary { counts: BTreeMap::from([(names[0].to_owned(), 1)]), ..summary(&[]) }
+            }
+        }
+    }
+
+    fn gates(&self, runs: &[RunSummary]) -> Vec<String> {
+        let mut closed = vec!["coverage: never seen anyway".to_owned()];
+        closed.extend(runs[0].counts.keys().map(|gate| format!("{gate}: missing")));
+        closed
+    }
+}
+
+impl Simulator for Blind {
+    fn run(&self, _: &Plan) -> RunSummary {
+        summary(&[])
+    }
+
+    fn gates(&self, _: &[RunSummary]) -> Vec<String> {
+        vec!["coverage".to_owned(), "rate".to_owned()]
+    }
+}
+
+impl Simulator for Nervous {
+    fn run(&self, _: &Plan) -> RunSummary {
+        summary(&["nerves"])
+    }
+
+    fn gates(&self, _: &[RunSummary]) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl Simulator for Hasty {
+    fn run(&self, plan: &Plan) -> RunSummary {
+        summary(if plan.options.mutant.is_some() { &["haste"] } else { &[] })
+    }
+
+    fn gates(&self, _: &[RunSummary]) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+fn options(names: &[&str]) -> Options {
+    Options {
+        names: names.iter().map(|&name| name.to_owned()).collect(),
+        seeds: Some(9),
+        jobs: 1,
+        workspace: PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(".."),
+    }
+}
+
+/// The verdict on each fault that needs no build, behind that on the control.
+fn verdicts(simulator: &impl Simulator) -> Vec<Verdict> {
+    let options = &options(&[]);
+    let workshop = Workshop::new(&options.workspace).unwrap();
+    let trial = Trial { options, simulator, workshop, control: OnceLock::new() };
+    let subjects = Subject::all().filter(|subject| !matches!(subject, Subject::Openraft(_)));
+    subjects.map(|subject| trial.judge(subject).verdict).collect()
+}
+
+#[test]
+fn a_fault_is_found_when_a_checker_that_is_named_for_it_complains() {
+    let verdicts = verdicts(&Watchful);
+    assert_eq!(verdicts[0], Verdict::Green);
+    for (mutant, verdict) in Mutant::all().zip(&verdicts[1..]) {
+        let detection = Detection::from(mutant);
+        let cases = detection.runs.cases().unwrap();
+        let (by, run) = match detection.found_by {
+            FoundBy::Checkers(names) => (names[0].to_owned(), cases.name(seen_from(&cases))),
+            FoundBy::Gates(names) => (format!("{}: missing", names[0]), "9 runs".to_owned()),
+        };
+        assert_eq!(*verdict, Verdict::Found { by, run }, "{mutant}");
+    }
+}
+
+#[test]
+fn a_fault_that_nobody_finds_has_survived_though_a_gate_is_always_closed() {
+    let verdicts = verdicts(&Blind);
+    assert_eq!(verdicts[0], Verdict::Green);
+    assert!(verdicts[1..].iter().all(|verdict| *verdict == Verdict::Survived), "{verdicts:?}");
+}
+
+#[test]
+fn a_complaint_of_another_checker_does_not_count() {
+    let haste = Verdict::FoundByOthers { by: "haste".to_owned() };
+    for (mutant, verdict) in Mutant::all().zip(&verdicts(&Hasty)[1..]) {
+        match Detection::from(mutant).found_by {
+            FoundBy::Checkers(_) => assert_eq!(*verdict, haste, "{mutant}"),
+            FoundBy::Gates(_) => assert_eq!(*verdict, Verdict::Survived, "{mutant}"),
+        }
+    }
+}
+
+#[test]
+fn a_complaint_that_is_there_without_a_fault_does_not_count_either() {
+    let verdicts = verdicts(&Nervous);
+    assert_eq!(verdicts[0], Verdict::FoundByOthers { by: "nerves".to_owned() });
+    assert!(verdicts[1..].iter().all(|verdict| *verdict == Verdict::Survived), "{verdicts:?}");
+}
+
+#[test]
+fn all_is_well_only_if_every_row_is() {
+    let mut text = Vec::new();
+    assert!(run(&options(&["canary", CONTROL]), &Watchful, &mut text).unwrap());
+    let told = String::from_utf8(text).unwrap();
+    assert!(told.starts_with("none: No fault is planted.\n    green\ncanary: "), "{told}");
+    assert!(told.contains("\n    found by canary (seed 5)\n"), "{told}");
+    assert!(told.ends_with("2 of 2 are as they should be\n"), "{told}");
+    assert!(!run(&options(&["canary"]), &Blind, &mut Vec::new()).unwrap());
+    let unknown = run(&options(&["nobody"]), &Blind, &mut Vec::new());
+    assert!(matches!(unknown, Err(MutantsError::Unknown(name)) if name == "nobody"));
+}
+
+#[test]
+fn every_fault_is_listed_with_what_is_wrong() {
+    let list = list();
+    for name in ["none", "canary", "window-lost", "quorum-too-small"] {
+        assert!(list.lines().any(|line| line.starts_with(name)), "{name}: {list}");
+    }
+    let known = "Seen in dkron #998, #1210.";
+    assert!(list.lines().any(|line| line.starts_with("window-lost") && line.ends_with(known)));
+}
+
+#[test]
+fn several_jobs_find_the_same_as_one() {
+    let run = |seed| Ok(summary(if seed % 10 == 0 { &["late"] } else { &["early"] }));
+    let cases = Runs::Drawn(1..=100).cases().unwrap();
+    for jobs in [1, 4] {
+        let hunt =
+            Hunt { first: 1, count: 100, time: Duration::ZERO, until: Until::One(&["late"]) };
+        let (verdict, runs, _) = hunt.go(jobs, run).verdict(&["late"], &cases);
+        assert!(matches!(verdict, Verdict::Found { ref by, .. } if by == "late"), "{verdict:?}");
+        assert!((1..=100).contains(&runs));
+    }
+}
+
+#[test]
+fn a_run_that_cannot_be_made_ends_the_hunt() {
+    let cases = Runs::Drawn(1..=9).cases().unwrap();
+    let hunt = Hunt::new(&options(&[]), &cases, &["late"]);
+    let (verdict, runs, _) =
+        hunt.go(1, |_| Err("no program".to_owned())).verdict(&["late"], &cases);
+    assert_eq!((verdict, runs), (Verdict::Failed("no program".to_owned()), 0));
+}
+
+#[test]
+fn a_hunt_goes_on_until_its_time_is_over() {
+    let hunt = Hunt { first: 1, count: 1, time: Duration::from_nanos(1), until: Until::End };
+    assert!(!hunt.go(1, |_| Ok(summary(&[]))).runs.is_empty());
+    let over = Hunt { time: Duration::ZERO, ..hunt };
+    assert_eq!(over.go(1, |_| Ok(summary(&[]))).runs.len(), 1);
+}

@@ -1,0 +1,121 @@
+//! Reads the plans in `sim/scenarios` and `sim/corpus`, and judges plans for tests: [`judge`].
+//!
+//! A test runs its plan in one world. With `CRONCLAVE_SIM_WORLDS=both`, as in `make soak`, it runs
+//! in both, which have to agree.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use cronclave_sim_engine::plan::Plan;
+use cronclave_sim_engine::run::{Look, Report, World, run};
+
+/// Both worlds.
+pub const WORLDS: [World; 2] = [World::Heap, World::Madsim];
+
+/// The variable that asks for both worlds.
+const WORLDS_VARIABLE: &str = "CRONCLAVE_SIM_WORLDS";
+
+/// Returns the world of a stored plan. About half of all names have each, and a new plan changes
+/// that of no other.
+pub fn world_of(name: &str) -> World {
+    WORLDS[name.bytes().map(usize::from).sum::<usize>() % WORLDS.len()]
+}
+
+/// Returns a directory of this package.
+pub fn directory(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
+}
+
+/// Returns the names of all plans in a directory of this package, without the extension.
+///
+/// # Errors
+/// If the directory cannot be read.
+pub fn names(of: &str) -> io::Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for entry in fs::read_dir(directory(of))? {
+        let name = entry?.file_name();
+        let name = name.to_str().and_then(|name| name.strip_suffix(".plan"));
+        names.extend(name.map(str::to_owned));
+    }
+    Ok(names)
+}
+
+/// Reads a plan from a directory of this package.
+///
+/// # Errors
+/// If it does not exist, or is not valid.
+pub fn read(of: &str, name: &str) -> Result<Plan, String> {
+    let path = directory(of).join(format!("{name}.plan"));
+    let told = |error: String| format!("{}: {error}", path.display());
+    let text = fs::read_to_string(&path).map_err(|error| told(error.to_string()))?;
+    text.parse().map_err(|error| told(format!("{error}")))
+}
+
+/// Runs a plan from a directory of this package.
+///
+/// # Errors
+/// See [`judge`].
+pub fn replay(of: &str, name: &str, world: World) -> Result<(), String> {
+    judge(&read(of, name)?, world, &format!("replay sim/{of}/{name}.plan"))
+}
+
+/// Runs a plan in `world`, or in both. `command` are the arguments with which the simulator repeats
+/// it.
+///
+/// # Errors
+/// If there is a violation, or if a checker that is busy in every plan compared something in one
+/// world and nothing in the other. The last line is the command that repeats the run.
+pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
+    let worlds = match std::env::var(WORLDS_VARIABLE).unwrap_or_default().as_str() {
+        "" => vec![world],
+        "both" => WORLDS.to_vec(),
+        other => return Err(format!("{WORLDS_VARIABLE} is {other:?}, but can only be \"both\"")),
+    };
+    let reports: Vec<Report> = worlds.iter().map(|it| run(plan, *it, Look::default())).collect();
+    let again = |world: World| {
+        let world = format!("{world:?}").to_lowercase();
+        let simulator = "cargo run --release -p cronclave-sim --features sim --";
+        format!("replay: {simulator} {command} --world {world}")
+    };
+    for (world, report) in worlds.into_iter().zip(&reports) {
+        if let Some(first) = report.violation() {
+            let (checker, at, text) = (&first.checker, first.at, &first.text);
+            return Err(format!("{world:?}: {checker} at {at:?}: {text}\n{}", again(world)));
+        }
+    }
+    let [heap, madsim] = reports.as_slice() else { return Ok(()) };
+    let (heap, madsim) = (checkers(heap), checkers(madsim));
+    if heap != madsim {
+        let told = format!(
+            "these checkers compared something in the heap: {heap:?}, and these in madsim: \
+             {madsim:?}"
+        );
+        return Err(format!("{told}\n{}", again(World::Madsim)));
+    }
+    Ok(())
+}
+
+/// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
+/// nothing to compare in one of them. Campaigns make sure that it has over many runs.
+const SELDOM: [&str; 12] = [
+    "clock changes",
+    "failed syncs",
+    "failover",
+    "cancelled runs",
+    "chains",
+    "limits",
+    "lists of executions",
+    "lost runs",
+    "marks",
+    "pauses",
+    "queues",
+    "workflows",
+];
+
+/// Returns the checkers that compared something, without the rare ones.
+fn checkers(report: &Report) -> BTreeSet<&str> {
+    let busy = report.comparisons.iter().filter(|(_, count)| *count > 0);
+    let busy = busy.map(|(checker, _)| checker.as_str());
+    busy.filter(|checker| !SELDOM.contains(checker)).collect()
+}

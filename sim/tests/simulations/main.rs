@@ -1,0 +1,19 @@
+//! Simulated clusters. They are one program, so that no core idles beside a long test.
+
+#[cfg(feature = "sim")]
+mod determinism;
+mod guard;
+#[cfg(feature = "sim")]
+mod lattice;
+#[cfg(feature = "sim")]
+mod long;
+#[cfg(feature = "sim")]
+mod quorum;
+#[cfg(feature = "sim")]
+mod seeds;
+mod transcripts;
+
+/// With the default allocator, a run takes twice as long.
+#[cfg(feature = "sim")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

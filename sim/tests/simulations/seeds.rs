@@ -1,0 +1,51 @@
+//! Generated plans: a few fixed ones, or those that the environment names (`make sim SEED=7
+//! N=100`).
+
+use std::ops::Range;
+
+use cronclave_sim::stored;
+use cronclave_sim_engine::plan::generate;
+use cronclave_sim_engine::run::World;
+
+/// The variable with the first seed. If it is set, the fixed seeds do not run.
+const FIRST: &str = "CRONCLAVE_SIM_SEED";
+
+/// The variable with the number of seeds; 1 by default.
+const COUNT: &str = "CRONCLAVE_SIM_COUNT";
+
+fn given() -> Option<Range<u64>> {
+    let first = number(FIRST)?;
+    Some(first..first.saturating_add(number(COUNT).unwrap_or(1)))
+}
+
+/// Reads a number from the environment.
+fn number(variable: &str) -> Option<u64> {
+    let text = std::env::var(variable).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{variable} is {text:?}, which is no number")))
+}
+
+fn seed(seed: u64) {
+    assert_eq!(stored::judge(&generate(seed), World::Madsim, &format!("run {seed}")), Ok(()));
+}
+
+/// Runs every other seed, so that two threads share the work.
+fn seeds(fixed: &[u64], place: usize) {
+    match given() {
+        Some(seeds) => seeds.skip(place).step_by(2).for_each(seed),
+        None => fixed.iter().copied().skip(place).step_by(2).for_each(seed),
+    }
+}
+
+/// Short plans for clusters of all sizes, with most kinds of faults.
+const FIXED: [u64; 8] = [3, 4, 7, 12, 16, 20, 25, 46];
+
+#[test]
+fn every_other_seed_is_green() {
+    seeds(&FIXED, 0);
+}
+
+#[test]
+fn the_seeds_between_are_green() {
+    seeds(&FIXED, 1);
+}

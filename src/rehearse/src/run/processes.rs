@@ -1,0 +1,81 @@
+//! The processes of jobs, which take their usual time and outlive their node.
+
+use std::time::Duration;
+
+use cronclave_core::dispatch::agent::{LEFT_ALONE, lost};
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::node::io::Input;
+use cronclave_core::time::Wall;
+
+use super::{Run, Task};
+use crate::record::Process;
+
+/// A process that runs.
+pub(super) struct Running {
+    host: usize,
+    /// The [life](cronclave_sim_engine::rehearsed::Cluster::life) of the node that has started it.
+    life: u64,
+    result: RunResult,
+}
+
+/// Returns the end of a process. It is moved to the middle of its second, or for short processes of
+/// its fifth of a second, so that many results share a log entry. It stays before or after each
+/// whole second, at which other runs may be due.
+fn end_of(start: Wall, duration: Duration) -> Wall {
+    let grid = match duration.as_millis() {
+        0..200 => 20_000,
+        200..2_000 => 200_000,
+        _ => 1_000_000,
+    };
+    Wall::from_micros((start + duration).as_micros() / grid * grid + grid / 2).max(start)
+}
+
+impl Run<'_> {
+    pub(super) fn launch(&mut self, host: usize, spec: LaunchSpec) {
+        let (execution, job) = (spec.execution, &self.scenario.jobs[&spec.job]);
+        let start = self.cluster.now();
+        let end = end_of(start, job.duration);
+        let outcome = if job.fails { Outcome::Failed } else { Outcome::Succeeded };
+        let result = RunResult { outcome, exit_code: Some(job.fails.into()), ..lost("") };
+        self.running.insert(execution, Running { host, life: self.cluster.life(host), result });
+        self.record.processes.insert(execution, Process { job: spec.job, host, start, end });
+        self.cluster.give(host, Input::RunStarted { execution, at: start });
+        self.at(end, Task::ProcessEnds(execution));
+        self.observe_limits();
+    }
+
+    pub(super) fn kill(&mut self, execution: ExecutionId, reason: String) {
+        if let Some(running) = self.running.get_mut(&execution) {
+            running.result = RunResult { outcome: Outcome::Failed, reason, ..lost("") };
+        }
+        self.end_process(execution);
+    }
+
+    /// A restarted node ends what is left of an execution.
+    pub(super) fn end_leftover(&mut self, host: usize, execution: ExecutionId) {
+        self.end_process(execution);
+        self.cluster.give(host, Input::RunFinished { execution, result: lost(LEFT_ALONE) });
+    }
+
+    pub(super) fn end_processes_of(&mut self, host: usize) {
+        let there = self.running.iter().filter(|(_, running)| running.host == host);
+        for execution in there.map(|(execution, _)| *execution).collect::<Vec<_>>() {
+            self.end_process(execution);
+        }
+    }
+
+    /// Ends a process. Only the node that has started it learns the result.
+    pub(super) fn end_process(&mut self, execution: ExecutionId) {
+        let Some(Running { host, life, result }) = self.running.remove(&execution) else { return };
+        if let Some(process) = self.record.processes.get_mut(&execution) {
+            process.end = self.cluster.now();
+        }
+        if self.cluster.life(host) == life {
+            self.cluster.give(host, Input::RunFinished { execution, result });
+        } else {
+            self.record.unreported.insert(execution);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Tests that keep the processor busy: kills by the hundred, large changes and large outputs.
+//! `make test-long` and the gate run them. `cargo test` has those with kills in a short form.
+
+use crate::{apply, outputs, snapshots, sudden};
+
+#[test]
+#[ignore = "long: make test-long"]
+fn lone_servers_keep_what_they_acknowledged_through_many_kills() {
+    sudden::kill_lone_servers(sudden::LONE_KILLS);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_cluster_keeps_what_it_acknowledged_through_many_kills() {
+    sudden::kill_servers_of_a_cluster(sudden::CLUSTER_KILLS);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_server_that_installs_snapshots_catches_up_through_many_kills() {
+    snapshots::kill_a_receiver(snapshots::KILLS);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_server_that_writes_snapshots_keeps_its_data_through_many_kills() {
+    snapshots::kill_a_writer(snapshots::WRITER_KILLS);
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_change_beyond_one_log_entry_is_saved_in_parts() {
+    apply::save_a_change_in_parts();
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_hundred_megabytes_are_kept_and_fetched_whole_from_another_node() {
+    outputs::fetch_a_hundred_megabytes();
+}
