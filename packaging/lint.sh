@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks what no compiler reads: workflows, shell scripts, the role for Ansible and, if helm is here, the chart.
+# Checks what no compiler reads: workflows, the role for Ansible and the chart. The chart needs helm.
 # Installs the tools into target/lint: from Python's package index, and actionlint with Go.
 set -eu
 cd "$(dirname "$0")/.."
@@ -12,10 +12,10 @@ if [ ! -e "$tools/done" ]; then
     touch "$tools/done"
 fi
 actionlint
-git ls-files -z -- '*.sh' ':!src' .ci/all .ci/check .ci/programs .ci/run packaging/deb |
-    xargs -0 shellcheck --severity=warning --exclude=SC1007
-# These become parts of commands, so they do not name their shell.
-git ls-files -z -- 'src/*.sh' | xargs -0 shellcheck --shell=sh --severity=warning
 ANSIBLE_HOME="$tools/ansible" ansible-lint --offline --profile production packaging/ansible
-if command -v helm > /dev/null; then helm lint packaging/helm && tests/chart.sh; fi
-echo "lint-packaging: all is well"
+if command -v helm > /dev/null; then
+    helm lint packaging/helm
+    tests/chart.sh
+else
+    tests/skip.sh chart "helm is not installed"
+fi

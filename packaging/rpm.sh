@@ -5,8 +5,7 @@ set -eu
 source=$(cd "$(dirname "$0")" && pwd)
 binary=$(realpath "$1") dir=$(realpath "$2")
 if ! command -v rpmbuild > /dev/null; then
-    echo "dist: no rpm, since there is no rpmbuild"
-    exit 0
+    exec "$source/../tests/skip.sh" rpm "no RPM is built, since there is no rpmbuild"
 fi
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$source/../Cargo.toml" | head -n 1)
 SOURCE_DATE_EPOCH=$(git -C "$source" log -1 --format=%ct)

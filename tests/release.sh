@@ -93,6 +93,8 @@ for tool in sh uname id mktemp rm wget sha256sum grep tar gzip mkdir cp chmod mv
 done
 if [ -e "$work/tools/wget" ]; then
     PATH=$work/tools install || failed "it does not install with wget"
+else
+    tests/skip.sh wget "install.sh is not tried with wget, which is not here"
 fi
 rm -f "$work/tools/uname"
 printf '#!/bin/sh\n[ "$1" = -s ] && echo Linux || echo riscv64\n' > "$work/tools/uname"

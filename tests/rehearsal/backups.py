@@ -9,10 +9,24 @@ NODES = {"s1": "a", "s2": "b", "s3": "c", "web1": "a", "web2": "b", "db2": "b"}
 
 
 def job(name, schedule, role, seconds, **options):
-    yield {"job": {"name": name, "schedule": schedule, "tags": {"role": role}, **options,
-                   "executor": "shell", "executor_config": {"command": name}}}
-    yield {"execution": {"job_name": name, "outcome": "succeeded", "started_at": "2026-12-22T00:00:00Z",
-                         "finished_at": "2026-12-22T00:%02d:%06.3fZ" % divmod(seconds, 60)}}
+    yield {
+        "job": {
+            "name": name,
+            "schedule": schedule,
+            "tags": {"role": role},
+            **options,
+            "executor": "shell",
+            "executor_config": {"command": name},
+        }
+    }
+    yield {
+        "execution": {
+            "job_name": name,
+            "outcome": "succeeded",
+            "started_at": "2026-12-22T00:00:00Z",
+            "finished_at": "2026-12-22T00:%02d:%06.3fZ" % divmod(seconds, 60),
+        }
+    }
 
 
 def shop():

@@ -7,9 +7,10 @@ import signal
 import subprocess
 from pathlib import Path
 
-from disk import Disk
 from network import address, namespace
 from system import Failure, library, wait
+
+from disk import Disk
 
 # Small logs, so that snapshots are frequent. The history keeps every execution.
 SERVER_FLAGS = """--server --http-open --snapshot-after 96KiB --log-max-size 2MiB
@@ -60,9 +61,7 @@ class Machine:
         command = ["nsenter", f"--net={namespace(self.host)}", "env", "-i", *variables]
         command += [os.environ["CRONCLAVE"], "agent", *self.flags]
         with open(self.output, "ab") as output:
-            self.process = subprocess.Popen(
-                command, cwd="/run", stdin=subprocess.DEVNULL, stdout=output, stderr=output
-            )
+            self.process = subprocess.Popen(command, cwd="/run", stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
     def record_identity(self):
         """Records the id that the node has drawn at its first start."""

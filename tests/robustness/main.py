@@ -34,8 +34,14 @@ def read_options():
     add("--servers", type=int, default=3, choices=range(3, 8), help="number of servers (3)")
     add("--agents", type=int, default=1, choices=range(9), help="number of agents (1)")
     add("--rate", type=int, default=10, help="requests a second, 1 to 200 (10)")
-    add("--faults", nargs="+", default=faults.NAMES, choices=faults.NAMES, metavar="FAULT",
-        help=f"some of: {' '.join(faults.NAMES)}")
+    add(
+        "--faults",
+        nargs="+",
+        default=faults.NAMES,
+        choices=faults.NAMES,
+        metavar="FAULT",
+        help=f"some of: {' '.join(faults.NAMES)}",
+    )
     add("--keep", type=Path, metavar="DIR", help="a new directory in which the recording stays")
     add("--falsify", action="store_true", help="also judge falsified copies, which have to fail")
     add("--plant", choices=["stale-reads", "no-syncs"], help="break a promise: the run has to fail")
@@ -106,7 +112,9 @@ def exercise(cluster, options):
     """Runs the cluster from its founding until it has settled after the last fault."""
     names = options.faults
     if limitation := next(filter(None, (it.disk.limitation for it in cluster.machines)), None):
-        print(f"robustness: NOT RUN: power cuts, which need root and loop devices ({limitation})")
+        skip = Path(__file__).parent.parent / "skip.sh"
+        if subprocess.run([skip, "power cuts", f"they need root and loop devices ({limitation})"]).returncode:
+            sys.exit(2)
         names = [name for name in names if not name.startswith("power_cut")]
         if not names:
             sys.exit(2)

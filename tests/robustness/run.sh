@@ -11,10 +11,10 @@ export CRONCLAVE="${CRONCLAVE:-$built/cronclave}"
 export CRONCLAVE_SIM="${CRONCLAVE_SIM:-$built/cronclave-sim}"
 export PATH="$PATH:/usr/sbin:/sbin"
 
-# With ROBUSTNESS_MAY_SKIP=1, a system that cannot run the suite is no failure.
+# With ROBUSTNESS_MAY_SKIP=1, tests/skip.sh decides whether a system that cannot run the suite is a failure.
 not_run() {
+  [ "${ROBUSTNESS_MAY_SKIP:-}" != 1 ] || exec "$here/../skip.sh" robustness "$1"
   echo "robustness: NOT RUN: $1" >&2
-  [ "${ROBUSTNESS_MAY_SKIP:-}" = 1 ] && exit 0
   exit 2
 }
 

@@ -4,8 +4,20 @@
 Usage: calendars.py BINARY [IP [COUNT]]. Starts a server on IP, and saves no job. Installs Debian's
 package systemd if it is missing.
 """
-import datetime, json, os, pathlib, random, re, shutil, subprocess, sys, tempfile, time
-import urllib.parse, urllib.request
+
+import datetime
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+import urllib.request
 
 binary = os.path.abspath(sys.argv[1])
 ip = sys.argv[2] if len(sys.argv) > 2 else "127.63.0.9"
@@ -18,7 +30,10 @@ def numbers(low, high):
     def item():
         first, last = sorted(random.sample(range(low, high + 1), 2))
         step = random.randint(1, last - first)
-        return random.choice([f"{last}", f"{first:02}", f"{first}..{last}", f"{first}/{step}", f"{first}..{last}/{step}"])
+        return random.choice(
+            [f"{last}", f"{first:02}", f"{first}..{last}", f"{first}/{step}", f"{first}..{last}/{step}"]
+        )
+
     return random.choice(["*", str(random.randint(low, high)), item(), f"{item()},{item()}"])
 
 
@@ -42,8 +57,11 @@ def systemd_times(text, now):
 def is_confirmed(text, got, expected):
     """systemd 252 skips days in January when a step leads past the end of the year, but finds them from close by."""
     before = lambda it: int(datetime.datetime.fromisoformat(it + "+00:00").timestamp()) - 1
-    return (len(got) == TIMES and all(it in got or it > got[-1] for it in expected)
-            and all(systemd_times(text, before(it))[:1] == [it] for it in got))
+    return (
+        len(got) == TIMES
+        and all(it in got or it > got[-1] for it in expected)
+        and all(systemd_times(text, before(it))[:1] == [it] for it in got)
+    )
 
 
 def own_times(schedule):
@@ -66,8 +84,18 @@ with tempfile.TemporaryDirectory() as work:
     pathlib.Path(work, "a.service").write_text("[Service]\nExecStart=true\n")
     for number, text in enumerate(events):
         pathlib.Path(work, f"{number:05}.timer").write_text(f"[Timer]\nUnit=a.service\nOnCalendar={text}\n")
-    server = subprocess.Popen([binary, "agent", "--server", "--bootstrap-expect=1", f"--bind-addr={ip}:8946",
-                               f"--http-addr={ip}:8080", f"--data-dir={work}/data", "--log-level=error"])
+    server = subprocess.Popen(
+        [
+            binary,
+            "agent",
+            "--server",
+            "--bootstrap-expect=1",
+            f"--bind-addr={ip}:8946",
+            f"--http-addr={ip}:8080",
+            f"--data-dir={work}/data",
+            "--log-level=error",
+        ]
+    )
     try:
         for _ in range(100):
             try:
