@@ -1,7 +1,10 @@
-# What is done to Cronclave. `make ci` is the gate; all else is a part of it, or for people.
+# What is done to Cronclave. `make ci` is the gate, and `make soak` has the checks that take hours. All else is a part
+# of these, or for people.
 #
 #   make demo                        three servers and an agent on this machine, and a table
 #   make check                       format, lint and unit tests of what changed since main (BASE=REV: since REV)
+#   make test-long                   stored plans, planted faults that have a plan, hundreds of kills
+#   make soak PARTS="hunt fuzz"      only these parts of it: `.ci/soak --list`
 #   make demo-kill                   the same, and its leader is killed now and then
 #   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/lab.md
 #   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
@@ -12,8 +15,9 @@
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
 #   make fuzz T=node_inputs S=60     one fuzz target for S seconds, and the code that it reaches
 #   make transcripts                 writes the expected output of all examples anew
-#   make page                        the page of three servers and the lab (make test-lab), tried in Chromium
+#   make page                        the page of three servers, tried in Chromium; make test-lab: the lab
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
+#   make test-containers             the executor docker, the images and compose.yaml, with Podman
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
 #   make test-rehearsal              a rehearsal, compared with the same faults of real servers
@@ -22,7 +26,7 @@
 #   make dist                        packages with a unit for systemd, in target/dist (needs cargo-deb)
 #   make dist-arm64                  the Debian package for 64-bit ARM, on a machine of another kind
 #   make static                      an archive with a static binary, in target/dist (needs Docker)
-#   make lint-packaging              workflows, shell scripts, the chart and the role for Ansible
+#   make lint-packaging              workflows, the chart and the role for Ansible
 #   make systemd                     the Debian package on an emulated machine with systemd
 #   make upgrade FROM=REV            three servers of that commit become those of this tree, under load
 #   make bench                       what a write costs; bench-peers: beside etcd; bench-failover
@@ -52,8 +56,15 @@ WASM := wasm32-unknown-unknown
 ci:
 	.ci/all
 
+.PHONY: soak lint-scripts test-containers test-stress test-long test-package test-plans
+soak:
+	.ci/soak $(PARTS)
+
 check:
 	.ci/check
+
+lint-scripts:
+	.ci/lint-scripts
 
 fmt:
 	$(CARGO) fmt --all --check
@@ -62,9 +73,9 @@ fmt:
 audit:
 	tests/audit/run.sh
 
+# The gate has the same lints, in the pass that compiles the tests: .ci/lint-rustc.
 lint:
-	$(CARGO) clippy --locked --workspace --all-targets \
-	  --features cronclave-sim/sim,cronclave-sim/auto -- -D warnings
+	$(CARGO) clippy --locked --workspace --all-targets --features sim -- -D warnings
 
 # The pure half, alone and for wasm: the simulator's event heap runs in a browser too. Only with -p,
 # because features are unified over the workspace.
@@ -72,16 +83,30 @@ core:
 	$(CARGO) check --locked -p cronclave-core --lib
 	@if rustup target list --installed 2>/dev/null | grep -q $(WASM); then \
 	  set -x; $(CARGO) check --locked -p cronclave-core --lib --target $(WASM) && \
-	  $(CARGO) check --locked -p cronclave-sim --lib --target $(WASM); \
-	else echo "core: $(WASM) is not installed and was not checked"; fi
+	  $(CARGO) check --locked -p cronclave-sim-engine --lib --target $(WASM); \
+	else tests/skip.sh wasm "Rust's target $(WASM) is not installed"; fi
 
-# Everything: units, real processes, the corpus of the fuzzers, and simulated clusters on a fixed
-# set of seeds. It is the command that the README promises. A test that fails keeps no others from
-# running. Real processes wait more than they work, so twice as many tests run at once as there are
-# cores.
-test: export RUST_TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
+# The command that the README promises: units, real processes, the corpus of the fuzzers, the quorum table, and
+# simulated clusters on a fixed set of seeds. A test that fails keeps no others from running.
+TEST = $(CARGO) test --locked --features sim
 test:
-	$(CARGO) test --locked --features sim --no-fail-fast
+	$(TEST) --no-fail-fast
+
+test-plans:
+	$(TEST) --test simulations -- --include-ignored
+
+test-stress:
+	$(TEST) --test processes -- --ignored long::
+
+test-long: test-plans test-stress
+
+test-containers:
+	$(TEST) -q --no-run --test processes --test rehearsal
+	tests/containers/run.sh
+
+# Builds each crate from the package that would be published, which has no file from outside its folder.
+test-package:
+	$(CARGO) package --locked --workspace
 
 # Messages of jobs to real servers: NATS, RabbitMQ, Kafka. With the packages and features of `test`,
 # whose build it uses.
@@ -100,20 +125,20 @@ test-kubernetes:
 # The examples in tests/transcripts and sim/scenarios/examples. `git diff` shows what has changed.
 transcripts: export CRONCLAVE_TRANSCRIPTS = write
 transcripts:
-	$(CARGO) test --locked --features sim --test transcripts
+	$(TEST) --test transcripts
+	$(TEST) --test simulations transcripts::
 
-# With the programs of `test`. It takes four minutes, so it is not a part of `ci`.
+# With the programs of `test`. It takes four minutes, so it is a part of `soak`.
 .PHONY: test-rehearsal
 test-rehearsal:
-	$(CARGO) test --locked -q --features sim --no-run --test processes --test rehearsal
+	$(TEST) -q --no-run --test processes --test rehearsal
 	tests/rehearsal/reality.py
 
 alerts:
 	tests/alerts.sh
 
 sim:
-	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(CARGO) test --locked -p cronclave-sim \
-	  --features sim --test seeds
+	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
 
 # Half of the seeds are run by a build with debug assertions too.
 hunt:
@@ -124,16 +149,17 @@ hunt:
 .PHONY: robustness test-robustness
 robustness: MINUTES = 10
 robustness:
-	$(CARGO) test --locked -q --features sim --no-run --test processes --test guard
+	$(TEST) -q --no-run --test processes --test simulations
 	tests/robustness/run.sh --minutes $(MINUTES) $(WITH)
 
 # Each fault once, and the proof that the judge can fail. Where the system does not allow namespaces,
-# it says NOT RUN and succeeds.
+# tests/skip.sh reports that.
 test-robustness:
 	ROBUSTNESS_MAY_SKIP=1 $(MAKE) robustness MINUTES=1 WITH="--seed 1 --rate 5 --falsify"
 
+PAGE ?= docs/internals/quorum.md
 lattice:
-	$(SIM) lattice --jobs $(JOBS) --page docs/internals/quorum.md
+	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
 
 mutants:
 	$(SIM) mutants --jobs $(JOBS)
@@ -155,12 +181,12 @@ doc:
 # the simulator's features the same question has to find them, or it would find nothing at all.
 PLANTED = $(CARGO) tree --locked -e normal -i cronclave-core --depth 0 -f '{p} {f}'
 shipped:
-	@if $(CARGO) tree --locked --features rehearse -e normal --prefix none | grep -w madsim; then \
+	@if $(CARGO) tree --locked -e normal --prefix none | grep -w madsim; then \
 	  echo "shipped: the binary depends on madsim, which only sim/ may"; exit 1; \
 	else echo "shipped: no madsim in the binary"; fi
 	@$(PLANTED) --features sim | grep -q planted-faults || { \
 	  echo "shipped: the simulator has no planted faults, or cargo tree does not show them"; exit 1; }
-	@if $(PLANTED) --features rehearse | grep planted-faults; then \
+	@if $(PLANTED) | grep planted-faults; then \
 	  echo "shipped: the binary is built with planted faults, which only sim/ may have"; exit 1; \
 	else echo "shipped: no planted faults in the binary"; fi
 
@@ -178,7 +204,7 @@ corpus:
 	fuzz/run.py $(T) --minimize
 
 # What ships is stripped; its symbols are in an archive beside the packages.
-PROGRAMS = --bin cronclave --bin cronclave-rehearse --features rehearse
+PROGRAMS = --bin cronclave --bin cronclave-rehearse
 dist dist-arm64: export CARGO_PROFILE_RELEASE_DEBUG = line-tables-only
 dist:
 	$(CARGO) build --locked --release $(PROGRAMS)
@@ -233,12 +259,12 @@ upgrade:
 	(cd "$$tree" && CARGO_TARGET_DIR=$(CURDIR)/target $(CARGO) build --locked --bin cronclave); \
 	mkdir -p target/upgrade; cp target/debug/cronclave target/upgrade/
 	CRONCLAVE_UPGRADE_FROM=$(CURDIR)/target/upgrade/cronclave \
-	  $(CARGO) test --locked --features sim --test processes upgrade -- --nocapture
+	  $(TEST) --test processes upgrade -- --nocapture
 
 # With SHOTS=DIR pictures of all screens are stored there: those in docs/page come from it. The binary
 # is that of `test`: `cargo build` would choose other features of libraries, and build it once more.
-page: test-lab
-	$(CARGO) test --locked -q --features sim --no-run --test processes
+page:
+	$(TEST) -q --no-run --test processes
 	tests/page/run.sh
 
 .PHONY: lab lab-serve test-lab
@@ -252,7 +278,7 @@ lab-serve: lab
 
 # A module without optimisation, compared with the simulator that `test` has built.
 test-lab:
-	$(CARGO) test --locked -q --features sim --no-run --test guard
+	$(TEST) -q --no-run --test simulations
 	sim/lab/build.sh target/lab-test quick
 	tests/page/run.sh --test --test-concurrency=1 --test-reporter=spec lab/module.test.mjs lab/page.test.mjs
 
