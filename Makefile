@@ -56,7 +56,7 @@ WASM := wasm32-unknown-unknown
 ci:
 	.ci/all
 
-.PHONY: soak lint-scripts test-containers test-stress test-long test-package test-plans
+.PHONY: soak lint-scripts test-both-worlds test-containers test-stress test-long test-package test-plans
 soak:
 	.ci/soak $(PARTS)
 
@@ -93,7 +93,10 @@ test:
 	$(TEST) --no-fail-fast
 
 test-plans:
-	$(TEST) --test simulations -- --include-ignored
+	$(TEST) --test simulations -- --include-ignored --skip soak::
+
+test-both-worlds:
+	CRONCLAVE_SIM_WORLDS=both $(TEST) --test simulations -- --include-ignored
 
 test-stress:
 	$(TEST) --test processes -- --ignored long::

@@ -109,8 +109,9 @@ const LEFTOVERS: [(&str, &str, &str); 6] = [
 /// Tests that wait for `make test-services`, which the gate runs.
 const WITH_SERVERS: &str = "needs a server: make test-services";
 
-/// Tests that the gate runs as well. It finds them in the modules named `long`.
-const LONG: &str = "long: make test-long";
+/// Tests in modules of these names wait for other targets, which find them by that name.
+const LATER: [(&str, &str); 2] =
+    [("/long", "long: make test-long"), ("/soak", "longer: make soak")];
 
 struct File {
     /// Its path in the repository.
@@ -225,8 +226,8 @@ fn nothing_is_left_over() {
     for file in files() {
         for (at, line) in file.text.lines().enumerate() {
             for (first, second, remedy) in LEFTOVERS {
-                let is_long = file.path.contains("/long/") || file.path.ends_with("/long.rs");
-                let is_run = line.contains(if is_long { LONG } else { WITH_SERVERS });
+                let later = LATER.iter().find(|(module, _)| file.path.contains(module));
+                let is_run = line.contains(later.map_or(WITH_SERVERS, |(_, reason)| reason));
                 if line.contains(&format!("{first}{second}")) && !is_run {
                     broken.push(format!("{}:{}: {first}{second}: {remedy}", file.path, at + 1));
                 }

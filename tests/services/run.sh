@@ -334,5 +334,5 @@ done
 cd "$root"
 export SSL_CERT_FILE="$tls/trusted.pem"
 # shellcheck disable=SC2086
-"${CARGO:-cargo}" test --locked --tests --no-fail-fast "$@" -- --ignored --skip long:: $skips
+"${CARGO:-cargo}" test --locked --tests --no-fail-fast "$@" -- --ignored --skip long:: --skip soak:: $skips
 exit $status

@@ -11,6 +11,8 @@ mod long;
 mod quorum;
 #[cfg(feature = "sim")]
 mod seeds;
+#[cfg(feature = "sim")]
+mod soak;
 mod transcripts;
 
 /// With the default allocator, a run takes twice as long.

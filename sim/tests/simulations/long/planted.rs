@@ -1,11 +1,17 @@
 //! Known faults that have a plan of their own are found: with the fault planted, a checker that is
 //! named for it complains of the plan, and without the fault nothing does.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
 use cronclave_sim::planted::{Detection, FoundBy, Runs};
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim_engine::plan::Plan;
 use cronclave_sim_engine::planted::Mutant;
 use cronclave_sim_engine::run::{Look, World};
+
+/// The runs that were tried without a fault. Many faults have the same plan.
+static TRIED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Returns the checkers that complain of a plan.
 fn complaints(plan: &Plan, world: World) -> Vec<String> {
@@ -27,6 +33,9 @@ fn find(mutant: Mutant, world: World) -> Result<(), String> {
         plan.options.mutant = Some(mutant.name().to_owned());
         let found = complaints(&plan, world);
         if found.iter().any(|checker| names.contains(&&**checker)) {
+            if !TRIED.lock().expect("no holder panics").insert(cases.name(seed)) {
+                return Ok(());
+            }
             return match complaints(&sound, world) {
                 without if without.is_empty() => Ok(()),
                 without => Err(format!("{}: {without:?} without {mutant}", cases.name(seed))),
