@@ -242,22 +242,22 @@ pub mod shell {
     pub use cronclave_telemetry as telemetry;
     pub use cronclave_telemetry::limited_resources;
 
-    /// The execution history, now in [`disk::history`](cronclave_disk::history).
+    /// The execution history, now in [`disk::history`].
     pub mod archive {
         pub use cronclave_disk::history::{HistorySummary as Look, inspect as look, *};
     }
 
-    /// The check of HTTP callers, now in [`http_auth`](cronclave_handle::http_auth).
+    /// The check of HTTP callers, now in [`http_auth`].
     pub mod door {
         pub use cronclave_handle::http_auth::{AuthError as Stranger, HttpAuth as Door, *};
     }
 
-    /// The events of a node, now in [`event_feed`](cronclave_handle::event_feed).
+    /// The events of a node, now in [`event_feed`].
     pub mod feed {
         pub use cronclave_handle::event_feed::{FeedEvent as Told, RunCall as Called, *};
     }
 
-    /// The node on tokio, now in [`node_io`](cronclave_agent::node_io).
+    /// The node on tokio, now in [`node_io`].
     pub mod world {
         pub use cronclave_handle::client::{Call, Client, QUEUE_LEN_MAX};
 
