@@ -1,4 +1,4 @@
-//! What the checkers need to judge a [recording](crate::recording) of real processes. It has no
+//! What the checkers need to judge a recording of real processes. It has no
 //! reports of servers about their status, and does not show when they synced.
 
 use cronclave_core::id::{LogIndex, NodeId, Term};
