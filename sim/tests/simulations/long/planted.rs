@@ -2,7 +2,7 @@
 //! named for it complains of the plan, and without the fault nothing does.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+use std::sync::{Mutex, PoisonError};
 
 use cronclave_sim::planted::{Detection, FoundBy, Runs};
 use cronclave_sim::shrink::run_safely;
@@ -33,7 +33,7 @@ fn find(mutant: Mutant, world: World) -> Result<(), String> {
         plan.options.mutant = Some(mutant.name().to_owned());
         let found = complaints(&plan, world);
         if found.iter().any(|checker| names.contains(&&**checker)) {
-            if !TRIED.lock().expect("no holder panics").insert(cases.name(seed)) {
+            if !TRIED.lock().unwrap_or_else(PoisonError::into_inner).insert(cases.name(seed)) {
                 return Ok(());
             }
             return match complaints(&sound, world) {
