@@ -41,7 +41,7 @@
 //! | `notify` | sends notifications about runs |
 //! | `telemetry` | metrics, traces, and the state for systemd |
 //! | `http` | the REST API, and the web UI with its files in `ui/` |
-//! | `config` | the checked configuration of a node |
+//! | `config` | the declarations of all settings, and the checked configuration of a node |
 //! | `agent` | the production driver on tokio, which connects the node to all of these |
 //! | `cli` | the command line |
 //! | `rehearse` | the program `cronclave-rehearse`, which simulates the jobs of a backup |

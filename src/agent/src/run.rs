@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cronclave_config::settings::MailTls;
 use cronclave_config::{AgentConfig, Mode};
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::dispatch::leader::Patience;
@@ -290,9 +291,8 @@ fn http_config(
 ) -> Result<HttpConfig, ExitError> {
     let provider = config.services.provider.clone().map(Provider::new).transpose();
     let scopes = config.integrations().oidc_scopes.clone();
-    let scoped = |provider: Provider| {
-        Arc::new(provider.with_scopes(scopes).with_separator(config.group_separator()))
-    };
+    let separator = config.settings().oidc_claim_separator.get()?;
+    let scoped = |it: Provider| Arc::new(it.with_scopes(scopes).with_separator(separator));
     let Observed { feed, counters, resources, .. } = observed.clone();
     Ok(HttpConfig {
         counters,
@@ -320,7 +320,8 @@ fn notifier(
     let notifier = Notifier::of_server(name, mail, vault, node, answers, workers.clone());
     let more = config.integrations().clone();
     let notifier = notifier.map_err(ExitError::Environment)?;
-    let notifier = if config.is_mail_tls_off() { notifier.without_mail_tls() } else { notifier };
+    let is_tls_off = matches!(config.settings().mail_tls.get(), Ok(MailTls::Off));
+    let notifier = if is_tls_off { notifier.without_mail_tls() } else { notifier };
     Ok(notifier.with(more.page_url, more.secret_stores))
 }
 

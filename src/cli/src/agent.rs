@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use cronclave_config::settings::{KEYS, Key, Kind, Raw, Settings, Standing, split_list};
 use cronclave_config::{AgentConfig, GOSSIP_PORT, HTTP_PORT, Mode, PEER_PORT, Reload, Reloaded};
 use cronclave_core::node::policy::ZoneOrigin;
 use cronclave_core::values;
@@ -14,8 +15,7 @@ use cronclave_process::exit::ExitError;
 
 use crate::agent_config::{Place, Surroundings};
 use crate::logging::LogHandle;
-use crate::setting_keys::{KEYS, Key, Kind, Standing};
-use crate::setting_sources::{Raw, Sources, split_list};
+use crate::setting_sources::Sources;
 use crate::{addr, agent_config, config_file, logging, machine_timezone, print_config, say};
 
 /// Environment variables with the path of the configuration file; the first one that is set counts.
@@ -79,13 +79,12 @@ impl FromArgMatches for AgentArgs {
         self.task = matches.get_flag("print-config").then_some(Task::PrintConfig);
         for key in KEYS.iter().filter(|key| key.standing != Standing::NotBuiltNoFlag) {
             let Some(values) = matches.get_many::<String>(key.name) else { continue };
-            let mut values = values.cloned();
-            let raw = match key.kind {
-                Kind::List => Raw::List(values.flat_map(|text| split_list(&text)).collect()),
-                Kind::Tags => Raw::List(values.collect()),
-                Kind::Switch | Kind::Text | Kind::Number | Kind::Duration => {
-                    Raw::Text(values.next_back().unwrap_or_default())
-                }
+            let raw = if key.kind == Kind::Tags {
+                Raw::List(values.cloned().collect())
+            } else if key.kind.is_list() {
+                Raw::List(values.flat_map(|text| split_list(text)).collect())
+            } else {
+                Raw::Text(values.cloned().next_back().unwrap_or_default())
             };
             self.flags.insert(key.name, raw);
         }
@@ -110,23 +109,21 @@ fn flag(key: &'static Key) -> Option<Arg> {
             .default_missing_value("true")
             .value_name("BOOL")
             .value_parser(|text: &str| values::boolean(text).map(|flag| flag.to_string())),
-        Kind::Text => arg.value_name("TEXT"),
+        Kind::Text | Kind::Zone => arg.value_name("TEXT"),
         Kind::Number => arg.value_name("NUMBER"),
-        Kind::Duration => arg.value_name("DURATION"),
-        Kind::List => arg.value_name("ENTRY"),
+        Kind::Duration | Kind::Timeout => arg.value_name("DURATION"),
+        Kind::List | Kind::AllowList => arg.value_name("ENTRY"),
         Kind::Tags => arg.value_name("KEY=VALUE"),
     };
-    let arg = match key.kind {
-        Kind::List | Kind::Tags => arg.action(ArgAction::Append),
-        Kind::Switch | Kind::Text | Kind::Number | Kind::Duration => {
-            arg.action(ArgAction::Set).overrides_with(key.name)
-        }
+    let arg = match key.kind.is_list() {
+        true => arg.action(ArgAction::Append),
+        false => arg.action(ArgAction::Set).overrides_with(key.name),
     };
     let help = match key.default {
         "" => key.help.to_owned(),
         default => format!("{} (default: {default})", key.help),
     };
-    let more = key.more();
+    let more = &key.more;
     let arg = if more.is_empty() { arg } else { arg.long_help(format!("{help}\n{more}")) };
     Some(arg.help(help))
 }
@@ -143,9 +140,7 @@ pub(crate) fn run(
         Mode::Dev => Some(scratch_directory()?),
     };
     let mut sources = sources(args.clone(), environment());
-    if let Some(scratch) = &scratch {
-        sources.dev = dev_settings(&scratch.path().to_string_lossy())?;
-    }
+    sources.dev = scratch.as_ref().map(|dir| dev_settings(dir.path())).transpose()?;
     let settings = sources.gather()?;
     let level = Arc::new(OnceLock::<LogHandle>::new());
     let reload = reload(sources, Arc::clone(&level));
@@ -180,7 +175,7 @@ fn sources(args: AgentArgs, env: BTreeMap<String, String>) -> Sources {
     let config = args.config.or_else(|| named.map(PathBuf::from));
     let home = env.get("HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
     let directories = config_file::directories(home.as_deref());
-    Sources { flags: args.flags, env, config, directories, dev: BTreeMap::new() }
+    Sources { flags: args.flags, env, config, directories, dev: None }
 }
 
 /// Returns the environment variables that are valid UTF-8.
@@ -192,8 +187,7 @@ fn environment() -> BTreeMap<String, String> {
 /// Returns the data directory that an agent started here without flags would use.
 pub(super) fn data_dir() -> Option<PathBuf> {
     let settings = sources(AgentArgs::default(), environment()).gather().ok()?;
-    let Raw::Text(data_dir) = &settings.values.get("data-dir")?.value else { return None };
-    Some(PathBuf::from(data_dir.trim()))
+    Some(PathBuf::from(settings.data_dir.text()))
 }
 
 /// Returns data directory and addresses of an agent that is started here with these flags.
@@ -205,12 +199,11 @@ pub(super) fn place(args: AgentArgs) -> Result<Place, ExitError> {
 fn reload(sources: Sources, log: Arc<OnceLock<LogHandle>>) -> Reload {
     Reload::new(move || {
         let settings = sources.gather()?;
-        let (log_level, tags) = agent_config::reloadable(&settings)?;
+        let (log_level, tags) = (settings.log_level.get()?, agent_config::tags(&settings)?);
         if let Some(log) = log.get() {
             log.set_level(log_level);
         }
-        let mut warnings = settings.warnings.clone();
-        warnings.extend(agent_config::without_function(&settings));
+        let warnings = agent_config::warnings(&settings);
         Ok(Reloaded { tags, log_level, config_file: settings.file, warnings })
     })
 }
@@ -259,22 +252,22 @@ fn scratch_directory() -> Result<tempfile::TempDir, ExitError> {
 }
 
 /// The settings that `--dev` implies, unless they are set.
-fn dev_settings(data_dir: &str) -> Result<BTreeMap<&'static str, String>, ExitError> {
+fn dev_settings(data_dir: &Path) -> Result<Settings, ExitError> {
     let no_port = |cause: io::Error| {
         ExitError::Environment(format!("cannot find a free port on 127.0.0.1: {cause}"))
     };
     let http = free_port(HTTP_PORT, &[]).map_err(no_port)?;
     let peers = free_port(PEER_PORT, &[http]).map_err(no_port)?;
     let gossip = free_port(GOSSIP_PORT, &[http, peers]).map_err(no_port)?;
-    Ok(BTreeMap::from([
-        ("server", "true".to_owned()),
-        ("bootstrap-expect", "1".to_owned()),
-        ("data-dir", data_dir.to_owned()),
-        ("bind-addr", format!("127.0.0.1:{gossip}")),
-        ("rpc-port", peers.to_string()),
-        ("http-addr", format!("127.0.0.1:{http}")),
-        ("profile", "local".to_owned()),
-    ]))
+    let mut dev = Settings::default();
+    dev.server.imply(true);
+    dev.bootstrap_expect.imply(1);
+    dev.data_dir.imply(data_dir.display());
+    dev.bind_addr.imply(format!("127.0.0.1:{gossip}"));
+    dev.rpc_port.imply(peers);
+    dev.http_addr.imply(format!("127.0.0.1:{http}"));
+    dev.profile.imply("local");
+    Ok(dev)
 }
 
 /// Returns the port `wanted` if it is free on loopback for TCP and UDP, else another free port.

@@ -8,7 +8,6 @@
 //! |---|---|
 //! | **the agent and its settings** | |
 //! | `agent` | `cronclave agent`: its flags, and the steps to a running agent |
-//! | `setting_keys` | the list of all settings, with their descriptions |
 //! | `setting_sources` | reads settings from flags, environment variables, file and defaults |
 //! | [`fuzzing`] | the fuzz targets for files of jobs |
 //! | `config_file` | finds and reads the configuration file |
@@ -100,7 +99,6 @@ mod rules;
 mod schema;
 mod secret;
 mod server_choice;
-mod setting_keys;
 mod setting_sources;
 mod terminal;
 mod timezone;

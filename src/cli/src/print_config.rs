@@ -1,11 +1,14 @@
 //! `--print-config`: prints each setting with its value and the source of the value.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use cronclave_config::AgentConfig;
+use cronclave_config::settings::{Found, Raw, Settings, Standing};
+use cronclave_core::executors::redact::without_password;
+use cronclave_formats::setting_values::MASK;
 
-use crate::setting_keys::{KEYS, Standing};
-use crate::setting_sources::{Origin, Settings};
+use crate::agent_config::without_secrets;
 
 /// Values that are longer than this do not widen their column.
 const VALUE_WIDTH_MAX: usize = 48;
@@ -14,21 +17,23 @@ const VALUE_WIDTH_MAX: usize = 48;
 /// If `config` is known, the table shows the resulting value instead of a template or an empty
 /// default.
 pub(crate) fn table(settings: &Settings, config: Option<&AgentConfig>) -> String {
+    let resolved = config.map(|config| {
+        [
+            (settings.node_name.key.name, config.node_name.to_string()),
+            (settings.data_dir.key.name, config.data_dir.display().to_string()),
+            (settings.bind_addr.key.name, config.bind.to_string()),
+            (settings.advertise_addr.key.name, config.advertise.to_string()),
+            (settings.advertise_rpc_port.key.name, config.advertise_rpc_port.to_string()),
+            (settings.http_addr.key.name, config.http_addr.to_string()),
+        ]
+    });
+    let mut resolved = resolved.map(BTreeMap::from).unwrap_or_default();
     let mut rows = Vec::new();
-    for key in KEYS {
-        let Some(found) = settings.values.get(key.name) else { continue };
-        let is_shown = match key.standing {
-            Standing::Built => true,
-            Standing::NotBuilt | Standing::NotBuiltNoFlag | Standing::Needless => {
-                found.origin != Origin::Default
-            }
-        };
-        if is_shown {
-            let made = config.and_then(|config| made_of(key.name, config));
-            let value = made.unwrap_or_else(|| found.value.show(key));
-            let value = value.replace(char::is_control, "?");
-            let value = if value.is_empty() { "-".to_owned() } else { value };
-            rows.push((key.name, value, found.origin.to_string()));
+    for setting in settings.iter() {
+        if setting.key.standing == Standing::Built || setting.origin.is_some() {
+            let value = resolved.remove(setting.key.name).unwrap_or_else(|| shown(setting));
+            let value = if value.is_empty() { "-" } else { &value }.replace(char::is_control, "?");
+            rows.push((setting.key.name, value, setting.source()));
         }
     }
     let names = rows.iter().map(|row| row.0.len()).max().unwrap_or(0);
@@ -42,16 +47,13 @@ pub(crate) fn table(settings: &Settings, config: Option<&AgentConfig>) -> String
     out
 }
 
-/// Returns the resulting value of a setting without a fixed default, or of one that can be a
-/// template.
-fn made_of(name: &str, config: &AgentConfig) -> Option<String> {
-    match name {
-        "node-name" => Some(config.node_name.to_string()),
-        "data-dir" => Some(config.data_dir.display().to_string()),
-        "bind-addr" => Some(config.bind.to_string()),
-        "advertise-addr" => Some(config.advertise.to_string()),
-        "advertise-rpc-port" => Some(config.advertise_rpc_port.to_string()),
-        "http-addr" => Some(config.http_addr.to_string()),
-        _ => None,
-    }
+/// Returns the value without secrets.
+fn shown(setting: &Found) -> String {
+    let parts: Vec<String> = match &setting.value {
+        value if setting.key.is_secret && !value.is_empty() => return MASK.to_owned(),
+        Raw::Text(text) => return without_password(text).into_owned(),
+        Raw::List(list) => list.iter().map(|entry| without_secrets(entry)).collect(),
+        Raw::Map(map) => map.iter().map(|(key, value)| format!("{key}={value}")).collect(),
+    };
+    parts.join(", ")
 }

@@ -5,6 +5,7 @@
 
 use chrono_tz::TZ_VARIANTS;
 use clap::{Args, ValueEnum};
+use cronclave_config::settings::{KEYS, Key, Kind};
 use cronclave_core::executors::{Executor, Field, FieldKind};
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
@@ -20,7 +21,6 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use crate::say;
-use crate::setting_keys::{KEYS, Key, Kind};
 
 /// The version of JSON Schema that all common editors support.
 const DRAFT: &str = "http://json-schema.org/draft-07/schema#";
@@ -138,10 +138,10 @@ fn executor_setting(field: &Field) -> Value {
 
 fn settings_file() -> Value {
     let mut fields = Map::new();
-    for key in KEYS {
+    for key in KEYS.iter() {
         let mut hidden = setting(key);
         hidden["doNotSuggest"] = true.into();
-        for name in [key.name, key.alias].into_iter().filter(|name| !name.is_empty()) {
+        for name in key.names() {
             fields.insert(name.replace('-', "_"), hidden.clone());
             fields.insert(name.to_owned(), setting(key));
         }
@@ -154,21 +154,19 @@ fn settings_file() -> Value {
 
 fn setting(key: &Key) -> Value {
     let (mut schema, default) = match key.kind {
-        _ if key.name == "timezone" => (zone(), None),
-        _ if key.name == "drain-timeout" => {
-            (json!({ "anyOf": [duration(), choice(["unlimited"])] }), None)
-        }
         Kind::Switch => (boolean(), values::boolean(key.default).ok().map(Value::from)),
         Kind::Number => (number(), values::whole_number(key.default).ok().map(Value::from)),
         Kind::Text => (text(), None),
+        Kind::Zone => (zone(), None),
         Kind::Duration => (duration(), None),
-        Kind::List => (list(), None),
+        Kind::Timeout => (json!({ "anyOf": [duration(), choice(["unlimited"])] }), None),
+        Kind::List | Kind::AllowList => (list(), None),
         Kind::Tags => (json!({ "anyOf": [map_of(&text()), list()] }), None),
     };
     if !key.default.is_empty() {
         schema["default"] = default.unwrap_or_else(|| key.default.into());
     }
-    described(schema, &format!("{}. {}", key.help, key.more()))
+    described(schema, &key.description())
 }
 
 fn described(mut schema: Value, about: &str) -> Value {

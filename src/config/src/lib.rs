@@ -1,10 +1,15 @@
-//! Configuration of a node: [`AgentConfig`], checked, and independent of files and flags.
+//! Configuration of a node: [`AgentConfig`], checked, and independent of files and flags. The
+//! module `settings` declares the settings from which it is made.
 //!
 //! The command line creates it, and the shell uses it. Types such as newtypes, enums and `NonZero`
 //! exclude wrong single values, and combinations were checked when it was created.
 //!
 //! **Left out on purpose**
 //! - Reading files, flags and the environment: `cli` does that, and leaves [`Reload`] for SIGHUP.
+
+// Shared with the command line and the shell, but not a part of the library's interface.
+#[doc(hidden)]
+pub mod settings;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,6 +43,8 @@ use cronclave_providers::discovery::Finder;
 use cronclave_providers::oidc::ProviderConfig;
 use cronclave_providers::secret_stores::SecretStores;
 use cronclave_telemetry::TelemetryConfig;
+
+use crate::settings::Settings;
 
 /// Default port of gossip.
 pub const GOSSIP_PORT: u16 = 8946;
@@ -145,14 +152,10 @@ impl AgentConfig {
         &self.reload.integrations
     }
 
-    /// Returns the separator of the groups in a claim of a sign-in that is one string.
-    pub fn group_separator(&self) -> Option<char> {
-        self.reload.group_separator
-    }
-
-    /// Whether mail is sent without TLS, even if the mail server offers it.
-    pub fn is_mail_tls_off(&self) -> bool {
-        self.reload.is_mail_tls_off
+    /// Returns all settings as they were at the start, for those that have no field here.
+    #[doc(hidden)]
+    pub fn settings(&self) -> &Settings {
+        &self.reload.settings
     }
 }
 
@@ -220,8 +223,7 @@ pub struct Reloaded {
 pub struct Reload {
     read: Arc<dyn Fn() -> Result<Reloaded, ExitError> + Send + Sync>,
     integrations: Integrations,
-    group_separator: Option<char>,
-    is_mail_tls_off: bool,
+    settings: Arc<Settings>,
 }
 
 impl Reload {
@@ -230,8 +232,7 @@ impl Reload {
         Self {
             read: Arc::new(read),
             integrations: Integrations::default(),
-            group_separator: None,
-            is_mail_tls_off: false,
+            settings: Arc::default(),
         }
     }
 
@@ -240,14 +241,10 @@ impl Reload {
         Self { integrations, ..self }
     }
 
-    /// Adds the setting that [`AgentConfig::group_separator`] returns.
-    pub fn with_group_separator(self, group_separator: Option<char>) -> Self {
-        Self { group_separator, ..self }
-    }
-
-    /// Adds the setting that [`AgentConfig::is_mail_tls_off`] returns.
-    pub fn with_mail_tls_off(self, is_mail_tls_off: bool) -> Self {
-        Self { is_mail_tls_off, ..self }
+    /// Adds what [`AgentConfig::settings`] returns.
+    #[doc(hidden)]
+    pub fn with_settings(self, settings: Settings) -> Self {
+        Self { settings: Arc::new(settings), ..self }
     }
 
     /// Reads tags and log level again, and applies the level.

@@ -3,15 +3,21 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::agent_config::{Of, Surroundings};
+use cronclave_config::settings::Settings;
+
+use crate::agent_config::Surroundings;
 
 /// A file that exists in every data directory that a node has used.
 const NODE_FILE: &str = "node.json";
 
 /// Returns the data directory. Warns if it is new while another place has data of a node.
-pub(super) fn choose(of: &Of<'_>, around: &Surroundings, warnings: &mut Vec<String>) -> PathBuf {
-    let written = of.text("data-dir");
-    let config_dir = of.settings.file.as_deref().and_then(Path::parent).map(Path::to_owned);
+pub(super) fn choose(
+    settings: &Settings,
+    around: &Surroundings,
+    warnings: &mut Vec<String>,
+) -> PathBuf {
+    let written = settings.data_dir.text();
+    let config_dir = settings.file.as_deref().and_then(Path::parent).map(Path::to_owned);
     let places: Vec<PathBuf> = around.places.iter().cloned().chain(config_dir).collect();
     warnings.extend(overlooked(written, &places));
     whole(written)

@@ -7,65 +7,46 @@
 use std::net::{IpAddr, SocketAddr};
 
 use cronclave_config::GOSSIP_PORT;
+use cronclave_config::settings::Settings;
 
 use crate::addr;
 use crate::addr::Interface;
-use crate::agent_config::{Of, Surroundings};
+use crate::agent_config::{Surroundings, advertised};
 
 /// Moves the address from which the `targets` (`host:port`) are reached to the front, if the
 /// advertised address is chosen automatically. Warns if there are several private addresses and the
 /// targets do not decide between them.
 pub(super) fn choose(
-    of: &Of<'_>,
+    settings: &Settings,
     around: &Surroundings,
     targets: &[String],
     warnings: &mut Vec<String>,
 ) -> Surroundings {
-    if !asks_for_private_ip(of) {
-        return around.clone();
+    let mut chosen = around.clone();
+    let Ok(interfaces) = &mut chosen.interfaces else { return chosen };
+    let candidates = addr::private_ips(interfaces);
+    let has_choice = candidates.iter().any(|ip| *ip != candidates[0]);
+    if !asks_for_private_ip(settings) || !has_choice || targets.is_empty() {
+        return chosen;
     }
-    let (chosen, undecided) = by_targets(around, targets);
-    warnings.extend(undecided);
+    let addrs: Vec<SocketAddr> = targets.iter().flat_map(|it| addrs_of(around, it)).collect();
+    let routed = addrs.iter().filter_map(|addr| (around.route)(*addr).ok());
+    match addrs.iter().map(SocketAddr::ip).chain(routed).find(|ip| candidates.contains(ip)) {
+        Some(ip) => interfaces.sort_by_key(|interface| interface.ip != ip),
+        None if addrs.iter().any(|addr| addr.ip().is_loopback()) => {}
+        None => warnings.push(undecided(interfaces, &candidates)),
+    }
     chosen
 }
 
 /// Whether the advertised address is chosen automatically.
-fn asks_for_private_ip(of: &Of<'_>) -> bool {
-    let (bind, advertise) = (of.text("bind-addr"), of.text("advertise-addr"));
-    let told = if advertise.is_empty() { bind } else { advertise };
-    let host = addr::split_host_port(told, GOSSIP_PORT, 1).map(|(host, _)| host);
+fn asks_for_private_ip(settings: &Settings) -> bool {
+    let text = advertised(settings).text();
+    let host = addr::split_host_port(text, GOSSIP_PORT, 1).map(|(host, _)| host);
     let is_any = host.is_ok_and(|host| {
         host.is_empty() || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
     });
-    told.contains("GetPrivateIP") || is_any
-}
-
-fn by_targets(around: &Surroundings, targets: &[String]) -> (Surroundings, Option<String>) {
-    let mut chosen = around.clone();
-    let Ok(interfaces) = &mut chosen.interfaces else { return (chosen, None) };
-    let candidates = addr::private_ips(interfaces);
-    let Some((first, others)) = candidates.split_first() else { return (chosen, None) };
-    if targets.is_empty() || others.iter().all(|ip| ip == first) {
-        return (chosen, None);
-    }
-    let addrs: Vec<SocketAddr> =
-        targets.iter().flat_map(|target| addrs_of(around, target)).collect();
-    let own = addrs.iter().map(SocketAddr::ip).find(|ip| candidates.contains(ip));
-    let routed = || {
-        let by_route = addrs.iter().filter_map(|addr| (around.route)(*addr).ok());
-        by_route.into_iter().find(|ip| candidates.contains(ip))
-    };
-    match own.or_else(routed) {
-        Some(ip) => {
-            interfaces.sort_by_key(|interface| interface.ip != ip);
-            (chosen, None)
-        }
-        None if addrs.iter().any(|addr| addr.ip().is_loopback()) => (chosen, None),
-        None => {
-            let warning = undecided(interfaces, &candidates);
-            (chosen, Some(warning))
-        }
-    }
+    text.contains("GetPrivateIP") || is_any
 }
 
 fn addrs_of(around: &Surroundings, target: &str) -> Vec<SocketAddr> {

@@ -1,7 +1,6 @@
 //! The settings of the stores from which a node reads secrets: `secrets-*`.
 
-use std::time::Duration;
-
+use cronclave_config::settings::Settings;
 use cronclave_process::exit::ExitError;
 #[cfg(feature = "aws")]
 use cronclave_providers::aws::AwsConfig;
@@ -11,65 +10,61 @@ use cronclave_providers::secret_stores::aws::AwsStore;
 use cronclave_providers::secret_stores::vault::{Auth, Credential, VaultConfig, VaultStore};
 use cronclave_providers::secret_stores::{SecretStores, Store};
 
-use crate::agent_config::Of;
-
 /// File with the token of a pod's service account.
 const POD_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
 /// Reads the settings of all stores.
-pub(super) fn read(of: &Of<'_>) -> Result<SecretStores, ExitError> {
+pub(super) fn read(settings: &Settings) -> Result<SecretStores, ExitError> {
     let mut stores = Vec::new();
-    let names = ["addr", "token", "token-file", "role"];
-    if names.iter().any(|name| of.optional(&format!("secrets-vault-{name}")).is_some()) {
-        stores.push(Store::Vault(Box::new(VaultStore::new(vault(of)?))));
+    let login = [&settings.secrets_vault_token, &settings.secrets_vault_token_file];
+    let others = [&settings.secrets_vault_addr, &settings.secrets_vault_role];
+    if login.iter().chain(&others).any(|setting| setting.optional().is_some()) {
+        stores.push(Store::Vault(Box::new(VaultStore::new(vault(settings)?))));
     }
+    let (manager, parameters) = (&settings.secrets_aws_manager, &settings.secrets_aws_parameters);
     #[cfg(feature = "aws")]
     {
-        let store = |name| Some(Box::new(AwsStore::new(AwsConfig::default(), of.optional(name)?)));
-        stores.extend(store("secrets-aws-manager").map(Store::SecretsManager));
-        stores.extend(store("secrets-aws-parameters").map(Store::Parameters));
+        let store = |prefix: &str| Box::new(AwsStore::new(AwsConfig::default(), prefix));
+        stores.extend(manager.optional().map(store).map(Store::SecretsManager));
+        stores.extend(parameters.optional().map(store).map(Store::Parameters));
     }
-    for name in ["secrets-aws-manager", "secrets-aws-parameters"] {
-        if !cfg!(feature = "aws") && of.optional(name).is_some() {
-            return Err(of.wrong_text(name, "no value: this program was built without AWS support"));
+    for setting in [manager, parameters] {
+        if !cfg!(feature = "aws") && setting.optional().is_some() {
+            return Err(setting.wrong("no value: this program was built without AWS support"));
         }
     }
-    if let Some(command) = of.optional("secrets-exec") {
-        let program = LookupProgram::new(command);
-        stores.push(Store::Program(program.map_err(|right| of.wrong_text("secrets-exec", right))?));
-    }
-    Ok(SecretStores::new(stores, of.duration("secrets-cache", Duration::ZERO)?))
+    stores.extend(settings.secrets_exec.parsed(LookupProgram::new)?.map(Store::Program));
+    Ok(SecretStores::new(stores, settings.secrets_cache.get()?))
 }
 
-fn vault(of: &Of<'_>) -> Result<VaultConfig, ExitError> {
-    let text = |name: &str| of.optional(&format!("secrets-vault-{name}")).map(str::to_owned);
-    let wrong = |name: &str, right: &str| of.wrong_text(&format!("secrets-vault-{name}"), right);
-    let addr = of.url("secrets-vault-addr", "https://vault.example.com:8200")?;
-    let method = of.text("secrets-vault-auth").to_ascii_lowercase();
+fn vault(settings: &Settings) -> Result<VaultConfig, ExitError> {
+    let addr = settings.secrets_vault_addr.url("https://vault.example.com:8200")?;
+    let method = settings.secrets_vault_auth.text().to_ascii_lowercase();
     let auth = match method.as_str() {
         "token" => Auth::Token,
         "approle" => Auth::AppRole,
         "kubernetes" => Auth::Kubernetes,
-        _ => return Err(wrong("auth", "token, approle or kubernetes")),
+        _ => return Err(settings.secrets_vault_auth.wrong("token, approle or kubernetes")),
     };
-    if text("role").is_some() == (auth == Auth::Token) {
+    if settings.secrets_vault_role.optional().is_some() == (auth == Auth::Token) {
         let right = "a role if secrets-vault-auth is approle or kubernetes, and none otherwise";
-        return Err(wrong("role", right));
+        return Err(settings.secrets_vault_role.wrong(right));
     }
-    let credential = match (text("token"), text("token-file")) {
-        (Some(token), None) => Credential::Text(token),
-        (None, Some(file)) => Credential::File(file.into()),
+    let (token, path) = (&settings.secrets_vault_token, &settings.secrets_vault_path);
+    let credential = match (token.optional(), settings.secrets_vault_token_file.path()) {
+        (Some(token), None) => Credential::Text(token.to_owned()),
+        (None, Some(file)) => Credential::File(file),
         (None, None) if auth == Auth::Kubernetes => Credential::File(POD_TOKEN.into()),
-        _ => return Err(wrong("token", "either this setting or secrets-vault-token-file")),
+        _ => return Err(token.wrong("either this setting or secrets-vault-token-file")),
     };
     Ok(VaultConfig {
         addr,
-        path: text("path").ok_or_else(|| wrong("path", "a path such as secret/cronclave"))?,
-        namespace: text("namespace"),
-        ca_file: text("ca-file").map(Into::into),
+        path: path.optional().ok_or_else(|| path.wrong("a path such as secret/cronclave"))?.into(),
+        namespace: settings.secrets_vault_namespace.optional().map(str::to_owned),
+        ca_file: settings.secrets_vault_ca_file.path(),
         auth,
-        auth_path: text("auth-path").unwrap_or(method),
-        role: text("role").unwrap_or_default(),
+        auth_path: settings.secrets_vault_auth_path.optional().map_or(method, str::to_owned),
+        role: settings.secrets_vault_role.get()?,
         credential,
     })
 }

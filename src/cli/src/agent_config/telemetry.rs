@@ -1,11 +1,12 @@
 //! The settings for telemetry: Prometheus, StatsD and OpenTelemetry.
 
+use cronclave_config::settings::Settings;
 use cronclave_process::exit::ExitError;
 use cronclave_telemetry::TelemetryConfig;
 use cronclave_telemetry::statsd::{Dialect, Target};
 
 use crate::addr;
-use crate::agent_config::{Of, Surroundings, address};
+use crate::agent_config::{Surroundings, address};
 
 /// Default port of StatsD.
 const STATSD_PORT: u16 = 8125;
@@ -14,27 +15,31 @@ const STATSD_PORT: u16 = 8125;
 const METRICS_PORT: u16 = 9422;
 
 /// Reads `metrics-addr`, `enable-prometheus`, `statsd-addr`, `dog-statsd-*` and `otel-endpoint`.
-pub(super) fn read(of: &Of<'_>, around: &Surroundings) -> Result<TelemetryConfig, ExitError> {
-    let text = |name: &str| Some(of.text(name)).filter(|text| !text.is_empty());
-    let addr = text("metrics-addr").map(|_| address(of, around, "metrics-addr", METRICS_PORT, 0));
+pub(super) fn read(
+    settings: &Settings,
+    around: &Surroundings,
+) -> Result<TelemetryConfig, ExitError> {
+    let metrics = &settings.metrics_addr;
+    let addr = metrics.optional().map(|_| address(metrics, around, METRICS_PORT, 0));
     let tag = |tag: &String| match tag.trim().split_once(':') {
         Some((key, value)) => (key.to_owned(), value.to_owned()),
         None => (String::new(), tag.trim().to_owned()),
     };
-    let tags = of.list("dog-statsd-tags").iter().map(tag).filter(|(_, tag)| !tag.is_empty());
+    let tags = settings.dog_statsd_tags.list().iter().map(tag).filter(|(_, tag)| !tag.is_empty());
     let mut statsd = Vec::new();
-    for (name, dialect) in
-        [("statsd-addr", Dialect::Words), ("dog-statsd-addr", Dialect::Tags(tags.collect()))]
-    {
-        let Some(addr) = text(name) else { continue };
+    for (setting, dialect) in [
+        (&settings.statsd_addr, Dialect::Words),
+        (&settings.dog_statsd_addr, Dialect::Tags(tags.collect())),
+    ] {
+        let Some(addr) = setting.optional() else { continue };
         let split = addr::split_host_port(addr, STATSD_PORT, 1);
-        let (host, port) = split.map_err(|right| of.wrong_text(name, right))?;
+        let (host, port) = split.map_err(|right| setting.wrong(right))?;
         statsd.push(Target { addr: addr::join_host_port(&host, port), dialect });
     }
     Ok(TelemetryConfig {
         addr: addr.transpose()?,
-        has_dkron_names: of.switch("enable-prometheus")?,
+        has_dkron_names: settings.enable_prometheus.get()?,
         statsd,
-        traces: text("otel-endpoint").map(str::to_owned),
+        traces: settings.otel_endpoint.optional().map(str::to_owned),
     })
 }

@@ -1,4 +1,8 @@
-use cronclave_config::{LogFormat, Reloaded};
+use std::time::Duration;
+
+use chrono_tz::Tz;
+use cronclave_config::settings::{self, MailTls, Raw};
+use cronclave_config::{LogFormat, LogLevel, Reloaded};
 use cronclave_core::membership::Profile;
 use cronclave_core::membership::autopilot::GRACE_DEFAULT;
 use cronclave_telemetry::statsd::Dialect;
@@ -26,15 +30,10 @@ fn bench() -> Bench {
 
 impl Bench {
     fn flag(mut self, name: &str, value: &str) -> Self {
-        let key = setting_keys::find(name).unwrap();
-        let raw = match key.kind {
-            setting_keys::Kind::List | setting_keys::Kind::Tags => {
-                Raw::List(value.split('|').map(str::to_owned).collect())
-            }
-            setting_keys::Kind::Switch
-            | setting_keys::Kind::Text
-            | setting_keys::Kind::Number
-            | setting_keys::Kind::Duration => Raw::Text(value.to_owned()),
+        let key = settings::find(name).unwrap();
+        let raw = match key.kind.is_list() {
+            true => Raw::List(value.split('|').map(str::to_owned).collect()),
+            false => Raw::Text(value.to_owned()),
         };
         self.sources.flags.insert(key.name, raw);
         self
@@ -86,7 +85,8 @@ impl Bench {
     }
 
     fn origin(&self, name: &str) -> String {
-        self.sources.gather().unwrap().values[name].origin.to_string()
+        let settings = self.sources.gather().unwrap();
+        settings.iter().find(|it| it.key.name == name).unwrap().source().to_owned()
     }
 }
 
@@ -473,15 +473,13 @@ fn http_that_all_may_use_warns_once() {
 fn dev() -> Bench {
     let mut bench = bench();
     bench.mode = Mode::Dev;
-    let implied = [
-        ("server", "true"),
-        ("bootstrap-expect", "1"),
-        ("bind-addr", "127.0.0.1:7001"),
-        ("rpc-port", "7002"),
-        ("http-addr", "127.0.0.1:7003"),
-        ("data-dir", "/scratch"),
-    ];
-    bench.sources.dev = implied.map(|(k, v)| (k, v.to_owned())).into();
+    let dev = bench.sources.dev.insert(Settings::default());
+    dev.server.imply(true);
+    dev.bootstrap_expect.imply(1);
+    dev.bind_addr.imply("127.0.0.1:7001");
+    dev.rpc_port.imply(7002);
+    dev.http_addr.imply("127.0.0.1:7003");
+    dev.data_dir.imply("/scratch");
     bench
 }
 
@@ -543,7 +541,7 @@ fn no_secret_stands_in_a_warning_an_error_or_a_debug_text() {
     let table = print_config::table(&settings, Some(&config));
     let warnings = config.warnings.join("\n");
     assert!(warnings.contains("webhook-endpoint sends no notifications"), "{warnings}");
-    let shown = format!("{table}\n{warnings}\n{config:?}\n{settings:?}\n{:?}", bench.sources);
+    let shown = format!("{table}\n{warnings}\n{config:?}\n{:?}", Vec::from_iter(settings.iter()));
     for secret in ["geheim", "Z2VoZWlt", "103, 101, 104"] {
         assert!(!shown.contains(secret), "{secret}: {shown}");
     }
@@ -574,7 +572,10 @@ fn the_printed_table_shows_what_became_of_names_and_templates() {
 #[test]
 fn tags_and_log_level_are_read_again() {
     let bench = bench().file("dkron.yml", "server: true\ntags: {a: b}\n");
-    let read = || reloadable(&bench.sources.gather().unwrap());
+    let read = || -> Result<_, ExitError> {
+        let settings = bench.sources.gather()?;
+        Ok((settings.log_level.get()?, tags(&settings)?))
+    };
     assert_eq!(read().unwrap().0, LogLevel::Info);
     let path = bench.dir.path().join("dkron.yml");
     std::fs::write(&path, "server: true\nlog-level: debug\ntags: {a: c}\n").unwrap();
@@ -630,7 +631,8 @@ fn incomplete_settings_of_integrations_are_named() {
 #[test]
 fn separator_of_groups_is_one_character_or_a_space() {
     let with = |text| bench().server().flag("oidc-claim-separator", text);
-    let found = ["", ",", "Space"].map(|text| with(text).config().group_separator());
+    let found = ["", ",", "Space"]
+        .map(|text| with(text).config().settings().oidc_claim_separator.get().unwrap());
     assert_eq!(found, [None, Some(','), Some(' ')]);
     assert!(with("comma").usage().starts_with("oidc-claim-separator:"));
 }
@@ -645,11 +647,12 @@ fn page_url_loses_its_query_and_fragment() {
 fn mail_tls_can_be_off_unless_there_is_a_login() {
     let with =
         |more| bench().server().file("dkron.yml", &format!("mail-host: mx\n{more}")).config();
+    let is_off = |config: &AgentConfig| config.settings().mail_tls.get().unwrap() == MailTls::Off;
     for off in ["mail-tls: off", "mail-tls: 'Off'", "mail-tls: false"] {
         let config = with(off);
-        assert!(config.is_mail_tls_off() && config.services.mail.is_some(), "{off}");
+        assert!(is_off(&config) && config.services.mail.is_some(), "{off}");
     }
-    assert!(!with("").is_mail_tls_off());
+    assert!(!is_off(&with("")));
     let config = with("mail-tls: off\nmail-username: cron");
     assert!(config.services.mail.is_none() && config.warnings.concat().contains("needs TLS"));
 }
