@@ -62,6 +62,18 @@ pub mod jobs {
         pub use cronclave_core::jobs::json::*;
 
         pub use super::valid::EXECUTOR;
+
+        /// The options that were durations in version 0.4.
+        /// [`JobOption`](super::options::JobOption) has the kind of each option.
+        pub const DURATIONS: [&str; 7] = [
+            "retry_backoff",
+            "retry_max_interval",
+            "node_wait",
+            "misfire_grace",
+            "expect_start_within",
+            "expect_end_by",
+            "max_runtime",
+        ];
     }
 
     /// Late scheduled times, now in [`late_times`].

@@ -1,7 +1,9 @@
-//! The manual agrees with the code: its limits, and its runbooks.
+//! The manual agrees with the code: its limits, its job options, and its runbooks.
 
 use std::fs;
 
+use cronclave::jobs::json::FIELDS;
+use cronclave::jobs::options::JobOption;
 use cronclave::node::problems::{NAMES, runbook};
 
 use super::{report, root};
@@ -48,6 +50,52 @@ fn the_limits_are_those_of_the_code() {
         }
     }
     report("docs/limits.md has the values of the constants", "Correct the table", &broken);
+}
+
+/// Returns the row of an option in `docs/runs.md`.
+fn option_row(option: &JobOption) -> String {
+    let JobOption { name, default, description, .. } = option;
+    let alias = option.alias.map(|alias| format!(", `{alias}`")).unwrap_or_default();
+    let see = option.see.map(|link| format!(" See {link}.")).unwrap_or_default();
+    let since = match option.level {
+        ..=6 => "",
+        7 | 8 => " Since 0.4.0.",
+        9 => " Since 0.5.0.",
+        level => panic!("add the version of level {level} here"),
+    };
+    let meaning = format!("{description}{see}{since}").replace('|', "\\|");
+    format!("| `{name}`{alias} | {default} | {meaning} |")
+}
+
+/// The rows for the fields of Dkron are written by hand. The rows of the options follow them.
+#[test]
+fn the_manual_has_every_job_option() {
+    let is_by_hand = |row: &&str| {
+        row.split('`')
+            .nth(1)
+            .is_none_or(|it| FIELDS.contains(&it) && JobOption::named(it).is_none())
+    };
+    let old = read("docs/runs.md");
+    let mut blocks: Vec<String> = old.split("\n\n").map(str::to_owned).collect();
+    for at in 1..blocks.len() {
+        let section = blocks[at - 1].strip_prefix("### ");
+        if section.is_some() && blocks[at].starts_with("| field | default |") {
+            let options = JobOption::all().filter(|it| Some(it.section) == section);
+            let by_hand = blocks[at].lines().filter(is_by_hand).map(str::to_owned);
+            blocks[at] = by_hand.chain(options.map(option_row)).collect::<Vec<_>>().join("\n");
+        }
+    }
+    let new = blocks.join("\n\n");
+    for option in JobOption::all() {
+        let JobOption { name, section, .. } = option;
+        assert!(new.contains(&option_row(option)), "{name}: no table under ### {section}");
+    }
+    if std::env::var_os("CRONCLAVE_WRITE_DOCS").is_some() {
+        fs::write(root().join("docs/runs.md"), new).unwrap();
+    } else {
+        let how = "CRONCLAVE_WRITE_DOCS=1 cargo test --features sim --test tidy every_job_option";
+        assert!(old == new, "docs/runs.md has other job options than the code: run {how}");
+    }
 }
 
 #[test]

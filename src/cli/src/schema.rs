@@ -9,8 +9,7 @@ use cronclave_config::settings::{KEYS, Key, Kind};
 use cronclave_core::executors::{Executor, Field, FieldKind};
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
-use cronclave_core::jobs::json::DURATIONS;
-use cronclave_core::jobs::options::{CatchUp, Keeps, RetryOn, RunOn};
+use cronclave_core::jobs::options::{JobOption, OptionKind};
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::values;
 use cronclave_core::values::ValueError;
@@ -71,10 +70,15 @@ fn job_file() -> Value {
 
 fn job() -> Value {
     let mut fields = fields_of::<JobView<'_>>();
-    fields["calendar"] = fields["calendars"].clone();
     for (name, field) in fields.as_object_mut().into_iter().flatten() {
         let about = field["description"].as_str().unwrap_or_default().replace('\n', " ");
         *field = described(job_field(name, field), &about);
+    }
+    for option in JobOption::all() {
+        fields[option.name] = job_option(option);
+        if let Some(alias) = option.alias.filter(|alias| fields.get(alias).is_none()) {
+            fields[alias] = job_option(option);
+        }
     }
     let by_executor = Executor::ALL.iter().map(|executor| {
         let all = executor.fields().iter();
@@ -104,21 +108,27 @@ fn job_field(name: &str, shown: &Value) -> Value {
         "schedule" => json!({ "type": "string", "examples": ["30 2 * * *", "@every 5min"] }),
         "timezone" => zone(),
         "concurrency" => choice([Allow, Forbid, Queue, Replace].map(Concurrency::as_str)),
-        "run_on" => choice(RunOn::ALL.map(RunOn::as_str)),
-        "retry_on" => choice(RetryOn::ALL.map(RetryOn::as_str)),
-        "misfire" => choice(CatchUp::ALL.map(CatchUp::as_str)),
-        "output" => choice(Keeps::ALL.map(Keeps::as_str)),
         "processors" => map_of(&map_of(&text())),
         "parent_job" => text(),
         // A list of jobs that the cluster has printed can be applied again.
         _ if KEPT.contains(&name) => json!({ "readOnly": true, "doNotSuggest": true }),
-        _ if DURATIONS.contains(&name) => duration(),
         _ if is("boolean") => boolean(),
         _ if is("integer") => number(),
-        _ if is("array") => list(),
         _ if is("object") => map_of(&text()),
         _ => text(),
     }
+}
+
+fn job_option(option: &JobOption) -> Value {
+    let schema = match option.kind {
+        OptionKind::Flag => boolean(),
+        OptionKind::Count => number(),
+        OptionKind::Duration => duration(),
+        OptionKind::Names => list(),
+        OptionKind::Choice(words) => choice(words.iter().copied()),
+        OptionKind::Text | _ => text(),
+    };
+    described(schema, &format!("{} Default: {}.", option.description, option.default))
 }
 
 fn executor_setting(field: &Field) -> Value {
@@ -237,13 +247,14 @@ mod tests {
         assert_eq!(FIELDS.iter().find(|name| fields.get(name).is_none()), None);
         let schema = jsonschema::validator_for(&job_file()).unwrap();
         let text = "name: a\ntimezone: UTC\nretries: 2\ndisabled: no\nmetadata: {cost: 12}\n\
+                    calendar: rest\nretry_on: any\nmax_runtime: 2h\nmisfire_max: 7\n\
                     executor: shell\nexecutor_config: {command: date, shell: true, timeout: 5min}";
         let job = yaml::parse(text).unwrap();
         let spec = parse_job(job.to_string().as_bytes(), &|_| Ok(())).unwrap();
         for file in [json!([JobView::of_spec(&spec)]), json!({ "jobs": [job] }), job] {
             assert!(schema.is_valid(&file), "{file}");
         }
-        for word in ["retries", "UTC", "no", "timeout", "5min", "true"] {
+        for word in ["retries", "UTC", "no", "timeout", "5min", "true", "any", "2h", "7"] {
             assert!(!schema.is_valid(&yaml::parse(&text.replace(word, "x")).unwrap()), "{word}");
         }
     }

@@ -2,6 +2,7 @@
 
 use cronclave_core::executors::object_settings;
 use cronclave_core::jobs::json::normalize;
+use cronclave_core::jobs::options::JobOption;
 use serde_json::{Map, Value};
 
 /// Fields that the cluster adds to the definition of a job.
@@ -37,9 +38,10 @@ pub fn bare(mut job: Value) -> Value {
         Value::Number(number) => number.as_u64() == Some(0),
         Value::Bool(true) => false,
     };
+    let is_on = |key: &str| JobOption::named(key).is_some_and(JobOption::is_on_by_default);
     let is_left_out = |(key, value): &(String, Value)| {
         KEPT.contains(&key.as_str())
-            || (says_nothing(value) && !(key == "retry_lost" && value == false))
+            || (says_nothing(value) && !(value == false && is_on(key)))
             || (key == "concurrency" && value == "allow")
             || (key == "run_on" && value == "success")
     };

@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::jobs::calendars::{Calendar, DAYS_MAX, Days};
 use cronclave_core::jobs::json::parse_misfire;
+use cronclave_core::jobs::options::Misfire;
 use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave_core::jobs::view::MisfireView;
 use cronclave_core::node::request::{RequestError, Write};
@@ -36,9 +37,6 @@ pub(super) const REASON_LEN_MAX: usize = 1_024;
 
 /// Maximum length of a pause with an end. A longer one is more likely a typing error.
 const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
-
-/// The fields of the default for late runs.
-const MISFIRE: [&str; 3] = ["misfire", "misfire_grace", "misfire_max"];
 
 /// Changes a rule.
 pub(super) async fn set(asked: &Asked, rule: ClusterRule) -> Result<(), ApiError> {
@@ -356,12 +354,13 @@ pub(super) async fn set_misfire(asked: Asked, body: Body) -> Result<Response, Ap
 
 /// Rejects a default for late runs with an unknown key, which would reset the value that is meant.
 pub(super) fn check_misfire_keys(misfire: &Value) -> Result<(), ApiError> {
-    let is_known = |key: &String| MISFIRE.contains(&key.to_lowercase().as_str());
+    let is_known = |key: &String| Misfire::NAMES.contains(&key.to_lowercase().as_str());
     match misfire.as_object().is_some_and(|fields| fields.keys().all(is_known)) {
         true => Ok(()),
-        false => {
-            Err(ApiError::BadRequest(format!("expected only the keys {}", MISFIRE.join(", "))))
-        }
+        false => Err(ApiError::BadRequest(format!(
+            "expected only the keys {}",
+            Misfire::NAMES.join(", ")
+        ))),
     }
 }
 

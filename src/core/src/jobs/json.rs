@@ -6,34 +6,41 @@
 //! processor is an error that names it: a job must not silently do less than it says.
 
 use std::fmt;
-use std::time::Duration;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
 use crate::executors::plugins::Plugins;
-use crate::executors::{Quoted, object_settings};
+use crate::executors::{Named, Quoted, object_settings};
 use crate::id::JobName;
 use crate::jobs::job::{Concurrency, JobSpec};
-use crate::jobs::options::Misfire;
+pub use crate::jobs::json_fields::SpecError;
+use crate::jobs::json_fields::{Fields, expected};
+use crate::jobs::options::{Misfire, Rules};
 use crate::jobs::valid;
-use crate::schedule::parse_go_duration;
 use crate::time::Wall;
-use crate::values::{self, ValueError};
+use crate::values;
 
-mod options;
 mod spelling;
 
-use options::read_rules;
 use spelling::{Context, time_of_dkron};
-pub use spelling::{DURATIONS, normalize, time_warnings};
-
-/// The longest duration that a job can have in any field.
-const DURATION_MAX: Duration = Duration::from_secs(10 * 366 * 86_400);
+pub use spelling::{normalize, time_warnings};
 
 /// All fields of a job, including those that the cluster maintains.
-pub const FIELDS: [&str; 48] = [
+pub const FIELDS: [&str; OTHER_FIELDS.len() + Rules::NAMES.len() + Misfire::NAMES.len()] = {
+    let mut all = [""; _];
+    let (other, options) = all.split_at_mut(OTHER_FIELDS.len());
+    let (rules, misfire) = options.split_at_mut(Rules::NAMES.len());
+    other.copy_from_slice(OTHER_FIELDS);
+    rules.copy_from_slice(Rules::NAMES);
+    misfire.copy_from_slice(Misfire::NAMES);
+    all
+};
+
+/// The fields that are not the name of an [option](crate::jobs::options::JobOption): those of
+/// Dkron, those that the cluster maintains, and aliases.
+const OTHER_FIELDS: &[&str] = &[
     "id",
     "name",
     "displayname",
@@ -60,41 +67,12 @@ pub const FIELDS: [&str; 48] = [
     "ephemeral",
     "starts_at",
     "expires_at",
-    "parents",
-    "run_on",
-    "retry_backoff",
-    "retry_max_interval",
-    "retry_jitter",
-    "retry_on",
-    "retry_lost",
-    "node_wait",
-    "managed_by",
-    "misfire",
-    "misfire_grace",
-    "misfire_max",
-    "calendars",
     "calendar",
     "late",
     "waiting",
     "missed",
     "paused",
-    "expect_start_within",
-    "expect_end_by",
-    "max_runtime",
-    "output",
 ];
-
-/// The error for a text that is not a valid job. Nothing was changed; the client must correct the
-/// job.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SpecError {
-    /// The text is not JSON, or a field has the wrong type.
-    #[error("Unable to parse payload: {0}")]
-    Payload(String),
-    /// The text can be read, but the job is not valid.
-    #[error("Job validation failed: {0}.")]
-    Invalid(String),
-}
 
 /// Reads a job, and checks everything but its schedule. Then it calls `check`, for example
 /// [`valid::check_schedule`], whose error becomes [`SpecError::Invalid`].
@@ -156,7 +134,7 @@ pub fn parse_job_with_plugins(
 /// If `bytes` is not a JSON object, or a field in it is not valid.
 pub fn parse_misfire(bytes: &[u8]) -> Result<Misfire, SpecError> {
     match serde_json::from_slice::<Body>(bytes) {
-        Ok(Body::Object(fields)) => options::misfire(&mut Fields::new(fields)),
+        Ok(Body::Object(fields)) => Misfire::read(&mut Fields::new(fields)),
         Ok(Body::Other(other)) => Err(expected("the body", "an object", &other)),
         Err(error) => Err(SpecError::Payload(error.to_string())),
     }
@@ -165,7 +143,11 @@ pub fn parse_misfire(bytes: &[u8]) -> Result<Misfire, SpecError> {
 fn read(fields: &mut Fields) -> Result<JobSpec, SpecError> {
     let name = JobName::new(&fields.text("name")?);
     let name = name.map_err(|error| SpecError::Invalid(error.to_string()))?;
-    let rules = read_rules(fields, &name)?;
+    let rules = Rules::read(fields)?;
+    if rules.parents.contains(&name) {
+        return Err(SpecError::Invalid("the job can not have itself as parent".to_owned()));
+    }
+    let rules = Rules { processors: fields.processors("processors")?, ..rules };
     let mut spec = JobSpec {
         name,
         displayname: fields.text("displayname")?.into(),
@@ -251,12 +233,8 @@ impl<'de> Visitor<'de> for BodyVisitor {
     }
 }
 
-/// The fields of an object, with their names in lower case. A field that was taken is `null`. A job
-/// has few fields, so searching a list is faster than building a map.
-pub(super) struct Fields(Vec<(String, Value)>);
-
 impl Fields {
-    /// Returns the fields with their values in the spellings that the methods below read.
+    /// Returns the fields with their values in the spellings that the other methods read.
     fn new(fields: Vec<(String, Value)>) -> Self {
         let Self(mut fields) = Self::in_lower_case(fields);
         let context = Context::new(|name| fields.iter().rfind(|(key, _)| key == name)?.1.as_str());
@@ -264,57 +242,6 @@ impl Fields {
             context.rewrite(key, value);
         }
         Self(fields)
-    }
-
-    /// If a name comes several times, the last field is used. Names in lower case take precedence,
-    /// so the others are put first.
-    fn in_lower_case(fields: Vec<(String, Value)>) -> Self {
-        if fields.iter().all(|(key, _)| is_lower(key)) {
-            return Self(fields);
-        }
-        let (lower, mut other): (Vec<_>, Vec<_>) =
-            fields.into_iter().partition(|(key, _)| is_lower(key));
-        other.sort_by(|(a, _), (b, _)| b.cmp(a));
-        let other = other.into_iter().map(|(key, value)| (key.to_lowercase(), value));
-        Self(other.chain(lower).collect())
-    }
-
-    /// Takes the value of a field. Returns `None` if the field is missing or `null`.
-    pub(super) fn take(&mut self, field: &str) -> Option<Value> {
-        let (_, value) = self.0.iter_mut().rfind(|(key, _)| key == field)?;
-        Some(std::mem::take(value)).filter(|value| !value.is_null())
-    }
-
-    /// Returns whether a field is missing or empty.
-    pub(super) fn peek_is_empty(&self, field: &str) -> bool {
-        let found = self.0.iter().rfind(|(key, _)| key == field);
-        found.is_none_or(|(_, value)| is_empty(value) || *value == "")
-    }
-
-    pub(super) fn text(&mut self, field: &str) -> Result<String, SpecError> {
-        match self.take(field) {
-            None => Ok(String::new()),
-            Some(Value::String(text)) => Ok(text),
-            Some(other) => Err(expected(field, "a string", &other)),
-        }
-    }
-
-    pub(super) fn flag(&mut self, field: &str) -> Result<bool, SpecError> {
-        self.flag_or(field, false)
-    }
-
-    fn flag_or(&mut self, field: &str, default: bool) -> Result<bool, SpecError> {
-        match self.take(field) {
-            None => Ok(default),
-            Some(Value::Bool(flag)) => Ok(flag),
-            Some(other) => Err(expected(field, ValueError::BOOLEAN.expected(), &other)),
-        }
-    }
-
-    pub(super) fn count(&mut self, field: &str) -> Result<u32, SpecError> {
-        let Some(value) = self.take(field) else { return Ok(0) };
-        let count = value.as_u64().and_then(|count| u32::try_from(count).ok());
-        count.ok_or_else(|| expected(field, "a whole number from 0 to 4294967295", &value))
     }
 
     fn texts(&mut self, field: &str) -> Result<StringMap, SpecError> {
@@ -332,6 +259,19 @@ impl Fields {
         texts(field, value)
     }
 
+    /// Reads the output processors: an object with the settings of each processor.
+    fn processors(&mut self, field: &str) -> Result<Vec<Named>, SpecError> {
+        let object = match self.take(field) {
+            None => return Ok(Vec::new()),
+            Some(Value::Object(object)) => object,
+            Some(other) => return Err(expected(field, "an object", &other)),
+        };
+        let read = |(name, config): (String, Value)| {
+            Ok(Named { config: texts(&format!("{field}.{name}"), config)?, name })
+        };
+        object.into_iter().map(read).collect()
+    }
+
     fn concurrency(&mut self, field: &str) -> Result<Concurrency, SpecError> {
         match self.text(field)?.to_ascii_lowercase().as_str() {
             "" | "allow" => Ok(Concurrency::Allow),
@@ -344,64 +284,6 @@ impl Fields {
                     .to_owned(),
             )),
         }
-    }
-
-    /// Reads a field that has one of the values in `all`, in any case. An empty field gives the
-    /// default.
-    pub(super) fn word<T: Copy + Default>(
-        &mut self,
-        field: &str,
-        all: &[T],
-        name: impl Fn(T) -> &'static str,
-    ) -> Result<T, SpecError> {
-        let text = self.text(field)?;
-        let text = text.trim();
-        if text.is_empty() {
-            return Ok(T::default());
-        }
-        let known = all.iter().copied().find(|one| text.eq_ignore_ascii_case(name(*one)));
-        known.ok_or_else(|| {
-            let names: Vec<&str> = all.iter().map(|one| name(*one)).collect();
-            SpecError::Invalid(format!("{field} {text:?} must be one of {}", names.join(", ")))
-        })
-    }
-
-    /// Reads a duration in Go's syntax, or a number of seconds.
-    pub(super) fn duration(&mut self, field: &str) -> Result<Option<Duration>, SpecError> {
-        let value = match self.take(field) {
-            None => return Ok(None),
-            Some(Value::Number(secs)) => {
-                secs.as_f64().and_then(|secs| Duration::try_from_secs_f64(secs).ok())
-            }
-            Some(Value::String(text)) if text.trim().is_empty() => return Ok(None),
-            Some(Value::String(text)) => parse_go_duration(text.trim()).ok(),
-            Some(other) => return Err(expected(field, "a duration", &other)),
-        };
-        let value = value.filter(|value| *value <= DURATION_MAX);
-        value.map(Some).ok_or_else(|| {
-            SpecError::Invalid(format!(
-                "{field} must be a duration of at most 10 years, for example 90s, 5min, 1h30m or 1d"
-            ))
-        })
-    }
-
-    /// Reads a string or a list of strings. Empty strings are ignored.
-    pub(super) fn list(&mut self, field: &str) -> Result<Vec<String>, SpecError> {
-        let items = match self.take(field) {
-            None => return Ok(Vec::new()),
-            Some(Value::String(text)) => vec![Value::String(text)],
-            Some(Value::Array(items)) => items,
-            Some(other) => return Err(expected(field, "a list of strings", &other)),
-        };
-        let text = |value| match value {
-            Value::String(text) => Ok(text.trim().to_owned()),
-            Value::Null => Ok(String::new()),
-            other @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
-                Err(expected(field, "a list of strings", &other))
-            }
-        };
-        let texts: Vec<String> = items.into_iter().map(text).collect::<Result<_, _>>()?;
-        Ok(texts.into_iter().filter(|text| !text.is_empty()).collect())
     }
 
     fn time(&mut self, field: &str) -> Result<Option<Wall>, SpecError> {
@@ -438,34 +320,6 @@ fn texts(field: &str, value: Value) -> Result<StringMap, SpecError> {
         }
     };
     object.into_iter().map(text).collect()
-}
-
-fn is_lower(key: &str) -> bool {
-    match key.is_ascii() {
-        true => !key.bytes().any(|byte| byte.is_ascii_uppercase()),
-        false => key == key.to_lowercase(),
-    }
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Array(items) => items.is_empty(),
-        Value::Object(object) => object.is_empty(),
-        Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
-    }
-}
-
-fn expected(field: &str, what: &str, found: &Value) -> SpecError {
-    let found = match found {
-        Value::Null => "null".to_owned(),
-        Value::Number(_) if what == "a string" => format!("{found}: put it in quotes"),
-        Value::Bool(_) | Value::Number(_) => found.to_string(),
-        Value::String(_) => "a string".to_owned(),
-        Value::Array(_) => "an array".to_owned(),
-        Value::Object(_) => "an object".to_owned(),
-    };
-    SpecError::Payload(format!("{field} must be {what}, not {found}"))
 }
 
 #[cfg(test)]

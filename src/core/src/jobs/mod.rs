@@ -11,6 +11,7 @@
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`], [`view`] | reads jobs from JSON, checks them, and writes them as JSON |
+//! | `json_fields` | typed values from a JSON object, for [`json`] and [`options`] |
 //!
 //! Nothing here changes by itself: the replicated [state](crate::state) holds these values, and
 //! commands change them.
@@ -24,6 +25,7 @@ pub mod execution_totals;
 pub mod exit_status;
 pub mod job;
 pub mod json;
+mod json_fields;
 pub mod late_times;
 pub mod lineage;
 pub mod notifications;

@@ -1,13 +1,23 @@
-//! Job options beyond those of Dkron: [`Rules`].
+//! Job options beyond those of Dkron: [`Rules`], and the types of their values.
+//!
+//! **To add an option**, add its entry at the end of `options/table.rs`.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::executors::Named;
-use crate::id::{ExecutionId, JobName};
+use crate::id::ExecutionId;
 use crate::jobs::run_status::JobStatus;
+
+mod macros;
+pub(super) mod table;
+#[cfg(test)]
+mod tests;
+mod value;
+
+use macros::choice;
+pub use table::{Misfire, Rules};
 
 /// The most parents of one job, and the most calendars that it can use.
 pub const NAMES_MAX: usize = 64;
@@ -28,87 +38,89 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 /// The options of a job that sets none.
 pub(super) static DEFAULT: LazyLock<Rules> = LazyLock::new(Rules::default);
 
-/// Options of one job for its runs. The default value means that the job sets none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rules {
-    /// Parent jobs. With any, the job does not run by its schedule, but once each of them has ended
-    /// as `run_on` says. Parents that descend from the same job have to end for the same run of it.
-    pub parents: Vec<JobName>,
-    /// How the parents must end for this job to run.
-    pub run_on: RunOn,
-    /// When and where a failed execution is tried again.
-    pub retry: Retry,
-    /// What happens with scheduled times that could not run on time.
-    pub misfire: Misfire,
-    /// Calendars whose days are without runs of this job.
-    pub calendars: Vec<String>,
-    /// The times by which its runs should start and end.
-    pub expect: Expect,
-    /// How much of the output is kept.
-    #[serde(default, rename = "keeps@2")]
-    pub keeps: Keeps,
-    /// Output processors: further destinations of the output.
-    #[serde(default, rename = "processors@2")]
-    pub processors: Vec<Named>,
-    /// How long a run waits for a node that matches its tags. `None` means as long as the misfire
-    /// grace.
-    #[serde(default, rename = "node_wait@2")]
-    pub node_wait: Option<Duration>,
-    /// The folder, repository or import from which the job comes; empty for a job that was saved by
-    /// hand.
-    #[serde(default, rename = "managed_by@2")]
-    pub managed_by: String,
+/// The declaration of a job option.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct JobOption {
+    /// The name of the field in a job.
+    pub name: &'static str,
+    /// Another field that adds names to a list.
+    pub alias: Option<&'static str>,
+    /// The kind of the values.
+    pub kind: OptionKind,
+    /// What applies to a job that does not set the option, in Markdown.
+    pub default: &'static str,
+    /// The [level](crate::state::level) that a cluster needs for a job that sets the option.
+    pub level: u32,
+    /// What the option does, in Markdown.
+    pub description: &'static str,
+    /// The heading in `docs/runs.md` under which the option is listed.
+    pub section: &'static str,
+    /// A link from `docs/runs.md` to details, in Markdown.
+    pub see: Option<&'static str>,
 }
 
-/// How much of an execution's output is kept.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Keeps {
-    /// The last [`OUTPUT_LEN_MAX`](super::execution::OUTPUT_LEN_MAX) bytes, in the execution
-    /// history.
-    #[default]
-    Tail,
-    /// Also the whole output, in a file on the node that runs the job, as long as there is room.
-    Whole,
-}
+impl JobOption {
+    /// Returns all options.
+    pub fn all() -> impl Iterator<Item = &'static Self> {
+        Misfire::OPTIONS.iter().chain(Rules::OPTIONS)
+    }
 
-impl Keeps {
-    /// All values.
-    pub const ALL: [Self; 2] = [Self::Tail, Self::Whole];
+    /// Returns the option with this name or alias.
+    pub fn named(name: &str) -> Option<&'static Self> {
+        Self::all().find(|option| option.name == name || option.alias == Some(name))
+    }
 
-    /// Returns the name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Tail => "tail",
-            Self::Whole => "keep",
-        }
+    /// Returns whether the option is a flag whose default is `true`.
+    pub fn is_on_by_default(&self) -> bool {
+        self.default == "`true`"
     }
 }
 
-/// How the run of a parent must end for its children to run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RunOn {
-    /// All nodes succeeded.
-    #[default]
-    Success,
-    /// At least one node did not succeed.
-    Failure,
-    /// The run has ended, with any result.
-    Completion,
+/// The kind of the values of a job option.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OptionKind {
+    /// `true` or `false`.
+    Flag,
+    /// A whole number; 0 means that the option is not set.
+    Count,
+    /// A duration.
+    Duration,
+    /// A line of text.
+    Text,
+    /// A list of names, or a single name.
+    Names,
+    /// One of these words.
+    Choice(&'static [&'static str]),
+}
+
+choice! {
+    /// How much of an execution's output is kept.
+    pub enum Keeps {
+        /// The last [`OUTPUT_LEN_MAX`](super::execution::OUTPUT_LEN_MAX) bytes, in the execution
+        /// history.
+        #[default]
+        Tail = "tail",
+        /// Also the whole output, in a file on the node that runs the job, while there is room.
+        Whole = "keep",
+    }
+}
+
+choice! {
+    /// How the run of a parent must end for its children to run.
+    pub enum RunOn {
+        /// All nodes succeeded.
+        #[default]
+        Success = "success",
+        /// At least one node did not succeed.
+        Failure = "failure",
+        /// The run has ended, with any result.
+        Completion = "completion",
+    }
 }
 
 impl RunOn {
-    /// All values.
-    pub const ALL: [Self; 3] = [Self::Success, Self::Failure, Self::Completion];
-
-    /// Returns the name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Success => "success",
-            Self::Failure => "failure",
-            Self::Completion => "completion",
-        }
-    }
-
     /// Returns whether children run after a run with this result.
     pub fn admits(self, status: JobStatus) -> bool {
         match self {
@@ -160,43 +172,17 @@ impl Retry {
     }
 }
 
-/// The node on which a failed execution is tried again.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RetryOn {
-    /// The node where it failed.
-    #[default]
-    Same,
-    /// Another node that matches the tags, or the same one if there is no other.
-    Other,
-    /// Any node that matches the tags.
-    Any,
-}
-
-impl RetryOn {
-    /// All values.
-    pub const ALL: [Self; 3] = [Self::Same, Self::Other, Self::Any];
-
-    /// Returns the name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Same => "same",
-            Self::Other => "other",
-            Self::Any => "any",
-        }
+choice! {
+    /// The node on which a failed execution is tried again.
+    pub enum RetryOn {
+        /// The node where it failed.
+        #[default]
+        Same = "same",
+        /// Another node that matches the tags, or the same one if there is no other.
+        Other = "other",
+        /// Any node that matches the tags.
+        Any = "any",
     }
-}
-
-/// What happens with scheduled times that could not run on time, for one job or as the cluster's
-/// default. A field that is `None` in a job is taken from the cluster, and if it is `None` there,
-/// from the configuration of the leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Misfire {
-    /// Which late scheduled times run.
-    pub policy: Option<CatchUp>,
-    /// How late a run may start at most.
-    pub grace: Option<Duration>,
-    /// The most scheduled times that run late, one after the other. The newest ones run.
-    pub max: Option<u32>,
 }
 
 impl Misfire {
@@ -210,35 +196,22 @@ impl Misfire {
     }
 }
 
-/// Which late scheduled times run.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CatchUp {
-    /// All of them, one after the other.
-    #[default]
-    All,
-    /// Only the latest.
-    Latest,
-    /// None: a run that cannot start within [`ON_TIME`] is missed.
-    None,
+choice! {
+    /// Which late scheduled times run.
+    pub enum CatchUp {
+        /// All of them, one after the other.
+        #[default]
+        All = "all",
+        /// Only the latest.
+        Latest = "latest",
+        /// None: a run that cannot start within [`ON_TIME`] is missed.
+        None = "none",
+    }
 }
 
 /// A run that starts within this time after its scheduled time is on time. A change of the leader
 /// takes less.
 pub const ON_TIME: Duration = Duration::from_secs(5);
-
-impl CatchUp {
-    /// All values.
-    pub const ALL: [Self; 3] = [Self::All, Self::Latest, Self::None];
-
-    /// Returns the name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::All => "all",
-            Self::Latest => "latest",
-            Self::None => "none",
-        }
-    }
-}
 
 /// The times by which runs should start and end. A run that misses them is marked, and goes on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,6 @@
 //! this module.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
@@ -13,9 +12,8 @@ use crate::collections::string_map::StringMap;
 use crate::id::JobName;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::options::{CatchUp, Keeps, Misfire, Retry, RetryOn, Rules};
+pub use crate::jobs::options::table::{MisfireView, RulesView};
 use crate::jobs::run_status::JobStatus;
-use crate::schedule::format_go_duration;
 use crate::time::Wall;
 
 /// Go's zero time, as it appears in JSON.
@@ -112,107 +110,6 @@ pub struct JobView<'a> {
     /// Options beyond those of Dkron.
     #[serde(flatten)]
     pub rules: RulesView<'a>,
-}
-
-/// Job options beyond those of Dkron. Options that are not set are left out.
-#[derive(Clone, Debug, JsonSchema, Serialize)]
-#[schemars(rename = "Rules")]
-#[expect(missing_docs, reason = "the fields are those of Rules, where they are explained")]
-pub struct RulesView<'a> {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub parents: Vec<&'a str>,
-    /// How the parent jobs must end for this job to run: `success`, `failure` or `completion`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub run_on: Option<&'static str>,
-    /// Pause before the second attempt. It doubles with each further attempt.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry_backoff: Option<String>,
-    /// Longest pause between two attempts.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry_max_interval: Option<String>,
-    /// Whether each pause is shortened by a random part of up to a half.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry_jitter: Option<bool>,
-    /// Node of the next attempt: `same`, `other` or `any`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry_on: Option<&'static str>,
-    /// Whether an execution is tried again after its node died.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub retry_lost: Option<bool>,
-    /// How long a run waits for a node that matches the tags.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub node_wait: Option<String>,
-    /// Folder, repository or import from which the job comes.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub managed_by: Option<&'a str>,
-    #[serde(flatten)]
-    pub misfire: MisfireView,
-    /// Calendars whose days are without runs of this job.
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    pub calendars: &'a [String],
-    /// A run that starts later than this after its scheduled time is marked as late.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expect_start_within: Option<String>,
-    /// A run that ends later than this after its scheduled time is marked as overdue.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub expect_end_by: Option<String>,
-    /// A run that takes longer than this is marked as overdue. It is not stopped.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_runtime: Option<String>,
-    /// `keep` if the node keeps the whole output of the runs, and not only its end.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub output: Option<&'static str>,
-}
-
-/// What happens with scheduled times that could not run on time. Options that are not set are left
-/// out.
-#[derive(Clone, Debug, JsonSchema, Serialize)]
-#[schemars(rename = "Misfire")]
-#[expect(missing_docs, reason = "the fields are those of Misfire, where they are explained")]
-pub struct MisfireView {
-    /// Which late scheduled times run: `all`, `latest` or `none`. `misfire_max` limits their
-    /// number.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub misfire: Option<&'static str>,
-    /// How late a run may start at most.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub misfire_grace: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub misfire_max: Option<u32>,
-}
-
-impl From<Misfire> for MisfireView {
-    fn from(misfire: Misfire) -> Self {
-        Self {
-            misfire: misfire.policy.map(CatchUp::as_str),
-            misfire_grace: misfire.grace.map(format_go_duration),
-            misfire_max: misfire.max,
-        }
-    }
-}
-
-impl<'a> From<&'a Rules> for RulesView<'a> {
-    fn from(rules: &'a Rules) -> Self {
-        let duration = |value: Option<Duration>| value.map(format_go_duration);
-        let Retry { backoff, max_interval, has_jitter, on, never_lost } = &rules.retry;
-        Self {
-            parents: rules.parents.iter().map(JobName::as_str).collect(),
-            run_on: Some(rules.run_on.as_str()).filter(|_| !rules.parents.is_empty()),
-            retry_backoff: duration(*backoff),
-            retry_max_interval: duration(*max_interval),
-            retry_jitter: Some(true).filter(|_| *has_jitter),
-            retry_on: Some(on.as_str()).filter(|_| *on != RetryOn::Same),
-            retry_lost: Some(false).filter(|_| *never_lost),
-            node_wait: duration(rules.node_wait),
-            managed_by: Some(rules.managed_by.as_str()).filter(|name| !name.is_empty()),
-            misfire: rules.misfire.into(),
-            calendars: &rules.calendars,
-            expect_start_within: duration(rules.expect.start_within),
-            expect_end_by: duration(rules.expect.end_within),
-            max_runtime: duration(rules.expect.max_runtime),
-            output: Some(rules.keeps.as_str()).filter(|_| rules.keeps != Keeps::Tail),
-        }
-    }
 }
 
 impl<'a> From<&'a Job> for JobView<'a> {

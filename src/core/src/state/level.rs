@@ -32,7 +32,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::executors::{Executor, Named, Service};
 use crate::jobs::job::{Concurrency, JobSpec};
-use crate::jobs::options::Rules;
 use crate::schedule::Schedule;
 
 /// Version of everything that servers write into the log and into snapshots.
@@ -118,26 +117,12 @@ impl Level {
 impl Level {
     /// Returns the level that a cluster must have before this job can be saved.
     pub(super) fn of_job(spec: &JobSpec) -> Self {
-        // No `..` here: a new option must not reach servers that would ignore it.
-        let Rules {
-            parents: _,
-            run_on: _,
-            retry,
-            misfire: _,
-            calendars: _,
-            expect: _,
-            keeps: _,
-            processors,
-            node_wait,
-            managed_by,
-        } = spec.rules();
         let is_old = matches!(spec.concurrency, Concurrency::Allow | Concurrency::Forbid);
-        let has_options = node_wait.is_some() || retry.never_lost || !managed_by.is_empty();
         let level = if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
             Self::EACH_RUN
-        } else if has_options || needs_new_runner(spec) {
+        } else if needs_new_runner(spec) {
             Self::LOST
-        } else if !processors.is_empty() || spec.names_secrets() {
+        } else if !spec.rules().processors.is_empty() || spec.names_secrets() {
             Self::EXECUTORS
         } else if is_old && spec.rules.is_none() && !Schedule::is_newer(&spec.schedule, &spec.name)
         {
@@ -147,7 +132,7 @@ impl Level {
         };
         let level = if waits_for_pod(spec) { level.max(Self::WHOLE_POD) } else { level };
         let level = if spec.kill_grace().is_some() { level.max(Self::KILL_GRACE) } else { level };
-        level.max(Self::of_executor(Executor::of(&spec.executor)))
+        level.max(Self(spec.rules().level())).max(Self::of_executor(Executor::of(&spec.executor)))
     }
 
     /// Returns the first level with this executor.
@@ -203,6 +188,7 @@ mod tests {
     use crate::executors::plugins::Plugins;
     use crate::jobs::definitions::{Definition, Edit};
     use crate::jobs::json::parse_job_with_plugins;
+    use crate::jobs::options::JobOption;
     use crate::state::claim::Plan;
     use crate::state::command::{Command, Timing};
     use crate::time::Wall;
@@ -211,6 +197,12 @@ mod tests {
     fn jobs_that_older_servers_would_run_wrongly_wait_for_the_upgrade() {
         let base = r#""name":"a","executor":"shell","executor_config":{"command":"a"}"#;
         for (field, level) in [
+            (r#""retry_lost":true,"output":"tail""#, Level::FIRST),
+            (r#""retry_jitter":true,"misfire":"all""#, Level::RULES),
+            (r#""retry_lost":false"#, Level::LOST),
+            (r#""node_wait":0,"processors":{"log":{}}"#, Level::LOST),
+            (r#""managed_by":"git""#, Level::LOST),
+            (r#""managed_by":"git","timezone":"Local""#, Level::EACH_RUN),
             (r#""processors":{"log":{}}"#, Level::EXECUTORS),
             (r#""processors":{"log":{"type":"log"}}"#, Level::LOST),
             (r#""processors":{"own":{}}"#, Level::LOST),
@@ -227,6 +219,14 @@ mod tests {
             let read = parse_job_with_plugins(job.as_bytes(), &Plugins::Any, &|_| Ok(()));
             assert_eq!(Level::of_job(&read.unwrap().0), level, "{field}");
         }
+    }
+
+    #[test]
+    fn released_levels_gain_no_options() {
+        let count = |level| JobOption::all().filter(|it| Level(it.level) == level).count();
+        assert_eq!((count(Level::RULES), count(Level::LOST)), (14, 3));
+        let later = (9..=Level::KNOWN.0).map(Level).map(count).sum::<usize>();
+        assert_eq!(JobOption::all().count(), 14 + 3 + later, "a new option needs Level::KNOWN");
     }
 
     #[test]

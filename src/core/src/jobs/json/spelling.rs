@@ -7,20 +7,10 @@ use chrono_tz::Tz;
 use serde_json::Value;
 
 use crate::executors::{Executor, Named, stored_flag};
+use crate::jobs::options::{JobOption, OptionKind};
 use crate::schedule::{format_go_duration, parse_go_duration};
 use crate::time::Wall;
 use crate::values::{self, as_texts, text_of};
-
-/// The fields of a job that are durations.
-pub const DURATIONS: [&str; 7] = [
-    "retry_backoff",
-    "retry_max_interval",
-    "node_wait",
-    "misfire_grace",
-    "expect_start_within",
-    "expect_end_by",
-    "max_runtime",
-];
 
 /// The fields of a job that are times.
 const TIMES: [&str; 2] = ["starts_at", "expires_at"];
@@ -71,12 +61,9 @@ impl Context {
     /// Rewrites one field, whose name is in lower case.
     pub(super) fn rewrite(&self, field: &str, value: &mut Value) {
         match field {
-            "disabled" | "ephemeral" | "retry_jitter" | "retry_lost" => {
-                replace(value, |text| values::boolean(text).ok());
-            }
-            "retries" | "misfire_max" => replace(value, |text| values::whole_number(text).ok()),
-            "name" | "displayname" | "owner" | "managed_by" | "tags" | "metadata" | "parents"
-            | "parent_job" | "calendars" | "calendar" => as_texts(value),
+            "disabled" | "ephemeral" => rewrite_as(OptionKind::Flag, value),
+            "retries" => rewrite_as(OptionKind::Count, value),
+            "name" | "displayname" | "owner" | "tags" | "metadata" => as_texts(value),
             "timezone" | "concurrency" => replace(value, |text| Some(text.trim().to_owned())),
             "executor_config" => {
                 for (key, value) in value.as_object_mut().into_iter().flatten() {
@@ -92,19 +79,33 @@ impl Context {
                     replace(value, stored_flag);
                 }
             }
-            _ if DURATIONS.contains(&field) => {
-                let is_old = value.as_str().is_some_and(|text| parse_go_duration(text).is_ok());
-                if !is_old {
-                    replace(value, |text| values::duration(text).ok().map(format_go_duration));
-                }
-            }
             _ if TIMES.contains(&field) => replace(value, |text| {
                 let is_old =
                     DateTime::parse_from_rfc3339(text).is_ok() || time_of_dkron(text).is_some();
                 values::time(text, self.zone).ok().filter(|_| !is_old).map(|time| time.to_string())
             }),
-            _ => {}
+            _ => {
+                if let Some(option) = JobOption::named(field) {
+                    rewrite_as(option.kind, value);
+                }
+            }
         }
+    }
+}
+
+/// Rewrites a value of this kind.
+fn rewrite_as(kind: OptionKind, value: &mut Value) {
+    match kind {
+        OptionKind::Flag => replace(value, |text| values::boolean(text).ok()),
+        OptionKind::Count => replace(value, |text| values::whole_number(text).ok()),
+        OptionKind::Text | OptionKind::Names => as_texts(value),
+        OptionKind::Duration => {
+            let is_old = value.as_str().is_some_and(|text| parse_go_duration(text).is_ok());
+            if !is_old {
+                replace(value, |text| values::duration(text).ok().map(format_go_duration));
+            }
+        }
+        OptionKind::Choice(_) => {}
     }
 }
 

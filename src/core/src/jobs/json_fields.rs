@@ -1,0 +1,88 @@
+//! Takes typed values from the JSON object of a job: [`Fields`].
+
+use serde_json::Value;
+
+use crate::values::ValueError;
+
+/// The error for a text that is not a valid job. Nothing was changed; the client must correct the
+/// job.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SpecError {
+    /// The text is not JSON, or a field has the wrong type.
+    #[error("Unable to parse payload: {0}")]
+    Payload(String),
+    /// The text can be read, but the job is not valid.
+    #[error("Job validation failed: {0}.")]
+    Invalid(String),
+}
+
+/// The fields of an object, with their names in lower case. A field that was taken is `null`. A job
+/// has few fields, so searching a list is faster than building a map.
+pub(super) struct Fields(pub(super) Vec<(String, Value)>);
+
+impl Fields {
+    /// If a name comes several times, the last field is used. Names in lower case take precedence,
+    /// so the others are put first.
+    pub(super) fn in_lower_case(fields: Vec<(String, Value)>) -> Self {
+        if fields.iter().all(|(key, _)| is_lower(key)) {
+            return Self(fields);
+        }
+        let (lower, mut other): (Vec<_>, Vec<_>) =
+            fields.into_iter().partition(|(key, _)| is_lower(key));
+        other.sort_by(|(a, _), (b, _)| b.cmp(a));
+        let other = other.into_iter().map(|(key, value)| (key.to_lowercase(), value));
+        Self(other.chain(lower).collect())
+    }
+
+    /// Takes the value of a field. Returns `None` if the field is missing or `null`.
+    pub(super) fn take(&mut self, field: &str) -> Option<Value> {
+        let (_, value) = self.0.iter_mut().rfind(|(key, _)| key == field)?;
+        Some(std::mem::take(value)).filter(|value| !value.is_null())
+    }
+
+    pub(super) fn text(&mut self, field: &str) -> Result<String, SpecError> {
+        match self.take(field) {
+            None => Ok(String::new()),
+            Some(Value::String(text)) => Ok(text),
+            Some(other) => Err(expected(field, "a string", &other)),
+        }
+    }
+
+    pub(super) fn flag(&mut self, field: &str) -> Result<bool, SpecError> {
+        self.flag_or(field, false)
+    }
+
+    pub(super) fn flag_or(&mut self, field: &str, default: bool) -> Result<bool, SpecError> {
+        match self.take(field) {
+            None => Ok(default),
+            Some(Value::Bool(flag)) => Ok(flag),
+            Some(other) => Err(expected(field, ValueError::BOOLEAN.expected(), &other)),
+        }
+    }
+
+    pub(super) fn count(&mut self, field: &str) -> Result<u32, SpecError> {
+        let Some(value) = self.take(field) else { return Ok(0) };
+        let count = value.as_u64().and_then(|count| u32::try_from(count).ok());
+        count.ok_or_else(|| expected(field, "a whole number from 0 to 4294967295", &value))
+    }
+}
+
+fn is_lower(key: &str) -> bool {
+    match key.is_ascii() {
+        true => !key.bytes().any(|byte| byte.is_ascii_uppercase()),
+        false => key == key.to_lowercase(),
+    }
+}
+
+/// Returns the error for a field whose value has the wrong type.
+pub(super) fn expected(field: &str, what: &str, found: &Value) -> SpecError {
+    let found = match found {
+        Value::Null => "null".to_owned(),
+        Value::Number(_) if what == "a string" => format!("{found}: put it in quotes"),
+        Value::Bool(_) | Value::Number(_) => found.to_string(),
+        Value::String(_) => "a string".to_owned(),
+        Value::Array(_) => "an array".to_owned(),
+        Value::Object(_) => "an object".to_owned(),
+    };
+    SpecError::Payload(format!("{field} must be {what}, not {found}"))
+}
