@@ -59,6 +59,12 @@ fn mail_reaches_each_good_address_once_whatever_the_others_do() {
     );
     assert_eq!(letters.matches(&id).count(), 2, "{id}: {letters}");
     assert_eq!(read("recipients").unwrap().matches("unknown@").count(), 1);
+    let rule = wait("the result for grey", || {
+        let rule = cluster.get(0, "/v1/notifications")?.json()[0].clone();
+        (rule["waiting"] == 1).then_some(rule)
+    });
+    assert_eq!((&rule["told"], &rule["dropped"]), (&json!(2), &json!(2)), "{rule}");
+    assert!(rule["trouble"].as_str().unwrap().contains("to full@a.test"), "{rule}");
 
     let rule = json!({ "channel": "mail", "to": "unknown@a.test, ops@a.test" }).to_string();
     cluster.call(0, Method::PUT, "/v1/notifications/ops", rule.into_bytes()).unwrap();

@@ -116,6 +116,9 @@ impl From<Fault> for Detection {
             Fault::DeadSinceTheLeadership => by(&["membership"])
                 .plan_with("corpus/reborn-before-gossip-knows", 1..=3)
                 .seen_in(CRONCLAVE),
+            Fault::DeferredRecipientForgotten => {
+                by(&["notices"]).plan("scenarios/deferred_mail_through_outages")
+            }
             Fault::DeposedLeaderObeyed => {
                 by(&["run ledger"]).plan("scenarios/late_orders_of_a_deposed_leader")
             }

@@ -79,6 +79,8 @@ faults! {
         DeadNodeChosen = "dead-node-chosen",
         /// A server that is back with a new incarnation counts as dead since the leader's election.
         DeadSinceTheLeadership = "dead-since-the-leadership",
+        /// A letter that some recipients have accepted counts as delivered to the deferred ones.
+        DeferredRecipientForgotten = "deferred-recipient-forgotten",
         /// An agent starts what a leader has ordered that was deposed since.
         DeposedLeaderObeyed = "deposed-leader-obeyed",
         /// Raft's timeouts do not follow the round trips between servers.

@@ -7,12 +7,10 @@
 //! | [`counters`] | counters and gauges of the node since its start |
 //! | [`dkron_metrics`] | timers and counters for dashboards of Dkron |
 //! | [`http_auth`] | checks the tokens of HTTP callers |
-//! | [`lost_mail`] | mail that was given up, for the list of problems |
 
 pub mod client;
 pub mod counters;
 pub mod dkron_metrics;
 pub mod event_feed;
 pub mod http_auth;
-pub mod lost_mail;
 mod released;

@@ -83,23 +83,25 @@ pub(super) struct NotifyView<'a> {
     pub(super) labels: &'a [String],
     /// Minimum time between two messages.
     pub(super) gap: String,
-    /// Number of notifications that are waiting to be sent.
+    /// Number of notifications that are waiting to be sent, also to a deferred recipient.
     pub(super) waiting: usize,
     /// Number of notifications that were delivered.
     pub(super) told: u64,
-    /// Number of notifications that were dropped, after a day or because too many were waiting.
+    /// Number of notifications that were dropped: after a day, because too many were waiting, or
+    /// for a rejected recipient.
     pub(super) dropped: u64,
     /// Time of the last successful delivery.
     #[schemars(with = "Option<chrono::DateTime<chrono::Utc>>")]
     pub(super) last: Option<String>,
-    /// Last delivery error, if the channel does not accept messages now.
+    /// Last delivery error, if the channel or a recipient does not accept messages now.
     pub(super) trouble: Option<String>,
 }
 
 impl<'a> NotifyView<'a> {
     pub(super) fn new(name: &'a str, outlet: &'a Outlet) -> Self {
         let rule = &outlet.rule;
-        let trouble = outlet.trouble.as_ref();
+        let deferred = outlet.deferred.values().map(|mail| &mail.trouble);
+        let trouble = outlet.trouble.as_ref().or_else(|| deferred.min_by_key(|it| it.since));
         Self {
             name,
             channel: &rule.channel,
@@ -108,7 +110,7 @@ impl<'a> NotifyView<'a> {
             jobs: &rule.jobs,
             labels: &rule.labels,
             gap: format_go_duration(rule.gap),
-            waiting: outlet.waiting.len(),
+            waiting: outlet.waiting.len() + outlet.deferred_count(),
             told: outlet.told,
             dropped: outlet.dropped,
             last: outlet.last.map(|last| last.to_string()),
@@ -212,13 +214,7 @@ pub(super) async fn test(
         reason: "this is a test, no job has failed".to_owned(),
         owner_email: String::new(),
     };
-    let telling = Telling {
-        name,
-        rule: Arc::clone(&rule),
-        notices: vec![Arc::new(notice)],
-        upto: 0,
-        secrets: view.state.secrets_for_all(&rule.settings),
-    };
+    let telling = Telling::new(&view.state, &name, &rule, vec![Arc::new(notice)]);
     notifier.send(&telling).await.map_err(ApiError::Conflict)?;
     Ok(asked.answer(StatusCode::OK, &Done { status: "sent" }))
 }

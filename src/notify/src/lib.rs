@@ -1,7 +1,7 @@
 //! Sends notifications about runs: [`Notifier`].
 //!
-//! The node decides [what to send](cronclave_core::jobs::notifications) and when. This part sends
-//! it and reports the result to the node. It stores nothing on disk.
+//! The node decides [what to send](cronclave_core::jobs::notifications) and when. This part makes
+//! one attempt and reports the result to the node. It repeats nothing and remembers nothing.
 
 mod channel;
 mod fuzzing;
@@ -14,7 +14,7 @@ mod smtp;
 mod template;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::dispatch::leader::Telling;
@@ -25,7 +25,7 @@ use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::notifications::Notice;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_core::state::notifications::RULES_MAX;
+use cronclave_core::state::delivery::{DeliveryResult, RecipientError, SentMessage};
 use cronclave_handle::client::{Backend, Client};
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::SecretStores;
@@ -37,8 +37,8 @@ use tokio::time::timeout;
 
 pub use self::channel::{CHANNELS, check, main_setting};
 pub use self::fuzzing::fuzz_template;
-use self::mail::Mail;
 pub use self::mail::MailConfig;
+use self::mail::{Mail, Recipients};
 use self::message::Message;
 pub use self::message::check as check_template;
 use self::template::Style;
@@ -65,19 +65,6 @@ pub struct Notifier {
     secret_stores: Arc<SecretStores>,
 }
 
-/// The origin of a notification.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    /// The queue of its rule, which repeats it after an error.
-    Queue,
-    /// A user who tests the rule, and wants to see every error.
-    Test,
-}
-
-/// The notices of each rule that were delivered while others of the same batch were not. They are
-/// left out when the node repeats the batch.
-type Delivered = BTreeMap<String, Vec<Arc<Notice>>>;
-
 #[derive(Debug)]
 struct Parts {
     server: NodeName,
@@ -87,7 +74,6 @@ struct Parts {
     /// Receives the results for the node.
     answers: mpsc::Sender<Input>,
     runtime: Handle,
-    delivered: Mutex<Delivered>,
 }
 
 impl Notifier {
@@ -110,8 +96,7 @@ impl Notifier {
                 Mail::new(mail).inspect_err(|error| tracing::warn!(error, "cannot send mail")).ok()
             })
             .map(Arc::new);
-        let delivered = Mutex::default();
-        let parts = Parts { server, http, vault, node, answers, runtime, delivered };
+        let parts = Parts { server, http, vault, node, answers, runtime };
         Ok(Self { parts: Arc::new(parts), mail, page_url: None, secret_stores: Arc::default() })
     }
 
@@ -126,74 +111,73 @@ impl Notifier {
     }
 
     /// Sends a notification, and reports the result to the node.
-    pub fn tell(&self, mut telling: Telling) {
+    pub fn tell(&self, telling: Telling) {
         let notifier = self.clone();
         self.parts.runtime.spawn(async move {
-            notifier.leave_out_delivered(&mut telling);
-            let sent = notifier.send_in_time(&telling, Origin::Queue).await;
-            if let Err(reason) = &sent {
-                tracing::warn!(rule = telling.name, reason, "a notification was not delivered");
-            } else {
-                notifier.delivered().remove(&telling.name);
+            let result = notifier.attempt(&telling).await;
+            if !result.error.is_empty() {
+                let (rule, reason) = (&result.rule, &result.error);
+                tracing::warn!(rule, reason, "a notification was not delivered");
             }
-            let (rule, upto, refusal) =
-                (telling.name, telling.upto, sent.err().unwrap_or_default());
             // It fails only if the node is gone.
-            let _ = notifier.parts.answers.send(Input::Told { rule, upto, refusal }).await;
+            let _ = notifier.parts.answers.send(Input::Delivery(Box::new(result))).await;
         });
     }
 
     /// Sends a notification.
     ///
     /// # Errors
-    /// If it was not accepted, with the reason.
+    /// If it was not accepted for every recipient, with the reasons.
     pub async fn send(&self, telling: &Telling) -> Result<(), String> {
-        self.send_in_time(telling, Origin::Test).await
+        let DeliveryResult { sent, error, .. } = self.attempt(telling).await;
+        let errors = sent.iter().flat_map(|message| &message.errors).map(ToString::to_string);
+        let errors: Vec<String> = errors.chain((!error.is_empty()).then_some(error)).collect();
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
     }
 
-    fn delivered(&self) -> MutexGuard<'_, Delivered> {
-        self.parts.delivered.lock().expect("no holder of this lock panics")
+    async fn attempt(&self, telling: &Telling) -> DeliveryResult {
+        let mut sent = Vec::new();
+        let late = |_| Err(format!("no answer within {} s", TIMEOUT.as_secs()));
+        let all = timeout(TIMEOUT, self.send_all(telling, &mut sent)).await.unwrap_or_else(late);
+        telling.result(sent, all.err().unwrap_or_default())
     }
 
-    fn leave_out_delivered(&self, telling: &mut Telling) {
-        let mut all = self.delivered();
-        // Rules that were deleted after an error leave their entries behind.
-        if all.len() > RULES_MAX {
-            all.clear();
-        }
-        if let Some(delivered) = all.get_mut(&telling.name) {
-            delivered.retain(|notice| telling.notices.contains(notice));
-            telling.notices.retain(|notice| !delivered.contains(notice));
-        }
-    }
-
-    async fn send_in_time(&self, telling: &Telling, origin: Origin) -> Result<(), String> {
-        let late = || format!("no answer within {} s", TIMEOUT.as_secs());
-        timeout(TIMEOUT, self.try_send(telling, origin)).await.unwrap_or_else(|_| Err(late()))
-    }
-
-    async fn try_send(&self, telling: &Telling, origin: Origin) -> Result<(), String> {
+    /// Sends the messages of an attempt, and adds each one that does not fail to `sent`. Returns
+    /// the first error.
+    async fn send_all(&self, telling: &Telling, sent: &mut Vec<SentMessage>) -> Result<(), String> {
         let (settings, secrets) = self.settings(telling).await?;
-        let messages = channel::messages(&telling.rule.channel, &settings, &telling.notices);
-        let send = |notices| self.send_one(telling, origin, &settings, &secrets, notices);
-        let mut sent = stream::iter(messages).map(send).buffer_unordered(AT_ONCE_MAX);
+        let to = telling.rule.settings.get("to");
+        let are_secret = to.is_some_and(|to| secret_refs::names(to).next().is_some());
+        let mut messages = Vec::new();
+        for (only, notices) in telling.by_recipients() {
+            let recipients = Recipients { only, are_secret };
+            for notices in channel::messages(&telling.rule.channel, &settings, &notices) {
+                let (settings, secrets) = (&settings, &secrets);
+                messages.push(async move {
+                    let errors = self.send_one(telling, settings, secrets, &notices, recipients);
+                    errors.await.map(|errors| SentMessage::new(&notices, errors))
+                });
+            }
+        }
+        let mut results = stream::iter(messages).buffer_unordered(AT_ONCE_MAX);
         // If one message is rejected, the others are sent all the same.
         let mut all = Ok(());
-        while let Some(one) = sent.next().await {
-            all = all.and(one);
+        while let Some(result) = results.next().await {
+            all = all.and(result.map(|message| sent.push(message)));
         }
         all
     }
 
+    /// Sends one message, and returns the recipients that did not get it.
     async fn send_one(
         &self,
         telling: &Telling,
-        origin: Origin,
         settings: &BTreeMap<String, String>,
         secrets: &[String],
-        notices: Vec<Arc<Notice>>,
-    ) -> Result<(), String> {
-        let mut message = self.message(&telling.name, &notices).await;
+        notices: &[Arc<Notice>],
+        recipients: Recipients<'_>,
+    ) -> Result<Vec<RecipientError>, String> {
+        let mut message = self.message(&telling.name, notices).await;
         if let (None, Some(url)) = (&message.page, settings.get(channel::PAGE_URL)) {
             message.page = Some(url.trim().to_owned());
         }
@@ -203,20 +187,14 @@ impl Notifier {
             if let Reply::Status(status) = self.parts.node.request(Request::Status).await {
                 message.cluster = status.cluster;
             }
-            let sent = mail.send(settings, &message).await?;
-            if origin == Origin::Test && !sent.refusals.is_empty() {
-                let all = sent.refusals.iter().map(|it| format!("to {}: {}", it.to, it.reason));
-                return Err(all.collect::<Vec<_>>().join("; "));
-            }
-            mail.follow_up(sent);
-        } else {
+            return mail.send(settings, &message, recipients).await;
+        }
+        // Only a rule that has sent mail before has deferred recipients.
+        if recipients.only.is_none() {
             let call = channel::call(&telling.rule.channel, settings, &message)?;
             post::send(&self.parts.http, &call, &message.id(), secrets).await?;
         }
-        if origin == Origin::Queue {
-            self.delivered().entry(telling.name.clone()).or_default().extend(notices);
-        }
-        Ok(())
+        Ok(recipients.select(&[]).1)
     }
 
     /// Builds the message for these notices of a rule. A single notice gets the end of its

@@ -3,33 +3,21 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
-use cronclave_core::state::outlet::KEPT_FOR;
-use cronclave_handle::lost_mail;
+use cronclave_core::state::delivery::RecipientError;
+use cronclave_handle::http_auth::hash_of;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::{Address, Message as Letter};
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
 
-use super::TIMEOUT;
 use super::message::Message;
-use super::smtp::{Refusal, Server};
+use super::smtp::Server;
 use super::template::Style;
 
 /// Port on which mail servers use TLS from the first byte.
 const TLS_PORT: u16 = 465;
-
-/// Number of letters that wait for recipients which the mail server has deferred.
-const DEFERRED_MAX: usize = 1_000;
-
-/// The first and the longest pause before such a letter is sent again.
-const PAUSE_MIN: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_secs(1_800);
 
 /// Settings of the mail server, as in Dkron.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -65,15 +53,56 @@ impl fmt::Debug for MailConfig {
 pub(super) struct Mail {
     config: MailConfig,
     from: Mailbox,
-    server: Arc<Server>,
-    deferred: Arc<Semaphore>,
+    server: Server,
 }
 
-/// A letter, and the recipients that did not get it.
-#[derive(Debug)]
-pub(super) struct Sent {
-    letter: Vec<u8>,
-    pub(super) refusals: Vec<Refusal>,
+/// The recipients of a letter, as the node knows them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Recipients<'a> {
+    /// The only recipients that still have to get the letter, or `None` for all.
+    pub(super) only: Option<&'a [String]>,
+    /// Whether the addresses come from a secret. Then the node gets other names for them.
+    pub(super) are_secret: bool,
+}
+
+impl Recipients<'_> {
+    /// Returns the addresses that get the letter, and errors for the recipients that wait for it
+    /// but are not among `all` any more.
+    pub(super) fn select(self, all: &[Address]) -> (Vec<Address>, Vec<RecipientError>) {
+        let Some(only) = self.only else { return (all.to_vec(), Vec::new()) };
+        let (mut to, mut gone) = (Vec::new(), Vec::new());
+        for name in only {
+            let has_name = |it: &&Address| *name == it.to_string() || *name == alias(it.as_ref());
+            match all.iter().find(has_name) {
+                Some(address) => to.push(address.clone()),
+                None => gone.push(RecipientError::rejected(name, "no longer a recipient")),
+            }
+        }
+        (to, gone)
+    }
+
+    /// Logs an error, and returns it without a secret address.
+    fn report(self, mut error: RecipientError) -> RecipientError {
+        let (to, reason) = (&error.recipient, &error.reason);
+        if error.is_final {
+            tracing::warn!(to, reason, "a mail was rejected, and is not sent again");
+        } else {
+            tracing::warn!(to, reason, "a mail was deferred");
+        }
+        if self.are_secret {
+            // Mail servers quote the address, or parts of it.
+            let result = if error.is_final { "rejected" } else { "deferred" };
+            error.reason = format!("{result}; the log of the sending server has the reason");
+            error.recipient = alias(&error.recipient);
+        }
+        error
+    }
+}
+
+/// Returns the name of a secret address in the replicated state.
+fn alias(address: &str) -> String {
+    let number = hash_of(address).iter().take(8).fold(0, |all, byte| all << 8 | u64::from(*byte));
+    format!("secret address {number:016x}")
 }
 
 impl Mail {
@@ -95,11 +124,12 @@ impl Mail {
         let login = Credentials::new(config.username.clone(), config.password.clone());
         let login = (!config.username.is_empty()).then_some(login);
         let (host, port) = (config.host.clone(), config.port);
-        let server = Arc::new(Server { host, port, tls, login, from: from.email.clone() });
-        Self { config, from, server, deferred: Arc::new(Semaphore::new(DEFERRED_MAX)) }
+        let server = Server { host, port, tls, login, from: from.email.clone() };
+        Self { config, from, server }
     }
 
-    /// Sends a message to the addresses in the setting `to`, or to the owner of the job.
+    /// Sends a message to the addresses in the setting `to`, or to the owner of the job. Returns
+    /// the recipients that did not get it.
     ///
     /// # Errors
     /// If nobody got it, for a reason that is not the fault of a recipient.
@@ -107,15 +137,32 @@ impl Mail {
         &self,
         settings: &BTreeMap<String, String>,
         message: &Message,
-    ) -> Result<Sent, String> {
+        recipients: Recipients<'_>,
+    ) -> Result<Vec<RecipientError>, String> {
         let text = |key: &str| Some(settings.get(key)?.trim()).filter(|text| !text.is_empty());
-        let (to, mut refusals) = recipients(text("to").unwrap_or(&message.first().owner_email));
-        if to.is_empty() {
-            // As in Dkron, there is no mail about a job without an owner.
-            return Ok(Sent { letter: Vec::new(), refusals });
+        let (all, invalid) = mailboxes(text("to").unwrap_or(&message.first().owner_email));
+        let addresses: Vec<Address> = all.iter().map(|one| one.email.clone()).collect();
+        let (to, mut errors) = recipients.select(&addresses);
+        // The first attempt has reported the invalid addresses.
+        let mut refusals = if recipients.only.is_none() { invalid } else { Vec::new() };
+        // As in Dkron, there is no mail about a job without an owner.
+        if !to.is_empty() {
+            let letter = self.letter(all, text("subject"), text("body"), message)?;
+            refusals.extend(self.server.send(&to, &letter).await?);
         }
-        let payload =
-            text("body").or(Some(self.config.payload.as_str()).filter(|it| !it.is_empty()));
+        errors.extend(refusals.into_iter().map(|error| recipients.report(error)));
+        Ok(errors)
+    }
+
+    /// Returns the letter for a message. `subject` and `body` are the templates of the rule.
+    fn letter(
+        &self,
+        to: Vec<Mailbox>,
+        subject: Option<&str>,
+        body: Option<&str>,
+        message: &Message,
+    ) -> Result<Vec<u8>, String> {
+        let payload = body.or(Some(self.config.payload.as_str()).filter(|it| !it.is_empty()));
         let body = payload.map(|template| message.fill(template)).transpose()?;
         // Mail servers drop a letter whose ID they have seen, be it from another rule or cluster.
         let cluster = message.cluster.map(|cluster| format!("{cluster}.")).unwrap_or_default();
@@ -124,14 +171,12 @@ impl Mail {
             .into_iter()
             .fold(Letter::builder(), |letter, one| letter.to(one))
             .from(self.from.clone())
-            .subject(self.subject(text("subject"), message)?)
+            .subject(self.subject(subject, message)?)
             .message_id(Some(format!("<{id}.{unique:016x}@{cluster}cronclave>")))
             .header(ContentType::TEXT_PLAIN)
             .body(body.unwrap_or_else(|| message.text_with_link()))
             .map_err(|error| error.to_string())?;
-        let (to, letter) = (letter.envelope().to(), letter.formatted());
-        refusals.extend(self.server.send(to, &letter).await?);
-        Ok(Sent { letter, refusals })
+        Ok(letter.formatted())
     }
 
     fn subject(&self, template: Option<&str>, message: &Message) -> Result<String, String> {
@@ -146,34 +191,6 @@ impl Mail {
         };
         // A line break would start another header.
         Ok(subject.trim().replace(['\r', '\n'], " "))
-    }
-
-    /// Sends a letter again to its deferred recipients. This happens in the background, because in
-    /// the queue of its rule the letter would hold up the mail of everybody else.
-    pub(super) fn follow_up(&self, Sent { letter, refusals }: Sent) {
-        let mut to = deferred(refusals);
-        if to.is_empty() {
-            return;
-        }
-        let Ok(place) = Arc::clone(&self.deferred).try_acquire_owned() else {
-            lost_mail::record(format!("{DEFERRED_MAX} deferred letters were waiting"));
-            return tracing::warn!(?to, "dropped a mail: {DEFERRED_MAX} deferred ones are waiting");
-        };
-        let server = Arc::clone(&self.server);
-        tokio::spawn(async move {
-            let (_place, begin, mut pause) = (place, Instant::now(), PAUSE_MIN);
-            while !to.is_empty() {
-                if begin.elapsed() > KEPT_FOR {
-                    lost_mail::record("the mail server deferred it for a day".to_owned());
-                    return tracing::warn!(?to, "dropped a mail that was deferred for a day");
-                }
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
-                if let Ok(Ok(refusals)) = timeout(TIMEOUT, server.send(&to, &letter)).await {
-                    to = deferred(refusals);
-                }
-            }
-        });
     }
 }
 
@@ -197,23 +214,8 @@ pub(super) fn tls_of(config: &MailConfig) -> Result<Tls, lettre::transport::smtp
     })
 }
 
-/// Logs refusals, and returns the recipients for which another attempt may succeed.
-fn deferred(refusals: Vec<Refusal>) -> Vec<Address> {
-    let mut again = Vec::new();
-    for Refusal { to, reason, is_final } in refusals {
-        if is_final {
-            tracing::warn!(to, reason, "a mail was rejected, and is not sent again");
-            lost_mail::record("a recipient was rejected".to_owned());
-        } else {
-            tracing::warn!(to, reason, "a mail was deferred");
-            again.extend(to.parse::<Address>());
-        }
-    }
-    again
-}
-
 /// Splits a list into its valid addresses, each once, and its invalid ones.
-fn recipients(list: &str) -> (Vec<Mailbox>, Vec<Refusal>) {
+fn mailboxes(list: &str) -> (Vec<Mailbox>, Vec<RecipientError>) {
     let (mut valid, mut invalid) = (Vec::<Mailbox>::new(), Vec::new());
     let mut is_quoted = false;
     let entries = list.split(|c| {
@@ -224,24 +226,8 @@ fn recipients(list: &str) -> (Vec<Mailbox>, Vec<Refusal>) {
         match entry.parse::<Mailbox>() {
             Ok(one) if valid.iter().any(|known| known.email == one.email) => {}
             Ok(one) => valid.push(one),
-            Err(_) => {
-                let reason = "not a mail address".to_owned();
-                invalid.push(Refusal { to: entry.to_owned(), reason, is_final: true });
-            }
+            Err(_) => invalid.push(RecipientError::rejected(entry, "not a mail address")),
         }
     }
     (valid, invalid)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rejected_recipient_is_recorded_for_the_list_of_problems() {
-        let count = || lost_mail::recent().map_or(0, |(count, _)| count);
-        let before = count();
-        assert_eq!(deferred(recipients("ada@example.com, no address").1), []);
-        assert!(count() > before);
-    }
 }

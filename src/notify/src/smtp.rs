@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cronclave_core::state::delivery::RecipientError;
 use lettre::Address;
 use lettre::transport::smtp::Error;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
@@ -30,21 +31,12 @@ pub(super) struct Server {
     pub(super) from: Address,
 }
 
-/// A recipient that did not get a letter.
-#[derive(Debug)]
-pub(super) struct Refusal {
-    pub(super) to: String,
-    pub(super) reason: String,
-    /// Whether the letter must not be sent again: the reply was 5yz (RFC 5321, section 4.2.1).
-    pub(super) is_final: bool,
-}
-
-impl Refusal {
-    /// Returns the refusal in a reply, or `None` if the error concerns the session.
-    fn of(to: &Address, error: &Error) -> Option<Self> {
-        error.status().filter(|code| !SESSION_CODES.contains(&u16::from(*code)))?;
-        Some(Self { to: to.to_string(), reason: error.to_string(), is_final: error.is_permanent() })
-    }
+/// Returns the error of a recipient in a reply, or `None` if the reply concerns the session. After
+/// 5yz the letter must not be sent again (RFC 5321, section 4.2.1).
+fn error_of(to: &Address, error: &Error) -> Option<RecipientError> {
+    error.status().filter(|code| !SESSION_CODES.contains(&u16::from(*code)))?;
+    let of = if error.is_permanent() { RecipientError::rejected } else { RecipientError::deferred };
+    Some(of(to.as_ref(), &error.to_string()))
 }
 
 impl Server {
@@ -52,7 +44,11 @@ impl Server {
     ///
     /// # Errors
     /// If the server takes no mail at present: it is down, or rejects the login or the sender.
-    pub(super) async fn send(&self, to: &[Address], letter: &[u8]) -> Result<Vec<Refusal>, String> {
+    pub(super) async fn send(
+        &self,
+        to: &[Address],
+        letter: &[u8],
+    ) -> Result<Vec<RecipientError>, String> {
         let mut session = self.begin().await?;
         let sent = self.transfer(&mut session, to, letter).await;
         let _ = timeout(QUIT_TIMEOUT, session.abort()).await;
@@ -99,7 +95,7 @@ impl Server {
         session: &mut AsyncSmtpConnection,
         to: &[Address],
         letter: &[u8],
-    ) -> Result<Vec<Refusal>, Error> {
+    ) -> Result<Vec<RecipientError>, Error> {
         let options = [
             (Extension::SmtpUtfEight, MailParameter::SmtpUtfEight),
             (Extension::EightBitMime, MailParameter::Body(MailBodyParameter::EightBitMime)),
@@ -114,7 +110,7 @@ impl Server {
         for one in to {
             match session.command(Rcpt::new(one.clone(), Vec::new())).await {
                 Ok(_) => accepted.push(one),
-                Err(error) => refusals.push(Refusal::of(one, &error).ok_or(error)?),
+                Err(error) => refusals.push(error_of(one, &error).ok_or(error)?),
             }
         }
         if accepted.is_empty() {
@@ -125,7 +121,7 @@ impl Server {
             session.message(letter).await
         };
         if let Err(error) = sent.await {
-            let all: Option<Vec<_>> = accepted.iter().map(|to| Refusal::of(to, &error)).collect();
+            let all: Option<Vec<_>> = accepted.iter().map(|to| error_of(to, &error)).collect();
             refusals.extend(all.filter(|_| error.is_permanent()).ok_or(error)?);
         }
         Ok(refusals)

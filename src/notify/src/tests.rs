@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::routing::any;
 use cronclave_core::id::{ExecutionId, LogIndex};
 use cronclave_core::jobs::notifications::{Notify, Occasion};
+use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_net::tls::recorder::Recorder;
 use lettre::transport::smtp::client::{Tls, TlsParameters};
@@ -18,7 +19,10 @@ use tokio::net::TcpListener;
 use super::*;
 
 mod deliveries;
+mod recipients;
 mod texts;
+
+const ALL: Recipients<'_> = Recipients { only: None, are_secret: false };
 
 fn notice(job: &str, occasion: Occasion, reason: &str) -> Arc<Notice> {
     Arc::new(Notice {
@@ -181,12 +185,12 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
             gap: Duration::ZERO,
         };
         let notices = vec![notice("backup", Occasion::Missed, "")];
-        let (name, secrets) = ("ops".to_owned(), secrets.clone());
-        Telling { name, rule: Arc::new(rule), notices, upto: 9, secrets }
+        let telling = Telling::new(&State::default(), "ops", &Arc::new(rule), notices);
+        Telling { upto: 9, secrets: secrets.clone(), ..telling }
     };
     notifier.tell(telling("/yes"));
-    let Some(Input::Told { rule, upto: 9, refusal }) = heard.recv().await else { panic!() };
-    assert_eq!((rule.as_str(), refusal.as_str()), ("ops", ""));
+    let Some(Input::Delivery(result)) = heard.recv().await else { panic!() };
+    assert_eq!((result.rule.as_str(), result.upto, result.error.as_str()), ("ops", 9, ""));
     let (path, headers, body) = got.lock().unwrap()[0].clone();
     assert_eq!((path.as_str(), body.as_str()), ("/yes?t=hunter2", "backup was missed"));
     assert_eq!(headers["x-cronclave-id"], "7-1/missed");
@@ -299,14 +303,14 @@ async fn nothing_is_said_in_clear_where_tls_was_asked_for() {
     let config = mail(plain.address.port(), false);
     let tls = Tls::Wrapper(TlsParameters::new("127.0.0.1".to_owned()).unwrap());
     let from = config.from.parse().unwrap();
-    Mail::with(config, from, tls).send(&settings(&[]), &failed()).await.unwrap_err();
+    Mail::with(config, from, tls).send(&settings(&[]), &failed(), ALL).await.unwrap_err();
     assert!(plain.heard_only_tls().await);
 
     // A server that does not offer STARTTLS gets the login only if that is allowed.
     for needs_tls in [true, false] {
         let plain = Recorder::start(greeting[0], greeting[1]).await;
         let letters = Mail::new(mail(plain.address.port(), needs_tls)).unwrap();
-        let sent = letters.send(&settings(&[]), &failed()).await;
+        let sent = letters.send(&settings(&[]), &failed(), ALL).await;
         assert!(plain.heard("EHLO").await && sent.is_ok() != needs_tls, "{sent:?}");
         assert_eq!(plain.heard("AUTH").await, !needs_tls);
     }
@@ -334,10 +338,10 @@ async fn mail_is_sent_with_a_login() {
         })
         .unwrap()
     };
-    mail("secret").send(&settings(&[]), &failed()).await.unwrap();
+    mail("secret").send(&settings(&[]), &failed(), ALL).await.unwrap();
     let letter = std::fs::read_to_string(format!("{letters}/backup@example.com")).unwrap();
     assert!(letter.contains("Subject: [test] backup failed: exit code 3\r\n"), "{letter}");
     assert!(letter.contains("\r\nbackup failed on n2, due 1970"), "{letter}");
-    let refused = mail("guess").send(&settings(&[]), &failed()).await.unwrap_err();
+    let refused = mail("guess").send(&settings(&[]), &failed(), ALL).await.unwrap_err();
     assert!(refused.contains("535"), "{refused}");
 }

@@ -34,7 +34,6 @@ impl LimitedResources {
         let certificates = self.peers.end().into_iter().chain(https).collect();
         let history = self.history.as_ref().map(|size| (size.bytes.value(), size.bytes_max));
         let (encryption_step, key_mismatch) = (self.peers.unfinished_step(), self.peers.mismatch());
-        let lost_mail = cronclave_handle::lost_mail::recent();
-        Upkeep { certificates, history, encryption_step, key_mismatch, lost_mail }
+        Upkeep { certificates, history, encryption_step, key_mismatch }
     }
 }

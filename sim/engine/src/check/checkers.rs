@@ -166,7 +166,9 @@ impl Checkers {
                     self.situations.on_ended(host, execution, is_heard);
                 }
             }
-            Observation::Taken { notices } => self.notifications.on_taken(notices),
+            Observation::Taken { notices, receipts } => {
+                self.notifications.on_taken(notices, receipts)
+            }
             Observation::Halted { host, reason, is_excused } => {
                 self.halts.on_halt(&mut self.judge, host, reason, is_excused);
             }
@@ -726,7 +728,7 @@ impl Checkers {
             let is_deleted = rule.is_none() && state.outlet(name).is_none();
             self.notifications.on_rule(coverage, before, is_deleted);
             self.notifications.check_unsent(judge, &made);
-        } else if let Command::Told { .. } = entry.command {
+        } else if let Command::Told { .. } | Command::Delivery(_) = entry.command {
             self.notifications.check_unsent(judge, &made);
         }
     }

@@ -25,6 +25,18 @@ pub struct NodeProfile {
     pub tags: BTreeMap<String, String>,
 }
 
+/// The result of a message for one recipient.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Receipt {
+    /// The recipient has got the message.
+    Accepted,
+    /// The recipient was deferred, or the message was only for others.
+    NotYet,
+    /// The recipient will never get the message.
+    Rejected,
+}
+
 /// Identifies one request of a client to one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpId(pub u64);
@@ -126,6 +138,8 @@ pub enum Observation<'a> {
     Taken {
         /// The notifications in it.
         notices: &'a [Arc<Notice>],
+        /// The result for each recipient of the rule. A webhook is one recipient.
+        receipts: &'a [Receipt],
     },
     /// A process starts.
     Started(&'a Start),

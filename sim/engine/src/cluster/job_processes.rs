@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use cronclave_core::dispatch::agent::{LEFT_ALONE, lost};
 use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::dispatch::leader::Telling;
 use cronclave_core::dispatch::output::{Answer, Part, Position, Question, Stage};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Outcome, RunResult};
@@ -13,15 +12,10 @@ use cronclave_core::node::io::{Input, Reader};
 
 use super::{Event, Sim};
 use crate::check::observations::{Observation, Start};
-use crate::plan::Range;
 use crate::story::What;
 
 /// The output that each process writes at its start.
 const OUTPUT: &str = "a line of output\n";
-
-/// Duration of a notification request, and how many of a million are rejected.
-const TELLING: Range = Range::micros(1_000, 900_000);
-const DEAF_PPM: u32 = 100_000;
 
 /// How long a process still runs after a restarted node asks it to end.
 const LEFTOVER_ENDS: Duration = Duration::from_millis(700);
@@ -71,20 +65,6 @@ impl Sim {
         self.give(host, Input::RunStarted { execution, at });
         let runs = self.draws.run.span(self.options.run);
         self.after(runs, Event::ProcessEnds { host, execution, serial });
-    }
-
-    /// A server sends a notification. This takes a moment, and some are rejected. A server that
-    /// dies meanwhile does not learn the result.
-    pub(super) fn tell_outside(&mut self, (host, life): (usize, u64), telling: Telling) {
-        // Like all faults, refusals stop at the end of the plan.
-        let is_taken = !self.draws.run.chance(DEAF_PPM) || self.now >= self.end;
-        if is_taken {
-            self.see(&Observation::Taken { notices: &telling.notices });
-        }
-        let refusal = if is_taken { "" } else { "the receiver does not answer" };
-        let told = Box::new((telling.name, telling.upto, refusal.to_owned()));
-        let takes = self.draws.run.span(TELLING);
-        self.after(takes, Event::Told { host, life, told });
     }
 
     /// A node asks a process to end, which takes a moment.

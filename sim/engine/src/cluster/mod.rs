@@ -13,6 +13,7 @@
 //! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
 //! | `job_processes` | processes of jobs, which outlive their node |
+//! | `receiver` | the webhook or mail server that gets the notifications |
 //! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
@@ -48,6 +49,7 @@ mod observers;
 mod probes;
 mod random_jobs;
 mod random_rules;
+mod receiver;
 pub mod rehearsed;
 mod rollouts;
 mod running_node;
@@ -117,7 +119,7 @@ pub(crate) enum Event {
     /// A process ends.
     ProcessEnds { host: usize, execution: ExecutionId, serial: u64 },
     /// A server learns whether its notification was accepted.
-    Told { host: usize, life: u64, told: Box<(String, u64, String)> },
+    Told { host: usize, life: u64, result: Box<Input> },
     /// The pause of a client is over.
     Client(usize),
     /// The job `tick`, which every run has, is created if it does not exist.
@@ -229,6 +231,7 @@ struct Streams {
     crash: RandomStream,
     load: RandomStream,
     admin: RandomStream,
+    mail: RandomStream,
 }
 
 impl Streams {
@@ -242,12 +245,13 @@ impl Streams {
             crash: named("crash"),
             load: named("load"),
             admin: named("admin"),
+            mail: named("mail"),
         }
     }
 
     fn hash(&self) -> u64 {
-        let all =
-            [&self.boot, &self.disk, &self.turn, &self.run, &self.crash, &self.load, &self.admin];
+        let Self { boot, disk, turn, run, crash, load, admin, mail } = self;
+        let all = [boot, disk, turn, run, crash, load, admin, mail];
         all.iter().fold(0, |hash, draws| hash.rotate_left(9) ^ draws.hash())
     }
 }
@@ -300,6 +304,7 @@ pub(crate) struct Sim {
     stock: BulkJobs,
     probes: Probes,
     pauses: random_rules::Pauses,
+    streaks: receiver::Streaks,
     pub(crate) checkers: Checkers,
     pub(crate) own_checks: ClusterChecks,
     spins: BusyLoops,
@@ -356,6 +361,7 @@ impl Sim {
             stock: BulkJobs::of(&options),
             probes: Probes::default(),
             pauses: random_rules::Pauses::default(),
+            streaks: receiver::Streaks::new(),
             checkers: observers::checkers(plan),
             own_checks: ClusterChecks::default(),
             spins: BusyLoops::new(count),
@@ -487,10 +493,7 @@ impl Sim {
             Event::ProcessEnds { host, execution, serial } => {
                 self.on_process_ends(host, execution, serial);
             }
-            Event::Told { host, told, .. } => {
-                let (rule, upto, refusal) = *told;
-                self.give(host, Input::Told { rule, upto, refusal });
-            }
+            Event::Told { host, result, .. } => self.give(host, *result),
             Event::Client(client) => self.on_client(client),
             Event::Tick => self.on_tick(),
             Event::Loader(loader) => self.on_loader(loader),

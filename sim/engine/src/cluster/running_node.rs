@@ -562,7 +562,7 @@ impl Sim {
             Output::EndLeftover(execution) => self.end_leftover(index, execution),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),
-            Output::Tell(telling) => self.tell_outside((index, life), *telling),
+            Output::Tell(telling) => self.tell_outside((index, life), &telling),
             Output::Reply { id, reply } => {
                 let host = self.machines[index].host.as_mut();
                 if let Some(op) = host.and_then(|host| host.open.remove(&id)) {

@@ -14,8 +14,9 @@ const NIGHTLY: u32 = 60;
 /// Number of bulk jobs that may be due at the same time: more than one log entry can claim.
 const CROWD: usize = 600;
 
-/// The first seed whose pauses can have an end. Tests rely on the exact runs of lower seeds.
-const TIMED_PAUSES_FROM: u64 = 100_000;
+/// The first seed whose pauses can have an end, and whose notifications can be mail. Tests rely on
+/// the exact runs of lower seeds.
+const NEWER_OPTIONS_FROM: u64 = 100_000;
 
 /// A range of durations, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +114,9 @@ pub struct Options {
     /// Number of jobs in a hundred that use secrets. Clients also set and delete secrets and
     /// restrict their use, and notifications are sent.
     pub secrets: u32,
+    /// Number of recipients in a hundred that a mail server defers. With 0, notifications go to a
+    /// webhook; else they are mail for three recipients, who sometimes also reject it.
+    pub deferrals: u32,
     /// Number of bulk jobs that are due at the same second of each minute.
     pub crowd: usize,
     /// How long a server that leaves lets its executions continue, in seconds.
@@ -163,6 +167,7 @@ impl Default for Options {
             timed_pauses: 0,
             workflows: 0,
             secrets: 0,
+            deferrals: 0,
             crowd: 0,
             leave_drain: 0,
             bootstrap_expect: 0,
@@ -179,6 +184,12 @@ fn level_of(seed: u64) -> u32 {
     if rng.random_ratio(1, 6) { Level::KNOWN.0 - 1 } else { Level::KNOWN.0 }
 }
 
+/// Returns the option `deferrals` of a seed, from a random stream of its own.
+fn deferrals_of(seed: u64) -> u32 {
+    let rng = &mut StdRng::seed_from_u64(seed ^ 0x6465_6665_7272_616c);
+    if seed >= NEWER_OPTIONS_FROM && rng.random_ratio(1, 2) { 30 } else { 0 }
+}
+
 impl Options {
     /// Returns the options of a seed.
     pub fn draw(seed: u64) -> Self {
@@ -189,8 +200,9 @@ impl Options {
             variety: *[0, 0, 30, 60].choose(rng).expect("not empty"),
             leave_drain: *[0, 3, 30].choose(rng).expect("not empty"),
             rules: *[0, 0, 40, 90].choose(rng).expect("not empty"),
-            timed_pauses: if seed >= TIMED_PAUSES_FROM { 50 } else { 0 },
+            timed_pauses: if seed >= NEWER_OPTIONS_FROM { 50 } else { 0 },
             secrets: if seed.is_multiple_of(3) { 40 } else { 0 },
+            deferrals: deferrals_of(seed),
             crowd: if drawn.stock >= CROWD { crowd } else { 0 },
             ..drawn
         }

@@ -487,6 +487,8 @@ impl Options {
         let pairs = pairs.chain((self.timed_pauses > 0).then_some(timed));
         let workflows = ("workflows".to_owned(), self.workflows.to_string());
         let pairs = pairs.chain((self.workflows > 0).then_some(workflows));
+        let deferrals = ("deferrals".to_owned(), self.deferrals.to_string());
+        let pairs = pairs.chain((self.deferrals > 0).then_some(deferrals));
         pairs.chain(self.mutant.iter().map(|name| ("mutant".to_owned(), name.clone()))).collect()
     }
 
@@ -530,6 +532,7 @@ impl Options {
             "timed-pauses" => self.timed_pauses = number(value).map_err(told)?,
             "workflows" => self.workflows = number(value).map_err(told)?,
             "secrets" => self.secrets = number(value).map_err(told)?,
+            "deferrals" => self.deferrals = number(value).map_err(told)?,
             "crowd" => self.crowd = number(value).map_err(told)?,
             "leave-drain" => self.leave_drain = number(value).map_err(told)?,
             "bootstrap-expect" => self.bootstrap_expect = number(value).map_err(told)?,
@@ -568,9 +571,9 @@ impl Plan {
         if options.stock > 10_000 {
             return Err("stock: at most 10000".to_owned());
         }
-        let shares = [options.variety, options.rules, options.secrets];
+        let shares = [options.variety, options.rules, options.secrets, options.deferrals];
         if shares.into_iter().any(|share| share > 100) || options.crowd > options.stock {
-            let text = "variety, rules and secrets: at most 100; crowd: at most the stock";
+            let text = "variety, rules, secrets, deferrals: at most 100; crowd: at most the stock";
             return Err(text.to_owned());
         }
         if options.bootstrap_expect > options.servers {

@@ -44,6 +44,8 @@ scenarios! {
     cut_of_the_leader_of_five_and_one,
     cut_of_the_leader_of_three,
     cut_of_two_in_halves,
+    deferred_mail_during_an_upgrade,
+    deferred_mail_through_outages,
     doubt_after_a_power_cut_of_five,
     doubt_after_a_power_cut_of_one,
     doubt_after_a_power_cut_of_three,

@@ -28,8 +28,8 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 pub(crate) use self::entry_size::in_entries;
-use self::tell::Flight;
 pub use self::tell::Telling;
+use self::tell::{Flight, Remaining, Retry};
 use super::launch::LaunchSpec;
 use super::message::{Order, Progress, Report};
 use super::timing::Schedules;
@@ -174,6 +174,11 @@ pub struct Leader {
     cancelled: BTreeMap<ExecutionId, Mono>,
     /// Notifications that were sent and have no result in the log yet, by the names of their rules.
     telling: BTreeMap<String, Flight>,
+    /// The same for mail that was sent again to a deferred recipient.
+    retrying: BTreeMap<String, Retry>,
+    /// For each rule, the progress of its queued notifications that a cluster below
+    /// [`DEFERRED_MAIL`](crate::state::level::Level::DEFERRED_MAIL) cannot record.
+    remaining: BTreeMap<String, Remaining>,
 }
 
 impl Leader {
@@ -202,6 +207,8 @@ impl Leader {
             back: BTreeMap::new(),
             cancelled: BTreeMap::new(),
             telling: BTreeMap::new(),
+            retrying: BTreeMap::new(),
+            remaining: BTreeMap::new(),
         }
     }
 
@@ -218,6 +225,7 @@ impl Leader {
         self.order_open(now, state, nodes, &mut step);
         self.mark_overdue(now, state, &mut step);
         self.tell_waiting(now, state, &mut step);
+        self.retry_deferred(now, state, &mut step);
         step
     }
 

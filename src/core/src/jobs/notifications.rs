@@ -146,3 +146,10 @@ pub struct Notice {
     /// Email address of the job's owner; may be empty.
     pub owner_email: String,
 }
+
+impl Notice {
+    /// Returns the execution and the event, which identify the notification.
+    pub fn id(&self) -> (ExecutionId, Occasion) {
+        (self.execution, self.occasion)
+    }
+}

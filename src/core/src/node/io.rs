@@ -24,6 +24,7 @@ use crate::jobs::access::Access;
 use crate::jobs::execution::{Execution, RunResult};
 use crate::jobs::job::Job;
 use crate::node::request::{Reply, Request};
+use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -186,7 +187,7 @@ pub enum Input {
         /// The next part of the output, or the reason why there is none.
         answer: Answer,
     },
-    /// The result of an [`Output::Tell`]: a notification was delivered, or not.
+    /// The result of an [`Output::Tell`], from a driver whose messages succeed or fail as a whole.
     Told {
         /// Name of the notification rule.
         rule: String,
@@ -203,6 +204,8 @@ pub enum Input {
         /// How long running executions may continue before they are ended.
         drain: Duration,
     },
+    /// The result of an [`Output::Tell`] for each message and recipient: see [`Telling::result`].
+    Delivery(Box<DeliveryResult>),
 }
 
 /// An effect. The driver carries them out in order.
@@ -297,7 +300,7 @@ pub enum Output {
         /// The part of the output to read.
         question: Question,
     },
-    /// Send a notification about runs, and answer with [`Input::Told`]. If the answer is lost, the
+    /// Try once to send notifications, and answer with [`Input::Delivery`]. Without an answer, the
     /// message is sent again later.
     Tell(Box<Telling>),
     /// Answer a client.

@@ -18,6 +18,7 @@ use crate::consensus::{self, Effect, SnapshotTask};
 use crate::dispatch::agent;
 use crate::dispatch::message::Message as Dispatch;
 use crate::id::{ClusterId, LogIndex, NodeId, RequestId, WriteId};
+use crate::state::delivery::DeliveryResult;
 
 impl Node {
     /// Handles the inputs, lets the parts act until none has anything left to do, and collects what
@@ -94,7 +95,10 @@ impl Node {
                 self.storage.on_history_room(short);
             }
             Input::Request { id, request } => self.on_request(id, request),
-            Input::Told { rule, upto, refusal } => self.lead.on_told(rule, upto, refusal),
+            Input::Told { rule, upto, refusal } => {
+                self.lead.on_delivery(DeliveryResult::whole(rule, upto, refusal));
+            }
+            Input::Delivery(result) => self.lead.on_delivery(*result),
             Input::RunStarted { execution, at } => self.agent.on_started(at, execution),
             Input::RunFinished { execution, result } => self.agent.on_finished(execution, result),
             Input::OutputRead { reader, answer } => self.clients.on_output_read(reader, answer),

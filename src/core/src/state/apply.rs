@@ -134,6 +134,7 @@ impl State {
             Command::ForgetRuns { name } => self.forget_runs(turn, name),
             Command::Count { name, counts } => self.count_more(name, *counts),
             Command::Access(change) => self.change_access(change),
+            Command::Delivery(result) => self.record_delivery(turn.stamp, result),
             Command::Told { rule, upto, refusal } => self.told(turn.stamp, rule, *upto, refusal),
             Command::Batch(edits) => self.batch(turn, edits),
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),

@@ -29,6 +29,7 @@ use crate::jobs::run_status::JobStatus;
 use crate::jobs::secrets::Secret;
 use crate::schedule::ZoneUpdate;
 use crate::state::claim::Claim;
+use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::state::moved_runs::MovedRuns;
 use crate::time::Wall;
@@ -192,6 +193,8 @@ pub enum Command {
         /// The runs that move, for the audit log.
         moved: Arc<MovedRuns>,
     },
+    /// Like [`Told`](Self::Told), for a result that differs between messages or recipients.
+    Delivery(Box<DeliveryResult>),
 }
 
 impl Command {

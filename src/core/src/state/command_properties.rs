@@ -99,6 +99,7 @@ impl Command {
                 claims.iter().map(|claim| claim.plan.level()).max().unwrap_or(Level::FIRST)
             }
             Self::SetClock { .. } => Level::CLOCK,
+            Self::Delivery(_) => Level::DEFERRED_MAIL,
             Self::ZoneRules { .. } => Level::ZONE_RULES,
             Self::Batch(edits) => {
                 let jobs = edits.iter().filter_map(|(edit, _)| edit.after.job());
@@ -198,6 +199,7 @@ impl Command {
             | Self::Place(_)
             | Self::Mark(_)
             | Self::Count { .. }
+            | Self::Delivery(_)
             | Self::Told { .. } => none,
         }
     }
@@ -297,6 +299,7 @@ impl fmt::Display for Command {
             Self::ZoneRules { update, .. } => {
                 write!(f, "use the time zone rules {}", update.rules.version())
             }
+            Self::Delivery(result) => write!(f, "delivery result of {}", result.rule),
             Self::Told { rule, upto, .. } => write!(f, "notifications of {rule} sent up to {upto}"),
         }
     }

@@ -10,7 +10,7 @@
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
-//! | 9 | 0.5.0 | `ZoneRules`; joins by run, `kill_grace`, `wait_for`, retries that move |
+//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`; joins by run, `kill_grace`, `wait_for`, moving retries |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -109,6 +109,10 @@ impl Level {
 
     /// The first level at which jobs and manual runs have the setting `kill_grace`.
     pub const KILL_GRACE: Self = Self(9);
+
+    /// The first level at which the state has the mail that waits for deferred recipients, and
+    /// counts the mail that was given up for a recipient.
+    pub const DEFERRED_MAIL: Self = Self(9);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(9);

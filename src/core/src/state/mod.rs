@@ -33,6 +33,7 @@ pub mod cluster_state;
 pub mod command;
 pub(crate) mod command_properties;
 pub mod command_result;
+pub mod delivery;
 mod ended_pauses;
 mod execution_reports;
 mod execution_results;

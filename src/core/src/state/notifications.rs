@@ -15,7 +15,8 @@ use crate::jobs::run_status::JobStatus;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
-use crate::state::outlet::{Outlet, REASON_LEN_MAX};
+use crate::state::delivery::{DeliveryResult, shortened};
+use crate::state::outlet::Outlet;
 use crate::time::Wall;
 
 /// The most notification rules in a cluster.
@@ -74,6 +75,17 @@ impl State {
         Ok(Applied::SettingsChanged)
     }
 
+    /// Records a delivery result that differs between messages or recipients.
+    pub(super) fn record_delivery(
+        &mut self,
+        now: Wall,
+        result: &DeliveryResult,
+    ) -> Result<Applied, Reject> {
+        let outlet = self.outlets.get_mut(&result.rule).ok_or(Reject::RuleNotFound)?;
+        Arc::make_mut(outlet).record(now, result, self.level);
+        Ok(Applied::SettingsChanged)
+    }
+
     /// Adds a notification to each matching rule. `occasions` describe one event, and a rule gets
     /// only the first of them that it asks for.
     pub(super) fn notice(
@@ -94,7 +106,6 @@ impl State {
         let found = self.outlets.iter().filter_map(|(name, it)| Some((name.clone(), wanted(it)?)));
         let found: Vec<(String, Occasion)> = found.collect();
         for (name, occasion) in found {
-            let reason = &row.reason;
             let notice = Notice {
                 occasion,
                 job: spec.name.clone(),
@@ -103,7 +114,7 @@ impl State {
                 due: row.due,
                 started: row.started_at,
                 node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
-                reason: reason[..reason.floor_char_boundary(REASON_LEN_MAX)].to_owned(),
+                reason: shortened(&row.reason),
                 owner_email: spec.owner_email.to_string(),
             };
             if let Some(outlet) = self.outlets.get_mut(&name) {

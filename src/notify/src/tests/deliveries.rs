@@ -112,7 +112,7 @@ async fn letter_is_sent_without_tls_that_fails_but_no_password_is() {
         let [host, from, username] = ["127.0.0.1", "a@b.test", username].map(str::to_owned);
         let is_allowed = username.is_empty() && !needs_tls;
         let config = MailConfig { host, port, from, username, needs_tls, ..MailConfig::default() };
-        let sent = Mail::new(config).unwrap().send(&settings(&[]), &failed()).await;
+        let sent = Mail::new(config).unwrap().send(&settings(&[]), &failed(), ALL).await;
         assert_eq!(sent.is_ok(), is_allowed, "{sent:?}");
     }
 }

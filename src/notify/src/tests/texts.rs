@@ -76,7 +76,7 @@ fn a_chat_message_keeps_the_last_lines_and_links_to_the_run() {
 }
 
 #[tokio::test]
-async fn a_batch_is_repeated_without_the_messages_that_were_delivered() {
+async fn result_names_the_messages_that_were_sent_beside_one_that_failed() {
     let (url, got) = serve().await;
     let ((calls, _), (answers, mut heard)) = (mpsc::channel(1), mpsc::channel(4));
     let (server, node) = (NodeName::new("s1").unwrap(), Client::new(calls));
@@ -90,15 +90,14 @@ async fn a_batch_is_repeated_without_the_messages_that_were_delivered() {
         settings: settings(&[("url", &url)]).into(),
         gap: Duration::ZERO,
     });
-    for jobs in [&["a", "no"][..], &["a", "no", "b"]] {
-        let notices = jobs.iter().map(|job| notice(job, Occasion::Failure, "")).collect();
-        let (name, rule) = ("ops".to_owned(), Arc::clone(&rule));
-        notifier.tell(Telling { name, rule, notices, upto: 9, secrets: BTreeMap::new() });
-        let Some(Input::Told { refusal, .. }) = heard.recv().await else { panic!() };
-        assert!(refusal.contains("403"), "{refusal}");
-    }
+    let late = notice("b", Occasion::Late, "");
+    let all = vec![notice("no", Occasion::Failure, ""), Arc::clone(&late)];
+    notifier.tell(Telling::new(&State::default(), "ops", &rule, all));
+    let Some(Input::Delivery(result)) = heard.recv().await else { panic!() };
+    assert!(result.error.contains("403"), "{result:?}");
+    assert_eq!(result.sent, [SentMessage::new(&[late], Vec::new())]);
     let count = |path| got.lock().unwrap().iter().filter(|it| it.0.starts_with(path)).count();
-    assert_eq!(["/a?", "/b?", "/no?"].map(count), [1, 1, 2]);
+    assert_eq!(["/b?", "/no?"].map(count), [1, 1]);
 }
 
 #[test]

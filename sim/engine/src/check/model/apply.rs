@@ -100,7 +100,7 @@ impl Model {
             Command::Count { name, counts } => self.count(name, *counts),
             Command::Access(change) => self.access.change(context.index, change),
             // Notifications are compared by a checker of their own.
-            Command::Told { .. } => true,
+            Command::Told { .. } | Command::Delivery(_) => true,
             Command::Raise { level, .. } => {
                 if *level >= Level::CLOCK && self.level < Level::CLOCK {
                     self.take_all_for_served();
@@ -264,6 +264,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::ForgetRuns { .. }
         | Command::Count { .. }
         | Command::Told { .. }
+        | Command::Delivery(_)
         | Command::Batch(_)
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,

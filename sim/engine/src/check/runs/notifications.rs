@@ -4,6 +4,9 @@
 //! these notifications has to be sent. None may be invented, and none may be repeated, except by a
 //! new leader that cannot know that it arrived, or after a change of the rule. Unsent notifications
 //! outlive a change of the rule, and are deleted with it.
+//!
+//! This holds for each recipient of mail: one that accepts mail in the end gets each notification,
+//! and none gets it again only because another was deferred.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,18 +21,26 @@ use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
+use crate::check::observations::Receipt;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// An execution and the event that the rule reports.
 type Key = (ExecutionId, Occasion);
+
+/// The replies of one recipient to one notification.
+#[derive(Clone, Copy, Debug, Default)]
+struct Replies {
+    accepted: usize,
+    is_rejected: bool,
+}
 
 #[derive(Debug)]
 pub(crate) struct Notifications {
     count: Count,
     /// Notifications that have to be sent, each with its job.
     due: BTreeMap<Key, JobName>,
-    /// Notifications that were sent, each with its job and how often.
-    taken: BTreeMap<Key, (JobName, usize)>,
+    /// Notifications that were sent, each with its job and the replies of each recipient.
+    taken: BTreeMap<Key, (JobName, Vec<Replies>)>,
     /// The last ended run of each job, and whether it succeeded.
     over: BTreeMap<JobName, (ExecutionId, bool)>,
     /// Executions whose end deleted their job. The reference model does not know their result.
@@ -99,7 +110,7 @@ impl Notifications {
 
     /// The rule was saved or deleted.
     pub(crate) fn on_rule(&mut self, coverage: &mut Coverage, before: &State, is_deleted: bool) {
-        if before.outlets().any(|(_, outlet)| !outlet.waiting.is_empty()) {
+        if queued(before).next().is_some() {
             self.changes += 1;
             coverage.note(match is_deleted {
                 true => Situation::RuleDeletedWithNotices,
@@ -112,14 +123,16 @@ impl Notifications {
         }
     }
 
-    /// Checks that the cluster still has every notification that the receiver has not accepted.
+    /// Checks that the cluster still has every notification that a recipient has yet to get.
     pub(crate) fn check_unsent(&mut self, judge: &mut Judge, applied: &AppliedEntry<'_>) {
-        self.unsent.retain(|key| !self.taken.contains_key(key));
-        let waiting = applied.state.outlets().flat_map(|(_, outlet)| &outlet.waiting);
-        let waiting: BTreeSet<Key> = waiting.map(|it| (it.execution, it.occasion)).collect();
+        self.unsent.retain(|key| !is_settled(self.taken.get(key)));
+        let waiting: BTreeSet<Key> = queued(applied.state).collect();
         let lost = self.unsent.difference(&waiting).next();
         self.count.check(judge, lost.is_none(), || {
-            format!("entry {} drops the notification {lost:?}, which was not sent", applied.index)
+            format!(
+                "entry {} drops the notification {lost:?}, which a recipient lacks",
+                applied.index
+            )
         });
     }
 
@@ -129,38 +142,43 @@ impl Notifications {
     }
 
     /// The receiver has accepted a message.
-    pub(crate) fn on_taken(&mut self, notices: &[Arc<Notice>]) {
+    pub(crate) fn on_taken(&mut self, notices: &[Arc<Notice>], receipts: &[Receipt]) {
         for notice in notices {
-            let key = (notice.execution, notice.occasion);
-            self.taken.entry(key).or_insert_with(|| (notice.job.clone(), 0)).1 += 1;
+            let first = || (notice.job.clone(), vec![Replies::default(); receipts.len()]);
+            let (_, all) = self.taken.entry(notice.id()).or_insert_with(first);
+            for (replies, receipt) in all.iter_mut().zip(receipts) {
+                replies.accepted += usize::from(*receipt == Receipt::Accepted);
+                replies.is_rejected |= *receipt == Receipt::Rejected;
+            }
         }
     }
 
     /// Returns a notification that was not sent yet.
     pub(crate) fn overdue(&self) -> Option<String> {
-        let missing = self.due.iter().find(|(key, _)| !self.taken.contains_key(key));
+        let missing = self.due.iter().find(|(key, _)| !is_settled(self.taken.get(key)));
         missing.map(|((id, occasion), job)| {
-            format!("no notification was sent about {id} of {job}: {occasion}")
+            format!("a recipient got no notification about {id} of {job}: {occasion}")
         })
     }
 
     /// The run is over.
     pub(crate) fn on_end(&mut self, judge: &mut Judge) {
         for (key, job) in &self.due {
-            self.count.check(judge, self.taken.contains_key(key), || {
-                format!("no notification was sent about {key:?} of {job}")
+            self.count.check(judge, is_settled(self.taken.get(key)), || {
+                format!("a recipient got no notification about {key:?} of {job}")
             });
         }
-        for (key, (job, count)) in &self.taken {
+        for (key, (job, replies)) in &self.taken {
             let is_known = self.due.contains_key(key)
                 || self.last.contains(&key.0)
                 || self.deleted.contains(key);
             self.count.check(judge, is_known, || {
                 format!("the notification {key:?} of {job} was invented")
             });
-            self.count.check(judge, *count <= self.leaders.max(1) + self.changes, || {
+            let count = replies.iter().map(|it| it.accepted).max().unwrap_or(0);
+            self.count.check(judge, count <= self.leaders.max(1) + self.changes, || {
                 format!(
-                    "the notification {key:?} of {job} was sent {count} times by {} leaders",
+                    "a recipient got {key:?} of {job} {count} times from {} leaders",
                     self.leaders
                 )
             });
@@ -170,4 +188,17 @@ impl Notifications {
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
+}
+
+/// Returns whether each recipient has accepted or rejected a notification.
+fn is_settled(taken: Option<&(JobName, Vec<Replies>)>) -> bool {
+    taken.is_some_and(|(_, all)| all.iter().all(|it| it.accepted > 0 || it.is_rejected))
+}
+
+/// Returns the notifications that wait, for all recipients or for a deferred one.
+fn queued(state: &State) -> impl Iterator<Item = Key> {
+    state.outlets().flat_map(|(_, outlet)| {
+        let deferred = outlet.deferred.values().flat_map(|mail| &mail.notices);
+        outlet.waiting.iter().chain(deferred).map(|notice| notice.id())
+    })
 }

@@ -19,7 +19,7 @@ use cronclave_core::state::command::{ClusterRule, Command, Stamped};
 
 use super::job_counters::JobCounters;
 use crate::check::model::state::Model;
-use crate::check::observations::{FinalState, Observation};
+use crate::check::observations::{FinalState, Observation, Receipt};
 use crate::check::test_cluster::*;
 use crate::check::test_run::TestRun;
 use crate::check::violations::Judge;
@@ -105,31 +105,48 @@ fn counters_that_the_executions_do_not_add_up_to_are_found() {
     assert_eq!((found(Outcome::Succeeded), found(Outcome::Failed)), (0, 1));
 }
 
+/// Returns the number of violations if a run fails and the receiver gets these messages about it.
+fn notice_violations(messages: &[(Occasion, &[Receipt])]) -> usize {
+    let mut run = TestRun::new(&spec("a", "@manually"));
+    let rule = Notify {
+        on: vec![Occasion::Failure, Occasion::Success],
+        jobs: Vec::new(),
+        labels: Vec::new(),
+        channel: "webhook".to_owned(),
+        settings: StringMap::default(),
+        gap: Duration::ZERO,
+    };
+    let rule = ClusterRule::Notify { name: "all".to_owned(), rule: Some(Arc::new(rule)) };
+    run.apply(&stamped(1, Command::Rule(rule)));
+    let claim = run.claim_as(Trigger::Manual, 10, None, Plan::Run(vec![target(0)]));
+    run.finished(claim, Outcome::Failed);
+    let waiting = &run.state.outlet("all").unwrap().waiting;
+    let known = waiting.front().unwrap().clone();
+    for (occasion, receipts) in messages {
+        let notice = Arc::new(Notice { occasion: *occasion, ..(*known).clone() });
+        run.cluster.see(&Observation::Taken { notices: &[notice], receipts });
+    }
+    run.cluster.finish(FinalState::default());
+    run.cluster.found("notices").len()
+}
+
+#[test]
+fn recipient_that_is_left_out_or_gets_a_letter_twice_is_found() {
+    use Receipt::{Accepted, NotYet, Rejected};
+    let found = |retry: [Receipt; 3]| {
+        let first = [Accepted, NotYet, Rejected];
+        notice_violations(&[(Occasion::Failure, &first), (Occasion::Failure, &retry)])
+    };
+    assert_eq!(found([NotYet, Accepted, NotYet]), 0);
+    assert_eq!((found([NotYet; 3]), found([Accepted, Accepted, NotYet])), (1, 1));
+}
+
 #[test]
 fn an_end_that_nobody_is_told_of_or_that_is_made_up_is_found() {
     use Occasion::{Failure, Success};
     let found = |told: &[Occasion]| {
-        let mut run = TestRun::new(&spec("a", "@manually"));
-        let rule = Notify {
-            on: vec![Failure, Success],
-            jobs: Vec::new(),
-            labels: Vec::new(),
-            channel: "webhook".to_owned(),
-            settings: StringMap::default(),
-            gap: Duration::ZERO,
-        };
-        let rule = ClusterRule::Notify { name: "all".to_owned(), rule: Some(Arc::new(rule)) };
-        run.apply(&stamped(1, Command::Rule(rule)));
-        let claim = run.claim_as(Trigger::Manual, 10, None, Plan::Run(vec![target(0)]));
-        run.finished(claim, Outcome::Failed);
-        let waiting = &run.state.outlet("all").unwrap().waiting;
-        let known = waiting.front().unwrap().clone();
-        for occasion in told {
-            let notice = Arc::new(Notice { occasion: *occasion, ..(*known).clone() });
-            run.cluster.see(&Observation::Taken { notices: &[notice] });
-        }
-        run.cluster.finish(FinalState::default());
-        run.cluster.found("notices").len()
+        let accepted: &[Receipt] = &[Receipt::Accepted];
+        notice_violations(&Vec::from_iter(told.iter().map(|occasion| (*occasion, accepted))))
     };
     assert_eq!((found(&[Failure]), found(&[])), (0, 1));
     assert_eq!((found(&[Failure, Success]), found(&[Failure, Failure, Failure])), (1, 1));

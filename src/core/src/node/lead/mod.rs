@@ -67,7 +67,7 @@ use crate::id::{CommandId, LogIndex, NodeId, Term};
 use crate::membership::autopilot::Step;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::command::Command;
+use crate::state::delivery::DeliveryResult;
 use crate::time::{Mono, Now, Wall};
 
 /// Interval at which a leader checks the Raft configuration when nothing happens.
@@ -175,7 +175,7 @@ struct Leading {
     introduced: Introduced,
     pending: PendingChanges,
     /// Delivery results of notifications that are not yet in the log.
-    told: Vec<Command>,
+    told: Vec<DeliveryResult>,
 }
 
 /// What a leader has to check.

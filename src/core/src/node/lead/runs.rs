@@ -16,6 +16,7 @@ use crate::node::peers::message::Hello;
 use crate::node::storage::weight_of;
 use crate::planted::{Fault, is_planted};
 use crate::state::command::{Command, Placement};
+use crate::state::delivery::DeliveryResult;
 use crate::time::{Now, Wall};
 
 /// The nodes that can run jobs, and the version of the peers for which this list was made.
@@ -64,20 +65,16 @@ impl Lead {
     /// Proposes the delivery results of notifications. A result waits while its rule is being
     /// deleted: behind the deletion it could count for a new rule of the same name.
     fn propose_delivery_results(&mut self, context: &Context<'_>, wall: Wall) {
-        let told = self.leading.as_mut().map(|leading| std::mem::take(&mut leading.told));
-        for command in told.into_iter().flatten() {
-            if let Command::Told { rule, upto, .. } = &command
-                && let Some(Leading { stage: Fresh::Yes(leader), pending, told, .. }) =
-                    &mut self.leading
-            {
-                if pending.deletes_rule(rule) && !is_planted(Fault::ResultBehindADeletion) {
-                    told.push(command);
-                    continue;
-                }
-                if !leader.on_told(context.state, rule, *upto) {
-                    continue;
-                }
-            }
+        let Some(Leading { stage: Fresh::Yes(leader), pending, told, .. }) = &mut self.leading
+        else {
+            return;
+        };
+        let results = told.extract_if(.., |result| {
+            !pending.deletes_rule(&result.rule) || is_planted(Fault::ResultBehindADeletion)
+        });
+        let commands: Vec<Command> =
+            results.filter_map(|result| leader.on_delivery(context.state, result)).collect();
+        for command in commands {
             self.propose_own(wall, command, Own::Told);
         }
     }
@@ -149,9 +146,9 @@ impl Lead {
 
     /// A notification was delivered, or not. The result goes into the log as soon as the leader can
     /// write, because later leaders learn it only from there.
-    pub(in crate::node) fn on_told(&mut self, rule: String, upto: u64, refusal: String) {
+    pub(in crate::node) fn on_delivery(&mut self, result: DeliveryResult) {
         if let Some(leading) = &mut self.leading {
-            leading.told.push(Command::Told { rule, upto, refusal });
+            leading.told.push(result);
             leading.look = leading.look.max(Look::Jobs);
         }
     }

@@ -132,8 +132,6 @@ pub struct Upkeep {
     pub encryption_step: Option<(&'static str, &'static str)>,
     /// Description of a node that recently could not talk to this one because of their keys.
     pub key_mismatch: Option<String>,
-    /// Number of letters that the node has recently given up, and the reason for the last.
-    pub lost_mail: Option<(u64, String)>,
 }
 
 /// The information from which problems are found.

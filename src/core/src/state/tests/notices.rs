@@ -8,8 +8,11 @@ use crate::jobs::execution::Marks;
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::options::{Expect, Rules};
 use crate::state::command::ClusterRule;
+use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, SentMessage};
 use crate::state::level::Level;
-use crate::state::outlet::{KEPT_FOR, NOTICES_MAX, Outlet, WAITING_MAX};
+use crate::state::outlet::{
+    DEFERRED_MAX, DEFERRED_PER_RECIPIENT_MAX, KEPT_FOR, NOTICES_MAX, Outlet, WAITING_MAX,
+};
 
 const ALL: [Occasion; 8] = Occasion::ALL;
 
@@ -50,6 +53,27 @@ impl Bench {
     fn told(&mut self, upto: u64, refusal: &str) -> Applied {
         let (rule, refusal) = ("a".to_owned(), refusal.to_owned());
         self.run(Command::Told { rule, upto, refusal })
+    }
+
+    /// Lets `count` runs fail, and records that their letter was deferred for these recipients.
+    fn defer(&mut self, count: usize, recipients: &[String]) -> DeliveryResult {
+        for _ in 0..count {
+            self.run_to("web", Outcome::Failed);
+        }
+        let outlet = self.outlet("a");
+        let errors = recipients.iter().map(|to| RecipientError::deferred(to, "450")).collect();
+        let upto = outlet.begin + count as u64;
+        let mut result = DeliveryResult::whole("a".to_owned(), upto, String::new());
+        result.sent.push(SentMessage::new(&Vec::from_iter(outlet.waiting.clone()), errors));
+        result.limit();
+        self.run(Command::Delivery(Box::new(result.clone())));
+        result
+    }
+
+    /// Returns the numbers of deferred and of dropped notifications, and the last reason.
+    fn losses(&self) -> String {
+        let outlet = self.outlet("a");
+        format!("{} {} {}", outlet.deferred_count(), outlet.dropped, outlet.drop_reason)
     }
 }
 
@@ -180,4 +204,49 @@ fn what_waits_to_be_told_stays_when_its_rule_is_changed() {
     assert_eq!(bench.untold("a"), ["web failure"]);
     let outlet = bench.outlet("a");
     assert_eq!((&outlet.rule, &outlet.trouble), (&other, &None), "it may be another address");
+}
+
+#[test]
+fn deferred_mail_is_stored_until_it_is_rejected_or_a_day_old() {
+    let mut bench = bench(&[Occasion::Failure], &[]);
+    let first = bench.defer(2, &["ada", "bob"].map(str::to_owned));
+    bench.run(Command::Delivery(Box::new(first.clone())));
+    bench.notify("a", Some(rule(&[Occasion::Failure], &[])));
+    assert_eq!(bench.losses(), "4 0 ", "a repeated result and a saved rule change nothing");
+    let stored = crate::codec::encode(&bench.outlet("a"));
+    assert_eq!(crate::codec::decode::<Arc<Outlet>>("a rule", &stored).unwrap(), bench.outlet("a"));
+    let retry = |bench: &mut Bench, error: RecipientError| {
+        let mut result = first.clone();
+        result.recipient = Some(error.recipient.clone());
+        result.sent[0].errors = vec![error];
+        bench.run(Command::Delivery(Box::new(result)));
+        bench.losses()
+    };
+    assert_eq!(retry(&mut bench, RecipientError::rejected("bob", "550")), "2 2 to bob: 550");
+    bench.now = bench.now + KEPT_FOR;
+    assert_eq!(retry(&mut bench, RecipientError::deferred("ada", "452")), "2 2 to bob: 550");
+    bench.now = bench.now + Duration::from_secs(61);
+    assert_eq!(retry(&mut bench, RecipientError::deferred("ada", "452")), "0 4 to ada: 452");
+    assert_eq!((bench.outlet("a").deferred.len(), bench.outlet("a").told), (0, 2));
+}
+
+#[test]
+fn deferred_mail_beyond_its_limits_is_dropped_and_counted() {
+    let names = |count: usize| (0..count).map(|n| format!("r{n}")).collect::<Vec<_>>();
+    let full = "too much deferred mail waits";
+    let mut one = bench(&[Occasion::Failure], &[]);
+    one.defer(DEFERRED_PER_RECIPIENT_MAX, &names(1));
+    one.defer(1, &names(2));
+    assert_eq!(one.losses(), format!("{} 1 to r0: {full}", DEFERRED_PER_RECIPIENT_MAX + 1));
+
+    let mut all = bench(&[Occasion::Failure], &[]);
+    all.defer(DEFERRED_MAX / 100, &names(101));
+    assert_eq!(all.losses(), format!("{DEFERRED_MAX} 100 to r100: {full}"));
+
+    let mut many = bench(&[Occasion::Failure], &[]);
+    let result = many.defer(1, &names(RECIPIENTS_MAX + 50));
+    assert_eq!(result.sent[0].errors.len(), RECIPIENTS_MAX + 1);
+    assert!(many.losses().starts_with(&format!("{RECIPIENTS_MAX} 1 to further recipients")));
+    many.defer(1, &["new", "r0"].map(str::to_owned));
+    assert_eq!(many.losses(), format!("{} 2 to new: {full}", RECIPIENTS_MAX + 1));
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::state::command::ClusterRule;
+use crate::state::delivery::{RecipientError, SentMessage};
 use crate::state::outlet::WAITING_MAX;
 
 impl Bench {
@@ -36,6 +37,42 @@ impl Bench {
         let (rule, refusal) = ("ops".to_owned(), refusal.to_owned());
         self.apply(Command::Told { rule, upto, refusal });
     }
+
+    /// Returns a leader at this level with a rule that has `count` notices to send.
+    fn with_notices(level: Level, gap: Duration, count: usize) -> Self {
+        let mut bench = Self::new(&[("alpha", &[])]);
+        bench.state = State::default();
+        bench.apply(Command::Raise { level, by: String::new() });
+        bench.put("@manually", &[]);
+        bench.notify(gap);
+        bench.fail(count);
+        bench.pass(Duration::from_secs(1));
+        bench
+    }
+
+    /// Takes a step, and returns its only attempt.
+    fn attempt(&mut self) -> Telling {
+        let [telling] = self.step().tellings.try_into().unwrap();
+        telling
+    }
+
+    /// Records the result of an attempt.
+    fn report(&mut self, telling: &Telling, sent: Vec<SentMessage>, error: &str) {
+        let result = telling.result(sent, error.to_owned());
+        let command = self.leader.on_delivery(&self.state, result).unwrap();
+        assert!(command.level() <= self.state.level(), "{command}");
+        self.apply(command);
+    }
+
+    /// Records that an attempt has reached all recipients except the `deferred` ones.
+    fn defer(&mut self, telling: &Telling, deferred: &[&str]) {
+        let errors = deferred.iter().map(|to| RecipientError::deferred(to, "450")).collect();
+        self.report(telling, vec![SentMessage::new(&telling.notices, errors)], "");
+    }
+
+    fn elect(&mut self) {
+        self.leader = Leader::new(Term(4), self.now, Mono::ZERO, Patience::default(), 7);
+    }
 }
 
 #[test]
@@ -66,7 +103,7 @@ fn a_message_that_is_refused_or_forgotten_is_sent_again_also_by_the_next_leader(
     assert_eq!(bench.tells(), None);
     bench.pass(Duration::from_secs(5));
     assert_eq!(bench.tells(), Some(1));
-    bench.leader = Leader::new(Term(4), bench.now, Mono::ZERO, Patience::default(), 7);
+    bench.elect();
     assert_eq!(bench.tells(), Some(1), "nobody knows whether it was taken");
     bench.pass(Duration::from_secs(91));
     assert_eq!(bench.tells(), Some(1));
@@ -116,4 +153,89 @@ fn full_queue_keeps_its_backoff_and_its_results() {
         assert_eq!(outlet.told, u64::from(level == Level::KNOWN));
         assert_eq!(bench.tells(), Some(1), "the next one follows at once");
     }
+}
+
+/// Returns the recipients of each message of an attempt, and its number of notices.
+fn messages(telling: &Telling) -> Vec<String> {
+    let groups = telling.by_recipients().into_iter();
+    groups.map(|(to, of)| format!("{} {}", to.map_or("all", |to| &to[0]), of.len())).collect()
+}
+
+#[test]
+fn deferred_recipient_is_retried_alone_by_the_next_leader_and_holds_up_nobody() {
+    let mut bench = Bench::with_notices(Level::KNOWN, Duration::ZERO, 2);
+    for _ in 0..2 {
+        let letter = bench.attempt();
+        assert_eq!(messages(&letter), ["all 1"]);
+        bench.defer(&letter, &["ada"]);
+    }
+    bench.elect();
+    for (pause, deferred) in [(5, &["ada"][..]), (10, &["ada"]), (20, &[])] {
+        bench.pass(Duration::from_secs(pause - 1));
+        assert_eq!(bench.tells(), None);
+        bench.pass(Duration::from_secs(1));
+        let retry = bench.attempt();
+        assert_eq!(messages(&retry), ["ada 1"]);
+        assert_eq!(bench.tells(), None, "it is on its way");
+        bench.defer(&retry, deferred);
+    }
+    let second = bench.attempt();
+    bench.pass(Duration::from_secs(91));
+    assert_eq!(bench.attempt(), second, "its result was lost");
+    bench.defer(&second, &[]);
+    let outlet = bench.state.outlet("ops").unwrap();
+    assert_eq!((outlet.told, outlet.dropped, outlet.deferred.len()), (2, 0, 0));
+}
+
+#[test]
+fn deferred_recipients_are_retried_in_turn() {
+    let mut bench = Bench::with_notices(Level::KNOWN, MINUTE, 3);
+    let letter = bench.attempt();
+    bench.defer(&letter, &["ada", "bob"]);
+    bench.pass(60 * MINUTE);
+    for right in ["ada 3", "bob 3"] {
+        let retry = bench.attempt();
+        assert_eq!(messages(&retry), [right]);
+        bench.report(&retry, Vec::new(), "no answer");
+    }
+    bench.now.wall = bench.now.wall - 60 * MINUTE;
+    assert_eq!(bench.tells(), Some(3), "the clocks were ahead");
+}
+
+#[test]
+fn attempt_is_repeated_without_the_messages_that_were_sent() {
+    for level in [Level(8), Level::KNOWN] {
+        let mut bench = Bench::with_notices(level, MINUTE, 3);
+        let first = bench.attempt();
+        bench.report(&first, vec![SentMessage::new(&first.notices[1..2], Vec::new())], "403");
+        assert_eq!(bench.tells(), None);
+        bench.pass(Duration::from_secs(5));
+        if level == Level::KNOWN {
+            bench.elect();
+        }
+        let again = bench.attempt();
+        assert!(again.notices.iter().eq([&first.notices[0], &first.notices[2]]));
+        bench.defer(&again, &[]);
+        let outlet = bench.state.outlet("ops").unwrap();
+        assert_eq!((outlet.told, outlet.waiting.len()), (3, 0));
+    }
+}
+
+#[test]
+fn deferred_mail_stays_in_the_queue_of_its_rule_until_the_level_is_raised() {
+    let mut bench = Bench::with_notices(Level(8), MINUTE, 2);
+    let letter = bench.attempt();
+    bench.defer(&letter, &["ada"]);
+    let outlet = bench.state.outlet("ops").unwrap();
+    assert_eq!((outlet.waiting.len(), outlet.deferred.len()), (2, 0));
+    assert_eq!(outlet.trouble.as_ref().unwrap().reason, "to ada: 450");
+    bench.fail(1);
+    bench.pass(Duration::from_secs(5));
+    let again = bench.attempt();
+    assert_eq!(messages(&again), ["all 1", "ada 2"]);
+    bench.apply(Command::Raise { level: Level::KNOWN, by: String::new() });
+    let old = SentMessage::new(&letter.notices, vec![RecipientError::deferred("ada", "450")]);
+    bench.report(&again, vec![old, SentMessage::new(&again.notices[2..], Vec::new())], "");
+    let outlet = bench.state.outlet("ops").unwrap();
+    assert_eq!((outlet.waiting.len(), outlet.deferred_count()), (0, 2));
 }

@@ -42,17 +42,21 @@ impl Found {
     }
 
     fn in_queues(&mut self, known: &Known<'_>, state: &State) {
-        if let Some((count, reason)) = &known.upkeep.lost_mail {
-            let name = &known.status.name;
-            self.add(
-                ("notifications_dropped", Severity::Warning),
-                format!("mail is lost: {name} has given up {count} in all, the last as {reason}"),
-                "the log of that server names the recipients: correct them, or the mail server",
-            );
-        }
         let is_recent = |at| known.right_time().saturating_since(at) <= KEPT_FOR;
         for (name, outlet) in state.outlets() {
             let text = match outlet.dropped_at.filter(|at| is_recent(*at)) {
+                Some(at) if !outlet.drop_reason.is_empty() => {
+                    let (count, reason) = (outlet.dropped, &outlet.drop_reason);
+                    self.add(
+                        ("notifications_dropped", Severity::Warning),
+                        format!(
+                            "mail is lost: rule {name} has dropped {count} in all, the last at \
+                             {at} {reason}"
+                        ),
+                        "correct the address in the rule or in owner_email, or the mail server",
+                    );
+                    continue;
+                }
                 Some(at) => format!("has dropped {} in all, the last at {at}", outlet.dropped),
                 None if outlet.waiting.len() >= WAITING_MAX => {
                     format!("has {WAITING_MAX} queued, and drops one for each new one")

@@ -15,6 +15,7 @@ use crate::node::request::{Division, Observed};
 use crate::state::NODE_COUNT_MAX;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{ClusterRule, Command, Role, Stamped, Timing};
+use crate::state::delivery::{DeliveryResult, RecipientError, SentMessage};
 use crate::state::level::Level;
 use crate::state::limits::OPEN_PER_JOB_MAX;
 use crate::state::outlet::WAITING_MAX;
@@ -228,15 +229,6 @@ fn what_is_due_and_not_started_is_seen_by_the_clock_of_the_others() {
 }
 
 #[test]
-fn mail_that_was_given_up_is_a_problem() {
-    let (status, state) = (status(&["s1"]), State::default());
-    let upkeep = &Upkeep { lost_mail: Some((2, "it was late".to_owned())), ..Upkeep::default() };
-    let known = Known { status: &status, members: &[], state: Some(&state), upkeep, now: NOW };
-    let found: Vec<_> = find(&known).into_iter().map(|problem| problem.name).collect();
-    assert_eq!(found, ["notifications_dropped"]);
-}
-
-#[test]
 fn what_runs_out_is_said_before_it_has() {
     let day = Duration::from_secs(86_400);
     let status = status(&["s1"]);
@@ -264,8 +256,8 @@ fn on_agent() -> Plan {
     Plan::Run(vec![Target { id: NodeId(9), name: NodeName::new("a1").unwrap() }])
 }
 
-#[test]
-fn dropped_notifications_are_a_problem_for_a_day_or_until_their_rule_is_saved() {
+/// Returns the command that saves the rule `ops` for missed runs.
+fn save_rule() -> Command {
     let rule = Notify {
         on: vec![Occasion::Missed],
         jobs: Vec::new(),
@@ -275,7 +267,24 @@ fn dropped_notifications_are_a_problem_for_a_day_or_until_their_rule_is_saved() 
         gap: Duration::ZERO,
     };
     let (name, rule) = ("ops".to_owned(), Some(Arc::new(rule)));
-    let save = (30, Command::Rule(ClusterRule::Notify { name, rule }));
+    Command::Rule(ClusterRule::Notify { name, rule })
+}
+
+#[test]
+fn mail_that_was_given_up_is_a_problem_that_names_the_recipient() {
+    let mut commands = vec![(30, save_rule()), (30, by_hand(1, Plan::Miss(String::new())))];
+    let notice = Arc::clone(&state(commands.clone()).outlet("ops").unwrap().waiting[0]);
+    let sent = vec![SentMessage::new(&[notice], vec![RecipientError::rejected("ada", "550")])];
+    let result = DeliveryResult { sent, ..DeliveryResult::whole("ops".into(), 1, String::new()) };
+    commands.push((30, Command::Delivery(Box::new(result))));
+    let found = found(&status(&["s1"]), &[], &state(commands));
+    let text = &found.iter().find(|it| it.name == "notifications_dropped").unwrap().text;
+    assert!(text.contains("ops has dropped 1") && text.ends_with("to ada: 550"), "{text}");
+}
+
+#[test]
+fn dropped_notifications_are_a_problem_for_a_day_or_until_their_rule_is_saved() {
+    let save = (30, save_rule());
     let storm = (30, by_hand(WAITING_MAX + 1, Plan::Miss(String::new())));
     let sent = (30, Command::Told { rule: "ops".to_owned(), upto: 1, refusal: String::new() });
     let has_it = |state: &State, now| {
