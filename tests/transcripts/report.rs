@@ -75,7 +75,7 @@ impl Report {
                 Change::Forget(job) => self.known.retain(|_, row| {
                     row.job != *job || matches!(row.outcome, Outcome::Claimed | Outcome::Running)
                 }),
-                Change::Did(_) => {}
+                Change::Did(_) | Change::Rename { .. } => {}
             }
         }
         for row in state.open() {

@@ -88,6 +88,8 @@ impl From<WorldFault> for Detection {
     }
 }
 
+const TRANSACTIONS: &str = "scenarios/transactions_through_outages";
+
 impl From<Fault> for Detection {
     #[expect(clippy::too_many_lines, reason = "it is a table")]
     fn from(fault: Fault) -> Self {
@@ -98,6 +100,14 @@ impl From<Fault> for Detection {
             Fault::BatchSavedInPart | Fault::PlanIgnoresPauses => {
                 by(&["planned runs"]).plan("scenarios/folder_through_outages")
             }
+            Fault::CommitWithoutDroppedParts => {
+                by(&["all or nothing"]).plan_with(TRANSACTIONS, 1..=4)
+            }
+            Fault::RekeyOverwritesASecret => by(&["rekey"]).plan_with(TRANSACTIONS, 1..=4),
+            Fault::RenameEndsThePause => by(&["rename", "undo"]).plan_with(TRANSACTIONS, 1..=4),
+            Fault::RestoreRestartsIntervals => by(&["restore"]).plan(TRANSACTIONS),
+            Fault::RoleCheckedOnlyBeforeTheLog => by(&["roles"]).plan_with(TRANSACTIONS, 1..=4),
+            Fault::UndoReadsOnePage => by(&["undo"]).plan(TRANSACTIONS),
             Fault::CancelledRunRetried => {
                 by(&["cancelled runs"]).plan_with("scenarios/rules_of_runs", 1..=2)
             }

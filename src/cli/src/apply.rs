@@ -1,4 +1,4 @@
-//! `cronclave apply`, `job apply`, `diff` and `undo`: many jobs and settings at once.
+//! `cronclave apply`, `job apply`, `job rename`, `diff` and `undo`: many jobs and settings at once.
 //!
 //! The server makes the plan. A command shows it, asks for confirmation, and has the server save
 //! exactly that plan.
@@ -81,7 +81,7 @@ pub(crate) enum ApplyCommand {
 
 /// The flags of all commands that show a plan and save it.
 #[derive(Clone, Debug, Args)]
-struct Saving {
+pub(crate) struct Saving {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -188,6 +188,28 @@ fn undo(args: &UndoArgs, asking: &Asking) -> Result<u8, ExitError> {
     applier.run(json!({ "undo": undo }))
 }
 
+/// Runs `cronclave job rename`.
+pub(super) fn rename(
+    from: &str,
+    to: &str,
+    saving: &Saving,
+    asking: &Asking,
+) -> Result<(), ExitError> {
+    let applier = Applier { asking, saving, files: &Files::default(), noun: "entries" };
+    applier.run(json!({ "rename": { from: to } })).map(drop)
+}
+
+/// Returns the plan in the answer to a dry run of a restore as text, if there is one with changes.
+pub(super) fn plan_of_restore(report: &Value) -> String {
+    plan_text::plan(&report["plan"])
+}
+
+/// Returns the end of the last line of a command that has saved a change: how to take it back.
+pub(super) fn how_to_undo(answer: &Value) -> String {
+    let id = answer["change"].as_str();
+    id.map(|id| format!("; to go back: cronclave undo {id}")).unwrap_or_default()
+}
+
 /// Runs `cronclave diff`.
 fn diff(at: &str, asking: &Asking) -> Result<(), ExitError> {
     let diff =
@@ -235,6 +257,7 @@ impl Applier<'_> {
         let Self { asking, saving, noun, .. } = self;
         let days = saving.days.to_string();
         let mut query = vec![("days", days.as_str())];
+        query.extend((saving.dry_run && asking.is_stale()).then_some(("stale", "true")));
         query.extend(saving.role.as_deref().map(|role| ("as", role)));
         let progress = Progress::start("planning", Goal::Unknown);
         let answer = asking.call(&Method::POST, &["v1", "plan"], &query, Some(&body), TIMEOUT)?;
@@ -251,7 +274,7 @@ impl Applier<'_> {
         let changes = list(&plan["changes"]);
         let deleted = changes.iter().filter(|change| change["action"] == "delete").count();
         let saved = changes.len() - deleted;
-        if changes.is_empty() {
+        if changes.is_empty() && plan["hidden"].as_u64().unwrap_or(0) == 0 {
             asking.show(&plan, || match body.get("undo") {
                 Some(_) => "there is nothing to undo\n".to_owned(),
                 None if plan["unchanged"] == 1 => format!("{} is up to date\n", number_of(1, noun)),
@@ -273,8 +296,7 @@ impl Applier<'_> {
             plan["change"] = self.checked(answer)?["change"].take();
         }
         plan["saved"] = json!(true);
-        let undo = plan["change"].as_str().map(|id| format!("; to go back: cronclave undo {id}"));
-        let undo = undo.unwrap_or_default();
+        let undo = how_to_undo(&plan);
         asking
             .show(&plan, || format!("{} saved, {deleted} deleted{undo}\n", number_of(saved, noun)));
         Ok(0)

@@ -17,6 +17,7 @@ use hyper::body::{Body, Frame};
 use reqwest::Method;
 use serde_json::Value;
 
+use crate::apply;
 use crate::cluster_client::{Asking, plain, table, text};
 use crate::job_definitions::warn;
 use crate::terminal::{Goal, Progress};
@@ -48,9 +49,15 @@ pub(crate) struct RestoreArgs {
     /// The file to restore: a backup, or a saved list of jobs; - reads standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Only show what would happen to each job
+    /// Only show what would change
     #[arg(long)]
     dry_run: bool,
+    /// Number of days for which a dry run compares the runs; 0 for none
+    #[arg(long, default_value_t = 30)]
+    days: u32,
+    /// Restore only this job, with its pause and the calendars that it lacks; repeatable
+    #[arg(long, value_name = "NAME")]
+    job: Vec<String>,
     /// Run each restored job once if it is new here and a scheduled time has passed since the
     /// backup
     #[arg(long)]
@@ -189,6 +196,11 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
     // Finds a server that accepts the caller first, because a pipe can be read only once.
     asking.get(&["v1", "whoami"], &[])?;
+    if !args.job.is_empty() && !knows_selection(asking)? {
+        let text =
+            "the server would restore the whole file: --job needs version 0.5 or later there";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
     let size = args.file.metadata().ok().filter(|file| file.is_file());
     let goal = size.map_or(Goal::Unknown, |file| Goal::Bytes(file.len()));
     let progress = Progress::start("restoring", goal);
@@ -200,8 +212,10 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
         Ok(Some(reqwest::Body::wrap(FileBody { file, sent: Arc::clone(&progress.bytes) })))
     };
     let flag = |is_set: bool| if is_set { "true" } else { "false" };
-    let query =
-        [("report", "true"), ("dry_run", flag(args.dry_run)), ("catch_up", flag(args.catch_up))];
+    let (days, jobs) = (args.days.to_string(), args.job.join(","));
+    let mut query = vec![("report", "true"), ("dry_run", flag(args.dry_run)), ("days", &days)];
+    query.push(("catch_up", flag(args.catch_up)));
+    query.extend((!args.job.is_empty()).then_some(("job", jobs.as_str())));
     let path = ["v1", "restore"];
     let answer = asking.send_streamed(&Method::POST, &path, &query, &mut open, RESTORE_TIMEOUT)?;
     drop(progress);
@@ -214,7 +228,11 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
             job["result"] != "same" || job["caught_up"] == true || job["error"].is_string()
         };
         let rows = jobs.iter().filter(is_told).map(|job| {
-            let note = if job["caught_up"] == true { "started now" } else { "" };
+            let note = match (job["caught_up"] == true, args.dry_run) {
+                (false, _) => "",
+                (true, false) => "started now",
+                (true, true) => "would start now",
+            };
             vec![text(job, "job"), text(job, "result"), format!("{note}{}", text(job, "error"))]
         });
         let rows: Vec<_> = rows.collect();
@@ -222,9 +240,10 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
             if rows.is_empty() { String::new() } else { table(&["JOB", "RESULT", "NOTE"], rows) };
         let how = if args.dry_run { "can be restored" } else { "restored" };
         let settings = counted(text(&report, "settings"), "setting", "settings");
+        let (plan, undo) = (apply::plan_of_restore(&report), apply::how_to_undo(&report));
         let rest = left_out(&report);
         format!(
-            "{told}{} and {settings} {how}\n{rest}",
+            "{told}{plan}{} and {settings} {how}{undo}\n{rest}",
             counted(jobs.len() - failed, "job", "jobs")
         )
     });
@@ -235,6 +254,13 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
             counted(failed, "job was", "jobs were")
         ))),
     }
+}
+
+/// Returns whether the server can restore single jobs. Older ones ignore the parameter.
+fn knows_selection(asking: &Asking) -> Result<bool, ExitError> {
+    let api = asking.get(&["v1", "openapi.json"], &[])?;
+    let parameters = api["paths"]["/v1/restore"]["post"]["parameters"].as_array();
+    Ok(parameters.into_iter().flatten().any(|parameter| parameter["name"] == "job"))
 }
 
 /// Lists what was not restored.

@@ -117,6 +117,10 @@ impl Unanswered {
 
 impl Asking {
     /// The chosen output format.
+    pub(super) fn is_stale(&self) -> bool {
+        self.stale
+    }
+
     pub(super) fn format(&self) -> Format {
         if self.json { Format::Json } else { self.output }
     }

@@ -325,7 +325,8 @@ fn take(
         }
         Err(error) => return Err(error),
     };
-    if stored.is_some() {
+    let has_server = stored.is_some();
+    if has_server {
         source.plugins = super::job_definitions::plugins(asking)?;
     }
     // Each import has its own label value, so jobs of earlier imports that were started keep
@@ -343,20 +344,26 @@ fn take(
         sum_up(&format!("\nto accept all differences that the notes name, add {flag}\n"));
     }
     if !how.apply {
+        // A viewer can see what would be imported, but gets no plan.
+        if has_server && !jobs.is_empty() && asking.format() == Format::Table {
+            let plan = super::job_definitions::preview(asking, jobs).unwrap_or_default();
+            sum_up(&if plan.is_empty() { plan } else { format!("\n{plan}") });
+        }
         let taken = counted(taken, "job", "jobs");
         sum_up(&format!("\n{taken} can be imported, {left_out} cannot; to import, add --apply\n"));
         return Ok(());
     }
     let (new, same) = (counted(jobs.len(), "job", "jobs"), taken - jobs.len());
+    let mut undo = String::new();
     if !jobs.is_empty() {
         if let Some(label) = &label {
             let label = format!("{LABEL}={label}");
             let query = [("label", label.as_str()), ("reason", "imported with --paused")];
             asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?.good()?;
         }
-        store(asking, jobs)?;
+        undo = crate::apply::how_to_undo(&store(asking, jobs)?);
     }
-    sum_up(&format!("\n{new} imported, {same} unchanged, {left_out} left out\n"));
+    sum_up(&format!("\n{new} imported, {same} unchanged, {left_out} left out{undo}\n"));
     match left_out {
         0 => Ok(()),
         1 => Err(ExitError::Environment("1 job was left out: see its note".to_owned())),

@@ -70,6 +70,15 @@ pub(crate) enum JobCommand {
         /// The name of the job
         job: String,
     },
+    /// Rename a job; it keeps its history, counters, children, pauses and the rules that name it
+    Rename {
+        /// The name of the job
+        job: String,
+        /// The new name
+        name: String,
+        #[command(flatten)]
+        saving: apply::Saving,
+    },
     /// Delete a job and its history
     Delete {
         /// The name of the job
@@ -158,6 +167,7 @@ pub(crate) fn run(command: &JobCommand, asking: &Asking, code: &mut u8) -> Resul
             asking.show(&answer.body, || format!("{job} is {state}\n"));
             Ok(())
         }
+        JobCommand::Rename { job, name, saving } => apply::rename(job, name, saving, asking),
         JobCommand::Delete { job, cascade } => {
             let query: &[(&str, &str)] = if *cascade { &[("cascade", "true")] } else { &[] };
             let path = ["v1", "jobs", job];

@@ -68,23 +68,35 @@ pub(super) fn is_same(one: &Value, two: &Value) -> bool {
 ///
 /// # Errors
 /// If a job is rejected. The error has its name and the reason.
-pub(super) fn store(asking: &Asking, mut jobs: Vec<Value>) -> Result<(), ExitError> {
-    jobs.iter_mut().for_each(normalize);
-    let (query, body) = ([("report", "true"), ("strict", "true")], Value::Array(jobs));
-    let path = ["v1", "restore"];
-    let progress = Progress::start("saving", Goal::Unknown);
-    let answer = asking.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?;
-    drop(progress);
-    let fates = answer.body["jobs"].as_array().cloned().unwrap_or_default();
+pub(super) fn store(asking: &Asking, jobs: Vec<Value>) -> Result<Value, ExitError> {
+    let answer = restore(asking, jobs, "strict", "saving")?;
+    let fates = answer["jobs"].as_array().cloned().unwrap_or_default();
     warn(&fates);
     let failed: Vec<&Value> = fates.iter().filter(|fate| fate["result"] == "failed").collect();
     if failed.is_empty() {
-        return Ok(());
+        return Ok(answer);
     }
     let tell = |fate: &&Value| plain(&format!("{}: {}", text(fate, "job"), text(fate, "error")));
     let told: Vec<String> = failed.iter().take(NAMED_MAX).map(tell).collect();
     let (count, told) = (counted(failed.len(), "job was", "jobs were"), told.join("; "));
     Err(ExitError::Environment(format!("{count} not saved: {told}")))
+}
+
+/// Returns what [`store`] would change as text: the jobs, their runs and their collisions.
+pub(super) fn preview(asking: &Asking, jobs: Vec<Value>) -> Result<String, ExitError> {
+    restore(asking, jobs, "dry_run", "planning").map(|it| crate::apply::plan_of_restore(&it))
+}
+
+fn restore(
+    asking: &Asking,
+    mut jobs: Vec<Value>,
+    flag: &str,
+    activity: &'static str,
+) -> Result<Value, ExitError> {
+    jobs.iter_mut().for_each(normalize);
+    let (query, body) = ([("report", "true"), (flag, "true")], Value::Array(jobs));
+    let (path, _progress) = (["v1", "restore"], Progress::start(activity, Goal::Unknown));
+    Ok(asking.call(&Method::POST, &path, &query, Some(&body), STORE_TIMEOUT)?.good()?.body)
 }
 
 /// Prints the warnings that the answer to a restore has for its jobs.

@@ -13,7 +13,7 @@ use cronclave_core::jobs::options::{JobOption, OptionKind};
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::values;
 use cronclave_core::values::ValueError;
-use cronclave_formats::cluster_file::ClusterFile;
+use cronclave_formats::cluster_file::{ClusterFile, RENAMED_FROM};
 use cronclave_formats::job_definition::KEPT;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -80,6 +80,8 @@ fn job() -> Value {
             fields[alias] = job_option(option);
         }
     }
+    let about = "The earlier name. A job that has it is renamed, and keeps its history.";
+    fields[RENAMED_FROM] = described(json!({ "type": ["string", "null"] }), about);
     let by_executor = Executor::ALL.iter().map(|executor| {
         let all = executor.fields().iter();
         let mut config = object(&all.map(|it| (it.name, executor_setting(it))).collect());

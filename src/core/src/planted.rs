@@ -65,6 +65,8 @@ faults! {
         ChildOpenedTwice = "child-opened-twice",
         /// The clocks of agents count for the cluster's clock, as those of voters do.
         ClocksOfAgentsCount = "clocks-of-agents-count",
+        /// The last part of a transaction commits although earlier ones were dropped.
+        CommitWithoutDroppedParts = "commit-without-dropped-parts",
         /// A toggle or a manual run is rejected because another write came just before it.
         ConflictOfTheLeader = "conflict-of-the-leader",
         /// A job combines parents that descend from different runs of their first job.
@@ -87,6 +89,14 @@ faults! {
         DistanceIgnored = "distance-ignored",
         /// Elections that nobody wins are repeated with the same timeouts.
         ElectionsNeverSlowDown = "elections-never-slow-down",
+        /// A change of the key overwrites a secret that was set in the meantime.
+        RekeyOverwritesASecret = "rekey-overwrites-a-secret",
+        /// A paused job that is renamed runs again.
+        RenameEndsThePause = "rename-ends-the-pause",
+        /// A restored job with `@every` counts from the restore.
+        RestoreRestartsIntervals = "restore-restarts-intervals",
+        /// A client's role is checked when its write is proposed, and not when it is applied.
+        RoleCheckedOnlyBeforeTheLog = "role-checked-only-before-the-log",
         /// The jobs after a skipped child get no record.
         SkipNotPassedOn = "skip-not-passed-on",
         /// The run of a child job is for the moment of its start, not for the time of its parent.
@@ -223,6 +233,8 @@ faults! {
         TotalThatFalls = "total-that-falls",
         /// Conflicting entries are overwritten one by one, and the entries behind them survive.
         TruncateForgotten = "truncate-forgotten",
+        /// An undo takes back only the edits on the first page of the audit log.
+        UndoReadsOnePage = "undo-reads-one-page",
         /// A server continues at a level that it does not know, and skips what it cannot read.
         UnknownLevelIgnored = "unknown-level-ignored",
         /// A restarted node does not report the executions that died with it.

@@ -22,6 +22,9 @@ pub const LISTS: [&str; 7] =
 /// cluster keeps the value that it has.
 pub const HIDDEN: &str = "(hidden)";
 
+/// The key under which a job in a file has its earlier name.
+pub const RENAMED_FROM: &str = "renamed_from";
+
 /// Jobs and settings of a cluster.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "keys with values")]

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use cronclave_core::jobs::access::{Access, Rank, Role, Token};
+use cronclave_core::jobs::access::{Access, Credential, Rank, Role, Token};
 use cronclave_core::time::Wall;
 use imbl::ordmap::DiffItem;
 use ring::digest::{SHA256, digest};
@@ -76,6 +76,9 @@ pub struct Caller {
     pub from: Option<IpAddr>,
     /// Whether this use of the token has to be written to the log.
     pub is_news: bool,
+    /// What the cluster checks again when it applies a write of the caller. `None` for the local
+    /// token, and on a server that checks nobody.
+    pub credential: Option<Credential>,
     /// What the caller was checked by.
     shown: Shown,
 }
@@ -96,6 +99,7 @@ impl Caller {
             role: Arc::new(Role::whole(Rank::Viewer)),
             from: None,
             is_news: false,
+            credential: Some(Credential::NoToken),
             shown: Shown::default(),
         }
     }
@@ -315,13 +319,15 @@ impl HttpAuth {
             role: Arc::clone(&self.whole[rank as usize]),
             from: origin.addr,
             is_news: false,
+            credential: self.guard.as_ref().map(|_| Credential::NoToken),
             shown,
         };
         let Some(guard) = &self.guard else { return Ok(nameless(Rank::Admin)) };
         let known = guard.known.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(hash) = token {
             if hash == guard.local {
-                return Ok(Caller { name: "local".to_owned(), ..nameless(Rank::Admin) });
+                let name = "local".to_owned();
+                return Ok(Caller { name, credential: None, ..nameless(Rank::Admin) });
             }
             let holder = known.as_ref().and_then(|known| known.holders.get(&hash));
             if let Some(holder) = holder.filter(|it| it.expires.is_none_or(|end| now < end)) {
@@ -330,6 +336,7 @@ impl HttpAuth {
                     role: Arc::clone(&holder.role),
                     from: origin.addr,
                     is_news: false,
+                    credential: Some(Credential::of(&hash)),
                     shown,
                 });
             }

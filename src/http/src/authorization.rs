@@ -1,8 +1,8 @@
-//! Authentication and authorization of calls to the API.
+//! Authentication of calls to the API.
 //!
-//! Each call in `calls` declares the role that it requires. A role for some jobs only is enforced
-//! where the API sends requests to the node, so handlers need not check it: such a caller gets a
-//! state without the other jobs, and a write that affects one of them is rejected.
+//! Each call in `calls` declares the least role that it requires, so that others are refused before
+//! their bodies are read. What a role may do with which job is decided by the
+//! [core](cronclave_core::state::permissions): each request goes to the node with its caller.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,12 +13,8 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use chrono::Utc;
 use cronclave_core::history::audit_entry::Author;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::access::{AccessChange, Rank, Role};
-use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
-use cronclave_core::state::State;
-use cronclave_core::state::command::ClusterRule;
+use cronclave_core::jobs::access::{AccessChange, Rank};
+use cronclave_core::node::request::{Reply, Request, Write};
 use cronclave_core::time::Wall;
 use cronclave_handle::http_auth::{Caller, Origin};
 
@@ -113,17 +109,17 @@ impl Api {
         Ok(caller)
     }
 
-    /// Sends a request to the node for `caller`, restricted to the jobs of their role.
+    /// Sends a request to the node on behalf of `caller`. A role for some jobs only gets a state
+    /// without the others.
     pub(super) async fn request_for(&self, caller: &Caller, request: Request) -> Reply {
         let is_narrow = caller.role.is_narrow();
-        if is_narrow && let Err(error) = self.check(&caller.role, &request).await {
-            return Reply::Failed(error);
-        }
-        let is_somebody = caller.from.is_some() || !caller.name.is_empty();
-        let request = if is_somebody && let Request::Write(write) = request {
-            let from = caller.from.map(|addr| addr.to_canonical().to_string());
-            let (name, from) = (caller.name.clone(), from.unwrap_or_default());
-            Request::WriteBy(Arc::new(Author { name, from }), write)
+        let request = if let Request::Write(write) = request {
+            match author(caller) {
+                Some(by) => Request::WriteBy(by, write),
+                None => Request::Write(write),
+            }
+        } else if is_narrow && let Request::Executions { job, select, consistency } = request {
+            Request::ExecutionsAs(Arc::clone(&caller.role), job, select, consistency)
         } else {
             request
         };
@@ -135,70 +131,13 @@ impl Api {
             reply
         }
     }
-
-    /// Rejects a request that affects jobs outside of the role.
-    async fn check(&self, role: &Role, request: &Request) -> Result<(), RequestError> {
-        let (jobs, spec) = match request {
-            Request::Executions { job, .. } => (vec![job], None),
-            Request::Write(write) => concerned(write)?,
-            Request::Read(_)
-            | Request::Members
-            | Request::Status
-            | Request::Output { .. }
-            | Request::WriteBy(..)
-            | Request::Leave
-            | Request::Remove { .. }
-            | Request::HandOver { .. } => return Ok(()),
-        };
-        if let Some(spec) = spec.filter(|spec| !role.covers(spec)) {
-            let job = &spec.name;
-            let text = format!("the role {role} of the caller does not cover the job {job}");
-            return Err(RequestError::NotAllowed(text));
-        }
-        let reply = self.backend.request(Request::Read(Consistency::Stale)).await;
-        let Reply::View(view) = reply else {
-            return Err(RequestError::NoLeader("the node did not answer".to_owned()));
-        };
-        let hidden = jobs.into_iter().find(|job| is_hidden(&view.state, role, job));
-        hidden.map_or(Ok(()), |job| Err(RequestError::JobNotFound(job.clone())))
-    }
 }
 
-/// Whether a job exists and is outside of the role.
-fn is_hidden(state: &State, role: &Role, job: &JobName) -> bool {
-    state.job(job).is_some_and(|job| !role.covers(&job.spec))
-}
-
-/// Returns the jobs that a write affects, and the definition that it saves.
-fn concerned(
-    write: &Write,
-) -> Result<(Vec<&JobName>, Option<&cronclave_core::jobs::job::JobSpec>), RequestError> {
-    let others = || {
-        let text = "the role of the caller covers only some jobs, but this call affects others too";
-        Err(RequestError::NotAllowed(text.to_owned()))
-    };
-    match write {
-        Write::PutJob(spec) => Ok((vec![&spec.name], Some(spec))),
-        Write::DeleteJob(name)
-        | Write::ToggleJob(name)
-        | Write::RunJob(name)
-        | Write::ForceJob(name)
-        | Write::ForgetRuns(name)
-        | Write::Count(name, _)
-        | Write::RunWith { name, .. } => Ok((vec![name], None)),
-        Write::Rule(
-            ClusterRule::Pause { scope: Scope::Job(name), .. }
-            | ClusterRule::PauseUntil { scope: Scope::Job(name), .. }
-            | ClusterRule::Resume { scope: Scope::Job(name) },
-        ) => Ok((vec![name], None)),
-        // The handler has already found the execution among those of a visible job.
-        Write::Cancel { .. } => Ok((Vec::new(), None)),
-        // The handler has checked each edit, and the state rejects one whose job has changed.
-        Write::Batch(_) => Ok((Vec::new(), None)),
-        Write::DeleteTree(_)
-        | Write::SetTimezone(_)
-        | Write::ZoneRules(_)
-        | Write::Rule(_)
-        | Write::Access(_) => others(),
-    }
+/// Returns a caller as writes and the audit log name it, if anything is known about it.
+pub(super) fn author(caller: &Caller) -> Option<Arc<Author>> {
+    let Caller { name, from, credential, .. } = caller;
+    (from.is_some() || !name.is_empty() || credential.is_some()).then(|| {
+        let from = from.map(|addr| addr.to_canonical().to_string()).unwrap_or_default();
+        Arc::new(Author { name: name.clone(), from, credential: *credential })
+    })
 }

@@ -88,6 +88,9 @@ const REASON: Param = Param::text("reason", "Reason, which is stored with the af
 const CREATES: Param = Param::flag("runoncreate", "Also run the job now.");
 const FORCE: Param = Param::flag("force", "Ignore pauses, limits and the concurrency policy.");
 
+const DAYS: Param =
+    Param::number("days", "Number of days whose runs a plan compares. By default 30.");
+
 const PROBLEMS: &[Param] = &[Param::number("limit", "Maximum number of problems of jobs.")];
 
 const LISTS_JOBS: &[Param] = &[
@@ -225,6 +228,7 @@ fn of_everything() -> Vec<Call> {
     const CATCH_UP: Param =
         Param::flag("catch_up", "Run each new job once that was due since the backup.");
     const STRICT: Param = Param::flag("strict", "Save nothing if a job is invalid.");
+    const JOBS: Param = Param::text("job", "Only these jobs, separated by commas (role editor).");
     const REPORT: Param = Param::flag("report", "Answer with a report, instead of Dkron's answer.");
     vec![
         get("/v1/stats", cluster::stats, "Count successful and failed executions per day")
@@ -238,7 +242,7 @@ fn of_everything() -> Vec<Call> {
             .streams(Shape::Lines),
         post("/v1/restore", restore::restore, "Restore a backup (role admin), or a list of jobs")
             .by(Rank::Editor)
-            .asks(&[DRY, CATCH_UP, REPORT, STRICT])
+            .asks(&[DRY, DAYS, JOBS, CATCH_UP, REPORT, STRICT])
             .takes_file()
             .gives::<restore::Answer>(),
     ]
@@ -304,7 +308,8 @@ fn of_jobs() -> Vec<Call> {
 
 fn of_plans() -> Vec<Call> {
     const PLAN: &[Param] = &[
-        Param::number("days", "Number of days whose runs are compared. By default 30."),
+        DAYS,
+        STALE,
         Param::choice(
             "as",
             &["viewer", "operator", "editor", "admin"],
@@ -322,10 +327,10 @@ fn of_plans() -> Vec<Call> {
             .takes::<plan::PlanBody>()
             .gives::<plan::Report>(),
         get("/v1/export", plan::export, "Get all jobs and settings as a file")
-            .asks(&[Param::text("owner", "Only those of this owner.")])
+            .asks(&[Param::text("owner", "Only those of this owner."), STALE])
             .gives::<ClusterFile>(),
         get("/v1/diff", plan::diff, "Compare jobs and settings with an earlier time")
-            .asks(&[Param::needed("at", "The earlier time, such as 2 days ago.")])
+            .asks(&[Param::needed("at", "The earlier time, such as 2 days ago."), STALE])
             .gives::<plan::Diff>(),
     ]
 }

@@ -241,6 +241,7 @@ pub(super) async fn set_timezone(asked: Asked, body: Body) -> Result<Response, A
         applied @ (Applied::Founded(_)
         | Applied::Admitted
         | Applied::Saved(_)
+        | Applied::Staged
         | Applied::Put { .. }
         | Applied::Deleted(_)
         | Applied::Toggled(_)

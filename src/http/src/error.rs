@@ -90,9 +90,6 @@ pub(super) enum ApiError {
     /// The job was saved, but the run that was requested with it may not have started.
     #[error("the job was saved, but its run on creation failed: {0}")]
     StoredNotRun(Box<Self>),
-    /// Some parts of a very large change were saved, and the next one failed.
-    #[error("{0} of {1} parts were saved, apply again for the rest: {2}")]
-    SavedInPart(usize, usize, Box<Self>),
     /// The server cannot answer reads.
     #[error("this server cannot answer reads: {0}")]
     NotReady(RequestError),
@@ -136,7 +133,6 @@ impl ApiError {
             Self::Node(error) => class_of_node(error),
             // Never 4xx, whatever the cause, because the job was saved.
             Self::StoredNotRun(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause.class().1),
-            Self::SavedInPart(..) => (StatusCode::SERVICE_UNAVAILABLE, "saved_in_part"),
             Self::NotReady(cause) => (StatusCode::SERVICE_UNAVAILABLE, class_of_node(cause).1),
             Self::Mismatch => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
         }
@@ -168,6 +164,7 @@ fn class_of_node(error: &RequestError) -> (StatusCode, &'static str) {
         RequestError::NotHandedOver(_) => (StatusCode::CONFLICT, "not_handed_over"),
         RequestError::NotServer => (StatusCode::MISDIRECTED_REQUEST, "not_server"),
         RequestError::NotAllowed(_) => (StatusCode::FORBIDDEN, "forbidden"),
+        RequestError::SavedInPart(..) => (StatusCode::SERVICE_UNAVAILABLE, "saved_in_part"),
     }
 }
 
@@ -180,6 +177,7 @@ pub(super) fn refused(name: &JobName, applied: &Applied) -> ApiError {
         Applied::Founded(_)
         | Applied::Admitted
         | Applied::Saved(_)
+        | Applied::Staged
         | Applied::SettingsChanged
         | Applied::ClockSet { .. }
         | Applied::Put { .. }
@@ -202,6 +200,7 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
     match reject {
         Reject::JobNotFound => ApiError::NoJob(name.to_string()),
         Reject::Forgotten => RequestError::Unknown.into(),
+        Reject::Denied(denial) => ApiError::Forbidden(denial.to_string()),
         Reject::ParentNotFound => ApiError::NotFound(reject.to_string()),
         Reject::StaleRevision(_)
         | Reject::Disabled
@@ -221,6 +220,9 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         | Reject::RoleInUse
         | Reject::Changed
         | Reject::OlderZoneRules
+        | Reject::NameTaken
+        | Reject::PartsDropped
+        | Reject::TooManyParts
         | Reject::TooManyRules(_)
         | Reject::AlreadyApplied(_) => ApiError::Conflict(reject.to_string()),
     }

@@ -56,8 +56,6 @@ mod plan;
 mod problems;
 mod query;
 mod restore;
-mod restore_jobs;
-mod restore_settings;
 mod routing;
 mod rules;
 mod runs;
@@ -68,6 +66,7 @@ mod shared_reads;
 #[cfg(test)]
 mod tests;
 mod tokens;
+mod transactions;
 mod zone_rules;
 
 use std::borrow::Cow;
@@ -468,7 +467,11 @@ impl Asked {
 
     /// Returns `value` as the answer to a read, with the headers for its index and for stale data.
     fn answer_read<T: Serialize>(&self, value: &T) -> Response {
-        let mut response = self.answer(StatusCode::OK, value);
+        self.as_read(self.answer(StatusCode::OK, value))
+    }
+
+    /// Adds the headers for the index of a read and for stale data.
+    fn as_read(&self, mut response: Response) -> Response {
         let seen = Some(self.seen.load(Ordering::Relaxed)).filter(|index| *index > 0);
         response.headers_mut().extend(seen.map(|index| (X_INDEX, HeaderValue::from(index))));
         match self.params.consistency() {

@@ -5,8 +5,7 @@
 //! | `request` | the body of a plan or an apply, and its checks |
 //! | `empty_lists` | finds empty lists that do not mean "none" |
 //! | `entries` | converts between the entries of files and jobs and settings |
-//! | `permissions` | the role that each entry needs |
-//! | `history` | earlier values, from the audit log |
+//! | `history` | reads the audit log for an undo or a diff |
 //! | `report` | the answer |
 //!
 //! All of them work on a copy of the state, in a thread of their own, so that neither the node nor
@@ -15,7 +14,6 @@
 mod empty_lists;
 mod entries;
 mod history;
-mod permissions;
 mod report;
 mod request;
 
@@ -26,7 +24,7 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::codec::text_encoding;
-use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::dispatch::plan::edits::{Plan, old_names};
 use cronclave_core::dispatch::plan::owners::belongs_in_files;
 use cronclave_core::dispatch::plan::runs::Durations;
 use cronclave_core::dispatch::plan::{collisions, runs};
@@ -36,30 +34,25 @@ use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Edit, Kind};
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::node::request::{
-    Consistency, MemberStatus, Reply, Request, RequestError, Write,
+    Consistency, MemberStatus, Reply, Request, RequestError, Transaction,
 };
-use cronclave_core::state::State;
-use cronclave_core::state::command::{Command, Timing};
-use cronclave_core::state::command_result::{Applied, Reject};
-use cronclave_core::state::level::Level;
 use cronclave_formats::{wording, yaml};
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{sleep, timeout, timeout_at};
+use tokio::time::timeout;
 
-use self::history::{Past, Undo};
-use self::permissions::reads;
+use self::history::Undo;
 pub(super) use self::report::Report;
 use self::report::{ChangeView, Remark};
-use self::request::Context;
 pub(super) use self::request::PlanBody;
+use self::request::{Context, Nodes};
 use super::cluster::{fetch_members, fetch_plugins};
 use super::error::ApiError;
 use super::query::invalid;
-use super::{Asked, NO_ANSWER, job_warnings, read_body};
+use super::{Asked, job_warnings, read_body};
 
 /// Maximum length of a body, in bytes: enough for 100,000 jobs as `GET /v1/jobs` returns them.
 const BODY_LEN_MAX: usize = 128 << 20;
@@ -69,10 +62,6 @@ const READER_BODY_LEN_MAX: usize = 16 << 20;
 
 /// Time limit for the wait for a free slot, and for the arrival of the body.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-/// How long a batch that was not confirmed in time is looked for. A large one takes a while on slow
-/// links and disks.
-const ARRIVAL: Duration = Duration::from_secs(15);
 
 /// Number of days for which runs are compared, by default and at most.
 const DAYS: usize = 30;
@@ -91,19 +80,19 @@ const READS_MAX: usize = 4;
 const SLOTS: usize = 2;
 
 static READING: Semaphore = Semaphore::const_new(SLOTS);
-static SAVING: Semaphore = Semaphore::const_new(SLOTS);
+pub(super) static SAVING: Semaphore = Semaphore::const_new(SLOTS);
 
 /// The right to use a thread for a while.
-struct Slot(Arc<SemaphorePermit<'static>>);
+pub(super) struct Slot(Arc<SemaphorePermit<'static>>);
 
 impl Slot {
-    async fn of(slots: &'static Semaphore) -> Result<Self, ApiError> {
+    pub(super) async fn of(slots: &'static Semaphore) -> Result<Self, ApiError> {
         let permit = timeout(PATIENCE, slots.acquire()).await.ok().and_then(Result::ok);
         Ok(Self(Arc::new(permit.ok_or(RequestError::Busy(SLOTS))?)))
     }
 
     /// Runs `work` in another thread. The slot stays taken meanwhile, even if the caller leaves.
-    async fn run<T: Send + 'static>(
+    pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
@@ -115,31 +104,51 @@ impl Slot {
 
 /// `POST /v1/plan`: returns what an apply of the body would do.
 pub(super) async fn plan(asked: Asked, body: Body) -> Result<Response, ApiError> {
-    let days = asked.params.number("days")?.unwrap_or(DAYS);
-    if days > DAYS_MAX {
-        return Err(invalid("days", &days.to_string(), &format!("0 to {DAYS_MAX}")));
-    }
     let mut writer = Role::clone(&asked.caller.role);
     if let Some(name) = asked.params.value("as") {
         let wrong = || invalid("as", name, "viewer, operator, editor or admin");
         writer.rank = Rank::of(&name.to_lowercase()).ok_or_else(wrong)?;
     }
-    let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
-    let (Context { reader, nodes, .. }, mut plan, mut report) =
-        prepare(&asked, &slot, body, writer).await?;
-    if days == 0 || plan.edits.is_empty() || !report.errors.is_empty() {
-        return slot.run(move || super::json(layout, StatusCode::OK, &report)).await;
+    let (days, layout) = (days(&asked)?, asked.params.layout());
+    let (slot, consistency) = (Slot::of(&READING).await?, asked.params.consistency());
+    let (context, plan, report) = prepare(&asked, &slot, body, (writer, consistency)).await?;
+    let report = with_runs(&asked, &slot, (plan, report), context.nodes, days).await?;
+    slot.run(move || super::json(layout, StatusCode::OK, &report)).await
+}
+
+/// Returns the number of days for which the call wants runs compared.
+pub(super) fn days(asked: &Asked) -> Result<usize, ApiError> {
+    match asked.params.number("days")?.unwrap_or(DAYS) {
+        days @ ..=DAYS_MAX => Ok(days),
+        days => Err(invalid("days", &days.to_string(), &format!("0 to {DAYS_MAX}"))),
     }
+}
+
+/// Adds to a report the runs that its plan changes in the next `days`, and their collisions.
+pub(super) async fn with_runs(
+    asked: &Asked,
+    slot: &Slot,
+    (mut plan, mut report): (Plan, Report),
+    nodes: Nodes,
+    days: usize,
+) -> Result<Report, ApiError> {
+    if days == 0 || plan.edits.is_empty() || !report.errors.is_empty() {
+        return Ok(report);
+    }
+    let reader = Arc::clone(&asked.caller.role);
     let find_timed = move || {
         if reader.is_narrow() {
             (plan.before, plan.after) = (plan.before.seen_by(&reader), plan.after.seen_by(&reader));
         }
-        let mut jobs = collisions::timed_jobs(&plan);
-        jobs.retain(|name| plan.before.job(name).is_some_and(|job| job.success_count > 0));
+        let old_names = old_names(plan.edits.iter());
+        let jobs = collisions::timed_jobs(&plan).into_iter();
+        let jobs = jobs.filter(|name| plan.before.job(name).is_some_and(|it| it.success_count > 0));
+        let stored = |name: &JobName| old_names.get(name).copied().unwrap_or(name).clone();
+        let jobs: Vec<_> = jobs.map(|name| (stored(&name), name)).collect();
         (plan, jobs)
     };
     let (plan, jobs) = slot.run(find_timed).await?;
-    let (usual, unread) = durations(&asked, jobs).await;
+    let (usual, unread) = durations(asked, jobs).await;
     if unread > 0 {
         let jobs = wording::counted(unread, "job", "jobs");
         let text = format!("the usual duration of {jobs} was not read, and counts as 1s");
@@ -148,13 +157,9 @@ pub(super) async fn plan(asked: Asked, body: Body) -> Result<Response, ApiError>
     let compare = move || {
         let until = plan.now + Duration::from_secs(days as u64 * 86_400);
         let runs = runs::compare(&plan, until, &usual);
-        report.add_runs(
-            &plan,
-            until,
-            &runs,
-            &collisions::find(&plan, &runs, until, &usual, &nodes),
-        );
-        super::json(layout, StatusCode::OK, &report)
+        let collisions = collisions::find(&plan, &runs, until, &usual, &nodes);
+        report.add_runs(&plan, until, &runs, &collisions);
+        report
     };
     slot.run(compare).await
 }
@@ -162,13 +167,17 @@ pub(super) async fn plan(asked: Asked, body: Body) -> Result<Response, ApiError>
 /// `POST /v1/apply`: saves and deletes the jobs and settings of the body, all of them or none.
 pub(super) async fn apply(asked: Asked, body: Body) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
-    let writer = Role::clone(&asked.caller.role);
-    let (_, plan, mut report) = prepare(&asked, &slot, body, writer).await?;
-    if report.errors.is_empty() {
-        let writes = slot.run(move || writes(&plan)).await??;
-        // In a task of its own, so that all parts are saved even if the caller leaves.
-        let saving = tokio::spawn(async move { save(&asked, writes, report).await });
-        report = saving.await.map_err(|_| ApiError::Mismatch)??;
+    let how = (Role::clone(&asked.caller.role), Consistency::Linearizable);
+    let (_, plan, mut report) = prepare(&asked, &slot, body, how).await?;
+    if report.errors.is_empty() && !plan.edits.is_empty() {
+        let transaction = slot.run(move || Transaction::of(&plan)).await?;
+        match asked.commit(transaction.map_err(ApiError::BadRequest)?).await? {
+            Ok(change) => (report.saved, report.change) = (true, change),
+            Err(reject) => {
+                report.errors.push(Remark::general("changed", format!("{reject}: plan again")));
+                report.sum_up();
+            }
+        }
     }
     if let Some(Remark { kind, name, code, text, .. }) = report.errors.first() {
         let text = format!("{}: {text}", format!("{kind} {name}").trim());
@@ -183,65 +192,11 @@ pub(super) async fn apply(asked: Asked, body: Body) -> Result<Response, ApiError
     slot.run(move || super::json(layout, status, &report)).await
 }
 
-/// Returns the writes that save a plan: batches, or single writes while a cluster is upgraded.
-fn writes(plan: &Plan) -> Result<Vec<Write>, ApiError> {
-    if plan.before.level() >= Level::BATCHES {
-        return Ok(plan.batches().iter().map(|it| Write::Batch(Arc::new(it.to_vec()))).collect());
-    }
-    let timing = Timing { anchor: plan.now, next: None };
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no other command defines anything")]
-    let single = |edit: &Edit| match Command::defining(&edit.after.definition, timing) {
-        Command::PutJob { spec, .. } => Ok(Write::PutJob(spec)),
-        Command::DeleteJob { name } => Ok(Write::DeleteJob(name)),
-        Command::Settings { timezone } => Ok(Write::SetTimezone(timezone)),
-        Command::Rule(rule) => Ok(Write::Rule(rule)),
-        Command::Access(change) => Ok(Write::Access(change)),
-        _ => Err(ApiError::Mismatch),
-    };
-    plan.edits.iter().map(single).collect()
-}
-
-/// Sends the writes one after the other, and adds the result to the report.
-async fn save(asked: &Asked, writes: Vec<Write>, mut report: Report) -> Result<Report, ApiError> {
-    let parts = writes.len();
-    for (done, write) in writes.into_iter().enumerate() {
-        let error = match asked.write(Asked::deadline(), write.clone()).await {
-            Ok(Applied::Saved(index)) if parts == 1 => {
-                report.change = Some(index.0.to_string());
-                continue;
-            }
-            Ok(Applied::Rejected(Reject::Forgotten)) => RequestError::Unknown.into(),
-            Ok(Applied::Rejected(reject)) if done == 0 => {
-                report.errors.push(Remark::general("changed", format!("{reject}: plan again")));
-                report.sum_up();
-                return Ok(report);
-            }
-            Ok(Applied::Rejected(reject)) => ApiError::Conflict(reject.to_string()),
-            Ok(_) => continue,
-            Err(ApiError::Node(RequestError::Unknown)) if arrives(asked, &write).await => continue,
-            Err(error) => error,
-        };
-        return Err(if done == 0 {
-            error
-        } else {
-            ApiError::SavedInPart(done, parts, error.into())
-        });
-    }
-    report.saved = parts > 0;
-    Ok(report)
-}
-
-/// Returns whether a batch whose outcome is unknown shows in the state within [`ARRIVAL`].
-async fn arrives(asked: &Asked, write: &Write) -> bool {
-    let Write::Batch(edits) = write else { return false };
-    let has_all =
-        |state: State| edits.iter().all(|it| state.item(&it.after.definition) == it.after);
-    let look = async {
-        while !whole_state(asked).await.is_ok_and(has_all) {
-            sleep(ARRIVAL / 30).await;
-        }
-    };
-    timeout(ARRIVAL, look).await.is_ok()
+/// Returns the live nodes with their tags.
+pub(super) async fn live_nodes(asked: &Asked) -> Result<Nodes, ApiError> {
+    let members = fetch_members(asked, Asked::deadline()).await?;
+    let alive = members.into_iter().filter(|member| member.status == MemberStatus::Alive);
+    Ok(alive.map(|member| (member.name, member.tags)).collect())
 }
 
 /// Reads the body and the cluster, and plans the changes.
@@ -249,7 +204,7 @@ async fn prepare(
     asked: &Asked,
     slot: &Slot,
     body: Body,
-    writer: Role,
+    (writer, consistency): (Role, Consistency),
 ) -> Result<(Context, Plan, Report), ApiError> {
     let (reader, is_yaml) = (Role::clone(&asked.caller.role), asked.is_yaml);
     let len_max = if reader.rank >= Rank::Editor { BODY_LEN_MAX } else { READER_BODY_LEN_MAX };
@@ -257,23 +212,21 @@ async fn prepare(
     let bytes = bytes.map_err(|_| ApiError::BodyTimeout(PATIENCE))??;
     let parsed = slot.run(move || parse(&bytes, is_yaml)).await?;
     let (body, warnings) = parsed.map_err(ApiError::Payload)?;
-    let members = fetch_members(asked, Asked::deadline()).await?;
-    let alive = members.into_iter().filter(|member| member.status == MemberStatus::Alive);
     let context = Context {
-        nodes: alive.map(|member| (member.name, member.tags)).collect(),
+        nodes: live_nodes(asked).await?,
         plugins: fetch_plugins(asked).await?,
-        state: whole_state(asked).await?,
+        state: asked.whole_state(consistency).await?,
         now: asked.begun,
         reader,
         writer,
         entry_len_max: asked.api.config.body_len_max,
     };
     let past = match &body.undo {
-        Some(undo) => Past::read(asked, &context.state, undo).await?,
-        None => Past::default(),
+        Some(undo) => Some(history::read(asked, &context.state, undo).await?.1),
+        None => None,
     };
     let plan = move || {
-        let (plan, mut report) = request::plan(&context, &body, &past)?;
+        let (plan, mut report) = request::plan(&context, body, past.as_ref())?;
         report.warnings.extend(warnings.into_iter().map(|it| Remark::general("warning", it)));
         Ok((context, plan, report))
     };
@@ -296,24 +249,15 @@ fn parse(bytes: &[u8], is_yaml: bool) -> Result<(PlanBody, Vec<String>), String>
     Ok((body, warnings))
 }
 
-/// Returns the present state with all jobs, whatever the role of the caller.
-async fn whole_state(asked: &Asked) -> Result<State, ApiError> {
-    let [linearizable, _] = &asked.api.reads;
-    let view = timeout_at(Asked::deadline(), linearizable.read(&asked.api.backend)).await;
-    let view = view.map_err(|_| RequestError::NoLeader(NO_ANSWER.to_owned()))??;
-    Ok(view.ok_or(ApiError::Mismatch)?.state.clone())
-}
-
 /// Returns the median duration of the last successful executions of each job, and the number of
-/// jobs whose history was not read.
-async fn durations(asked: &Asked, jobs: Vec<JobName>) -> (Durations, usize) {
+/// jobs whose history was not read. Each job has its present name, and that in the plan.
+async fn durations(asked: &Asked, jobs: Vec<(JobName, JobName)>) -> (Durations, usize) {
     let (sort, order, until) = (Sort::Id, Order::Descending, Asked::deadline());
     let select = Select::Part { sort, order, skip: 0, limit: SAMPLE, output_len_max: 0 };
     let (mut usual, mut unread) = (Durations::new(), jobs.len());
-    let read = |job: JobName| async move {
-        let request =
-            Request::Executions { job: job.clone(), select, consistency: Consistency::Stale };
-        (job, asked.ask(until, request).await)
+    let read = |(job, planned): (JobName, JobName)| async move {
+        let request = Request::Executions { job, select, consistency: Consistency::Stale };
+        (planned, asked.ask(until, request).await)
     };
     let mut pages = stream::iter(jobs).take(TIMED_MAX).map(read).buffered(READS_MAX);
     while let Some((job, Ok(Reply::Executions(page)))) = pages.next().await {
@@ -331,11 +275,12 @@ async fn durations(asked: &Asked, jobs: Vec<JobName>) -> (Durations, usize) {
 /// `GET /v1/export`: returns the jobs and settings that the caller may read, as a file has them.
 pub(super) async fn export(asked: Asked) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
-    let (state, role) = (whole_state(&asked).await?, Role::clone(&asked.caller.role));
+    let state = asked.whole_state(asked.params.consistency()).await?;
+    let role = Role::clone(&asked.caller.role);
     let owner = asked.params.value("owner").map(str::to_owned);
     let write = move || {
         let mut file = json!({});
-        for item in state.items().filter(|it| belongs_in_files(it) && reads(&role, &state, it)) {
+        for item in state.items().filter(|it| belongs_in_files(it) && state.shows(&role, it)) {
             let kind = item.key().kind;
             let item = match &owner {
                 Some(owner) if item.owner() != owner => continue,
@@ -352,12 +297,12 @@ pub(super) async fn export(asked: Asked) -> Result<Response, ApiError> {
         }
         let secrets: Vec<Value> =
             state.secrets().map(|(name, _)| json!({ "name": name })).collect();
-        if role.rank >= Rank::Editor && owner.is_none() && !secrets.is_empty() {
+        if role.reads(Kind::Secret) && owner.is_none() && !secrets.is_empty() {
             file["secrets"] = secrets.into();
         }
         super::json(layout, StatusCode::OK, &file)
     };
-    slot.run(write).await
+    Ok(asked.as_read(slot.run(write).await?))
 }
 
 /// The jobs and settings that differ from those at an earlier time.
@@ -375,16 +320,16 @@ pub(super) struct Diff {
 pub(super) async fn diff(asked: Asked) -> Result<Response, ApiError> {
     let since = Undo::At(asked.params.value("at").unwrap_or_default().to_owned());
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
-    let state = whole_state(&asked).await?;
-    let past = Past::read(&asked, &state, &since).await?;
+    let state = asked.whole_state(asked.params.consistency()).await?;
+    let (at, past) = history::read(&asked, &state, &since).await?;
     let write = move || {
         let warnings = Vec::from_iter(past.gap().map(|text| Remark::general("warning", text)));
-        let changes = past.items.into_values().filter_map(|(before, deed)| {
-            let edit = Edit { after: state.item(&before.definition), before };
-            (edit.before != edit.after).then(|| ChangeView::new(&state, &edit, Some(&deed)))
+        let changes = past.items().filter_map(|(before, entry)| {
+            let edit = Edit::new(before.clone(), state.item(&before.definition));
+            (edit.before != edit.after).then(|| ChangeView::new(&state, &edit, Some(entry)))
         });
-        let at = past.at.unwrap_or_default().to_string();
+        let at = at.unwrap_or_default().to_string();
         super::json(layout, StatusCode::OK, &Diff { at, changes: changes.collect(), warnings })
     };
-    slot.run(write).await
+    Ok(asked.as_read(slot.run(write).await?))
 }

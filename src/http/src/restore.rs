@@ -1,9 +1,13 @@
 //! `POST /v1/restore`: restores the jobs and settings of a [backup](super::backup), or the jobs of
 //! a saved `GET /v1/jobs` of Dkron or Cronclave.
 //!
-//! Jobs of the cluster that are not in the file stay. The history in a backup is only for its
-//! readers and is not restored.
+//! The core [plans](cronclave_core::dispatch::plan::restore) the restore, and it is saved as one
+//! transaction. The history in a backup is only for its readers and is not restored.
 
+mod lines;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -11,47 +15,35 @@ use axum::extract::{FromRequest, Multipart, Request as Call};
 use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cronclave_core::codec::backup::{File, ReadError, Reader};
-use cronclave_core::dispatch::explain::next_after;
-use cronclave_core::executors::plugins::Plugins;
+use cronclave_core::dispatch::plan::restore::Restore;
+use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::Rank;
-use cronclave_core::node::request::Write;
+use cronclave_core::jobs::definitions::{Edit, Key, Kind};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::node::request::{Consistency, RequestError, Transaction, Write};
 use cronclave_core::state::State;
-use cronclave_core::state::command::Counts;
-use cronclave_core::state::command_result::Applied;
+use cronclave_core::state::command_result::Reject;
+use cronclave_core::state::saved_rules::zone_rules;
+use cronclave_core::state::workflows::in_levels;
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use self::lines::{Content, InvalidJob, unreadable};
 use super::cluster::fetch_plugins;
-use super::error::{ApiError, refused};
-use super::restore_jobs::{Jobs, Rejected, SavedJob};
-use super::restore_settings::{Scene, SetAgain, Setting, read_setting, set_all};
+use super::error::ApiError;
+use super::plan::{self, SAVING, Slot};
+use super::query::invalid;
+use super::transactions::ATTEMPTS;
 use super::{Api, Asked, DRAIN_LEN_MAX};
 
 /// Time limit for the next piece of a file.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Number of jobs that are saved at a time.
-const STORED_AT_ONCE: usize = 64;
-
 /// The form field with the file, as in Dkron.
 const FILE: &str = "file";
-
-/// The content of a file.
-#[derive(Default)]
-struct Saved {
-    jobs: Jobs,
-    /// Settings that the jobs need, so they are restored first.
-    before: Vec<Setting>,
-    /// Settings that need the jobs, or that could lock out the caller, so they are restored last.
-    after: Vec<Setting>,
-    set_again: Vec<SetAgain>,
-    missing: Vec<String>,
-    executions: u64,
-    changes: u64,
-}
 
 /// The result of a restore.
 #[derive(JsonSchema, Serialize)]
@@ -60,11 +52,11 @@ pub(super) enum Answer {
     /// The answer in Dkron's format: a text that contains a JSON list with a text for each job.
     Text(String),
     /// The result for each job and setting.
-    Report(Report),
+    Report(Box<Report>),
 }
 
 /// The result of a restore, or the expected result of a dry run.
-#[derive(JsonSchema, Serialize)]
+#[derive(Default, JsonSchema, Serialize)]
 pub(super) struct Report {
     /// Whether this was a dry run, which saves nothing.
     dry_run: bool,
@@ -72,7 +64,7 @@ pub(super) struct Report {
     /// notification rules, roles, tokens.
     settings: usize,
     /// The result for each job.
-    jobs: Vec<Fate>,
+    jobs: Vec<JobResult>,
     /// Settings that were not restored and have to be set by hand.
     set_again: Vec<SetAgain>,
     /// Data that the backup does not contain, according to the file itself.
@@ -81,19 +73,34 @@ pub(super) struct Report {
     executions_left_out: u64,
     /// Number of audit log entries in the file. They are not restored.
     changes_left_out: u64,
+    /// Id of the saved change, with which it can be undone.
+    change: Option<String>,
+    /// For a dry run: what would change, as `POST /v1/plan` shows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plan: Option<plan::Report>,
+}
+
+/// A setting that was not restored and has to be set by hand.
+#[derive(JsonSchema, Serialize)]
+struct SetAgain {
+    /// Name of the setting, for example `secret db`.
+    setting: String,
+    /// Why it was not restored.
+    reason: String,
 }
 
 /// The result for one job, or the expected result of a dry run.
 #[derive(JsonSchema, Serialize)]
-pub(super) struct Fate {
+#[schemars(rename = "Fate")]
+struct JobResult {
     /// Name of the job.
     job: String,
     /// Result: `new`, `changed`, `same` or `failed`.
     result: &'static str,
-    /// Whether the job was run now because a scheduled time had passed since the backup.
+    /// Whether the job runs now because a scheduled time had passed since the backup.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     caught_up: bool,
-    /// Why the job failed, or which part of it was not restored.
+    /// Why the job failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     /// Problems that do not keep the job from being saved, such as unknown settings.
@@ -105,65 +112,129 @@ pub(super) struct Fate {
 /// jobs are left out and named. With `?strict`, nothing is saved if there is one.
 pub(super) async fn restore(asked: Asked, call: Call) -> Result<Response, ApiError> {
     let file = file(&asked.api, call).await?;
-    let is_backup = matches!(file, File::Backup(_));
-    if is_backup && asked.caller.role.rank < Rank::Admin {
+    let (is_backup, is_dry) = (matches!(file, File::Backup(_)), asked.params.flag("dry_run"));
+    let (selected, days) = (selected(&asked)?, plan::days(&asked)?);
+    if is_backup && selected.is_empty() && asked.caller.role.rank < Rank::Admin {
         let text = "restoring a backup needs the role admin, because it contains settings and \
-                    tokens; a list of jobs needs the role editor";
+                    tokens; a list of jobs, or single jobs of a backup, need the role editor";
         return Err(ApiError::Forbidden(text.to_owned()));
     }
-    let view = asked.view(Asked::deadline()).await?;
-    let saved = match file {
-        File::Backup(backup) => {
-            let vault = asked.api.config.vault.as_ref();
-            let scene = Scene { state: &view.state, vault, cluster: &backup.header.cluster };
-            let mut saved = read_lines(&scene, backup.lines)?;
-            (saved.executions, saved.changes) = (backup.executions, backup.changes);
-            saved.missing = backup.missing;
-            saved
-        }
-        File::Text(text) => {
-            Saved { jobs: read_list(&text, &fetch_plugins(&asked).await?)?, ..Saved::default() }
-        }
-    };
-    let Saved { jobs, before, after, mut set_again, missing, executions, changes } = saved;
-    let calendars = before.iter().filter_map(Setting::calendar).collect();
-    let (levels, rejected) = jobs.in_order(&view.state, &calendars);
-    let is_dry = asked.params.flag("dry_run");
     let is_report = is_backup || is_dry || asked.params.flag("report");
-    // Scripts for Dkron often look only at the status.
-    let saves_nothing = !is_report && levels.iter().all(Vec::is_empty);
-    if !rejected.is_empty() && (saves_nothing || asked.params.flag("strict")) {
-        return Err(refusal(&rejected));
+    let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
+    let mut report = Report { dry_run: is_dry, ..Report::default() };
+    let content = Arc::new(read(&asked, &slot, file, &selected, &mut report).await?);
+    let (strict, catches_up) = (asked.params.flag("strict"), asked.params.flag("catch_up"));
+    for attempt in 1.. {
+        let (state, now) = (asked.whole_state(Consistency::Linearizable).await?, asked.begun);
+        let (content, role) = (Arc::clone(&content), Arc::clone(&asked.caller.role));
+        let prepare = move || {
+            let restore = content.backup.plan(&state, now, &role, catches_up);
+            let restore = restore.map_err(ApiError::BadRequest)?;
+            report.describe(&state, &content, &restore);
+            // Scripts for Dkron often look only at the status.
+            report.refusal(&content, strict, !is_report).map_or(Ok(()), Err)?;
+            report.plan = is_dry.then(|| plan::Report::of(&state, &restore.plan));
+            let transaction = Transaction::of(&restore.plan).map_err(ApiError::BadRequest)?;
+            Ok::<_, ApiError>((report, restore.plan, transaction))
+        };
+        let (planned, plan, transaction) = slot.run(prepare).await??;
+        report = planned;
+        if let Some(shown) = report.plan.take() {
+            let nodes = plan::live_nodes(&asked).await?;
+            report.plan = Some(plan::with_runs(&asked, &slot, (plan, shown), nodes, days).await?);
+            break;
+        }
+        match asked.commit(transaction).await? {
+            Ok(change) => report.change = change,
+            Err(Reject::Changed | Reject::PartsDropped) if attempt < ATTEMPTS => continue,
+            Err(reject) => return Err(ApiError::Conflict(format!("{reject}: try again"))),
+        }
+        break;
     }
-    let mut settings = before.len() + after.len();
-    if !is_dry {
-        settings -= set_all(&asked, before, &mut set_again).await?;
-    }
-    let mut fates = Vec::new();
-    for level in levels {
-        let stored = level.into_iter().map(|saved| store(&asked, &view.state, saved, is_dry));
-        fates.extend(stream::iter(stored).buffered(STORED_AT_ONCE).collect::<Vec<_>>().await);
-    }
-    if !is_dry {
-        settings -= set_all(&asked, after, &mut set_again).await?;
-    }
-    fates.extend(rejected.into_iter().map(Fate::of));
-    let answer = match is_report {
-        true => Answer::Report(Report {
-            dry_run: is_dry,
-            settings,
-            jobs: fates,
-            set_again,
-            missing,
-            executions_left_out: executions,
-            changes_left_out: changes,
-        }),
+    let answer = move || match is_report {
+        true => Answer::Report(Box::new(report)),
         false => {
-            let told: Vec<String> = fates.iter().map(Fate::as_dkron).collect();
-            Answer::Text(serde_json::to_string(&told).expect("a list of texts is JSON"))
+            let lines: Vec<String> = report.jobs.iter().map(JobResult::as_dkron).collect();
+            Answer::Text(serde_json::to_string(&lines).expect("a list of texts is JSON"))
         }
     };
-    Ok(asked.answer(StatusCode::OK, &answer))
+    slot.run(move || super::json(layout, StatusCode::OK, &answer())).await
+}
+
+/// Returns the jobs that `?job=` names; none if the whole file is meant.
+fn selected(asked: &Asked) -> Result<Vec<JobName>, ApiError> {
+    // An empty or repeated parameter must not stand for the whole file, or for one of the jobs.
+    let list = match asked.params.keys().filter(|key| *key == "job").count() {
+        0 => return Ok(Vec::new()),
+        1 => asked.params.value("job").unwrap_or_default(),
+        _ => {
+            return Err(ApiError::BadRequest(
+                "job is given twice: separate names by commas".into(),
+            ));
+        }
+    };
+    let wrong = |_| invalid("job", list, "names of jobs, separated by commas");
+    list.split(',').map(|name| JobName::new(name.trim()).map_err(wrong)).collect()
+}
+
+/// Parses a file, or the `selected` jobs in it. Newer time zone rules are saved at once, because
+/// the jobs may need them.
+async fn read(
+    asked: &Asked,
+    slot: &Slot,
+    file: File,
+    selected: &[JobName],
+    report: &mut Report,
+) -> Result<Content, ApiError> {
+    let (state, plugins) =
+        (asked.whole_state(Consistency::Linearizable).await?, fetch_plugins(asked).await?);
+    let (mut content, mut rules, vault) =
+        (Content::default(), None, asked.api.config.vault.clone());
+    if let File::Backup(backup) = &file
+        && selected.is_empty()
+    {
+        (report.executions_left_out, report.changes_left_out) = (backup.executions, backup.changes);
+        report.missing.clone_from(&backup.missing);
+        if let Some((key, value)) = backup.lines.iter().find(|(key, _)| key == "timezone_rules") {
+            rules = Some(zone_rules(value).ok_or_else(|| unreadable(key, value))?);
+        }
+    }
+    let parse = move || {
+        match file {
+            File::Backup(backup) => {
+                content.backup.cluster = backup.header.cluster;
+                for (key, value) in backup.lines {
+                    content.add_line(&key, &value, vault.as_ref())?;
+                }
+            }
+            File::Text(text) => {
+                let list: Vec<Value> = serde_json::from_slice(&text).map_err(|error| {
+                    ApiError::Payload(format!("{error}; expected a list of jobs, or a backup"))
+                })?;
+                list.iter().for_each(|job| content.add_job(job, &plugins));
+            }
+        }
+        Ok::<_, ApiError>(content)
+    };
+    let mut content = slot.run(parse).await??;
+    if !selected.is_empty() {
+        content.unusable.clear();
+        content.invalid_jobs.retain(|it| selected.iter().any(|job| job.as_str() == it.job));
+        if let Some(InvalidJob { reason, .. }) = content.invalid_jobs.first() {
+            return Err(ApiError::Job(reason.clone()));
+        }
+        content.backup.select(&state, selected).map_err(ApiError::NotFound)?;
+    }
+    if let Some(rules) = rules.filter(|rules| state.zones().accepts(rules) && !report.dry_run) {
+        match asked.write(Asked::deadline(), Write::ZoneRules(rules)).await {
+            Err(ApiError::Node(RequestError::Invalid(reason))) => {
+                let key = Key { kind: Kind::Timezone, name: "rules".to_owned() };
+                content.unusable.push((key, reason));
+            }
+            other => drop(other?),
+        }
+    }
+    Ok(content)
 }
 
 /// Reads the file from the body of a call.
@@ -209,92 +280,74 @@ async fn read_file(
     })
 }
 
-fn read_list(text: &[u8], plugins: &Plugins) -> Result<Jobs, ApiError> {
-    let list: Vec<Value> = serde_json::from_slice(text).map_err(|error| {
-        ApiError::Payload(format!("{error}; expected a list of jobs, or a backup"))
-    })?;
-    let mut jobs = Jobs::default();
-    list.iter().for_each(|job| jobs.add(job, plugins));
-    Ok(jobs)
-}
-
-fn read_lines(scene: &Scene<'_>, lines: Vec<(String, Value)>) -> Result<Saved, ApiError> {
-    let mut saved = Saved::default();
-    for (key, value) in lines {
-        if key == "job" {
-            // A cluster has accepted the job, and the nodes with its plugins may join later.
-            saved.jobs.add(&value, &Plugins::Any);
-            continue;
-        }
-        match read_setting(scene, &key, &value)? {
-            Some(Ok(setting)) if setting.comes_last() => saved.after.push(setting),
-            Some(Ok(setting)) => saved.before.push(setting),
-            Some(Err(again)) => saved.set_again.push(again),
-            // Later versions may add other kinds of lines.
-            None => {}
-        }
+impl Report {
+    /// Writes the result of each job and setting of the file.
+    fn describe(&mut self, state: &State, content: &Content, restore: &Restore) {
+        let Restore { plan, left_out, settings, .. } = restore;
+        let key = |job: &JobName| Key { kind: Kind::Job, name: job.to_string() };
+        let edits: BTreeMap<&JobName, &Edit> =
+            plan.edits.iter().filter_map(|edit| Some((&edit.after.job()?.name, edit))).collect();
+        let jobs = content.backup.jobs.iter().filter(|(job, _)| !left_out.contains_key(&key(job)));
+        let jobs = jobs.map(|(job, saved)| (job.clone(), &*saved.spec)).collect();
+        let parents_first = in_levels(jobs, |spec: &&JobSpec| spec).unwrap_or_default();
+        let saved = parents_first.into_iter().flatten().map(|JobSpec { name, .. }| {
+            let edit = edits.get(name);
+            let result = match edit.filter(|edit| edit.before != edit.after) {
+                None => "same",
+                Some(_) if state.job(name).is_none() => "new",
+                Some(_) => "changed",
+            };
+            let progress = edit.and_then(|edit| edit.progress.as_ref());
+            let caught_up = progress.is_some_and(|progress| progress.catches_up);
+            let warnings = content.warnings.get(name).cloned().unwrap_or_default();
+            JobResult { job: name.to_string(), result, caught_up, error: None, warnings }
+        });
+        let invalid = content.invalid_jobs.iter().map(|it| JobResult::failed(&it.job, &it.reason));
+        let (jobs, others): (Vec<_>, Vec<_>) =
+            left_out.iter().partition(|(key, _)| key.kind == Kind::Job);
+        let refused = jobs.into_iter().map(|(key, reason)| JobResult::failed(&key.name, reason));
+        self.jobs = saved.chain(invalid).chain(refused).collect();
+        let unusable = content.unusable.iter().map(|(key, reason)| (key, reason));
+        let set_again = unusable.chain(others).map(|(key, reason)| SetAgain {
+            setting: match key.kind == Kind::Notification {
+                true => format!("notification rule {}", key.name),
+                false => key.to_string(),
+            },
+            reason: reason.clone(),
+        });
+        (self.set_again, self.settings) = (set_again.collect(), *settings);
     }
-    Ok(saved)
-}
 
-/// Returns the error for a file of which nothing is saved because of these jobs.
-fn refusal(rejected: &[Rejected]) -> ApiError {
-    let mut reasons: Vec<&str> = rejected.iter().map(|job| job.reason.as_str()).collect();
-    reasons.dedup();
-    match rejected.iter().any(|job| job.is_unreadable) {
-        true => ApiError::Payload(reasons.join("; ")),
-        false => ApiError::Job(reasons.join("; ")),
+    /// Returns the error for a file of which nothing is saved: with `is_strict` because a job has
+    /// failed, and with `needs_one` because all have.
+    fn refusal(&self, content: &Content, is_strict: bool, needs_one: bool) -> Option<ApiError> {
+        let failed = self.jobs.iter().filter_map(|it| Some((&it.job, it.error.as_ref()?)));
+        // The reasons of invalid jobs have their names.
+        let reasons =
+            failed.enumerate().map(|(at, (job, error))| match at < content.invalid_jobs.len() {
+                true => error.clone(),
+                false => format!("job {job}: {error}"),
+            });
+        let reasons: Vec<String> = reasons.collect();
+        let is_refused = is_strict || (needs_one && reasons.len() == self.jobs.len());
+        let reasons = Some(reasons.join("; ")).filter(|text| is_refused && !text.is_empty())?;
+        Some(match content.invalid_jobs.iter().any(|job| job.is_unreadable) {
+            true => ApiError::Payload(reasons),
+            false => ApiError::Job(reasons),
+        })
     }
 }
 
-impl Fate {
-    fn of(Rejected { job, reason, .. }: Rejected) -> Self {
-        Self { job, result: "failed", caught_up: false, error: Some(reason), warnings: Vec::new() }
+impl JobResult {
+    fn failed(job: &str, reason: &str) -> Self {
+        let (job, error) = (job.to_owned(), Some(reason.to_owned()));
+        Self { job, result: "failed", caught_up: false, error, warnings: Vec::new() }
     }
 
     fn as_dkron(&self) -> String {
-        match (self.result, &self.error) {
-            ("failed", Some(error)) => format!("fail create {}: {error}", self.job),
-            (_, Some(error)) => format!("success create {}, but {error}", self.job),
-            (_, None) => format!("success create {}", self.job),
+        match &self.error {
+            Some(error) => format!("fail create {}: {error}", self.job),
+            None => format!("success create {}", self.job),
         }
     }
-}
-
-async fn store(asked: &Asked, state: &State, saved: SavedJob, is_dry: bool) -> Fate {
-    let SavedJob { spec, counts, cursor, warnings } = saved;
-    let name = spec.name.clone();
-    let result = match state.job(&name) {
-        None => "new",
-        Some(job) if *job.spec == *spec => "same",
-        Some(_) => "changed",
-    };
-    let mut fate = Fate { job: name.to_string(), result, caught_up: false, error: None, warnings };
-    if is_dry {
-        return fate;
-    }
-    let job = match asked.write(Asked::deadline(), Write::PutJob(spec)).await {
-        Ok(Applied::Put { job, .. }) => job,
-        other => {
-            let error = other.map_or_else(|error| error, |it| refused(&name, &it));
-            (fate.result, fate.error) = ("failed", Some(error.to_string()));
-            return fate;
-        }
-    };
-    if counts != Counts::default() {
-        let counted = Write::Count(name.clone(), counts);
-        if let Err(error) = asked.write(Asked::deadline(), counted).await {
-            fate.error = Some(format!("its counters were not restored: {error}"));
-        }
-    }
-    let is_wanted = asked.params.flag("catch_up") && result == "new" && !job.spec.disabled;
-    let due = cursor.filter(|_| is_wanted).and_then(|cursor| next_after(state, &job, cursor));
-    if due.is_some_and(|due| due <= job.cursor) {
-        match asked.write(Asked::deadline(), Write::RunJob(name)).await {
-            Ok(Applied::Claimed(_) | Applied::Repeated) => fate.caught_up = true,
-            Ok(other) => fate.error = Some(format!("it did not run: {other:?}")),
-            Err(error) => fate.error = Some(format!("it did not run: {error}")),
-        }
-    }
-    fate
 }

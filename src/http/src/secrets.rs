@@ -8,8 +8,14 @@ use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::executors::secret_refs::{NAME_LEN_MAX, is_name};
+use cronclave_core::jobs::definitions::Definition;
 use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::node::request::Consistency;
+use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::level::Level;
+use cronclave_core::state::secrets::SECRETS_MAX;
+use cronclave_net::trust::Vault;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -78,16 +84,14 @@ pub(super) async fn put(
                     encrypt or use cronclave init, or use files in the secrets-dir of a node";
         return Err(ApiError::Conflict(text.to_owned()));
     };
-    let jobs = match jobs {
-        Some(jobs) => all_checked("jobs", jobs)?,
-        None => {
-            let view = asked.view(Asked::deadline()).await?;
-            view.state.secret(&name).map(|stored| stored.jobs.clone()).unwrap_or_default()
-        }
+    let jobs = jobs.map(|jobs| all_checked("jobs", jobs)).transpose()?;
+    let with_stored_jobs = |state: &State| {
+        let stored = || state.secret(&name).map(|stored| stored.jobs.clone());
+        let jobs = jobs.clone().or_else(stored).unwrap_or_default();
+        let secret = Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now() });
+        Ok((vec![Definition::Secret(name.clone(), Some(Arc::clone(&secret)))], secret))
     };
-    let secret = Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now() });
-    let rule = ClusterRule::Secret { name: name.clone(), secret: Some(Arc::clone(&secret)) };
-    set(&asked, rule).await?;
+    let secret = asked.update(with_stored_jobs).await?;
     Ok(asked.answer(StatusCode::OK, &SecretView::new(&name, &secret)))
 }
 
@@ -115,25 +119,34 @@ pub(super) struct Rekeyed {
 
 /// `POST /v1/rekey`: encrypts all secrets with the key `encrypt` of this server.
 pub(super) async fn rekey(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
-    let names: Vec<String> = view.state.secrets().map(|(name, _)| name.clone()).collect();
-    let mut result = Rekeyed::default();
-    for name in names {
-        // Each secret is read just before its write, because all of them can take a minute.
-        let view = asked.view(Asked::deadline()).await?;
-        let Some(old) = view.state.secret(&name) else { continue };
-        let vault = asked.api.config.vault.as_ref();
-        match vault.and_then(|vault| Some((vault, vault.open(&name, &old.sealed)?))) {
-            None => result.unreadable.push(name),
+    let state = asked.whole_state(Consistency::Linearizable).await?;
+    let names: Vec<&String> = state.secrets().map(|(name, _)| name).collect();
+    // Below level 9 a write has no condition, so each secret is read just before it.
+    let at_once = if state.level() >= Level::TRANSACTIONS { SECRETS_MAX } else { 1 };
+    let (vault, mut all) = (asked.api.config.vault.as_ref(), Rekeyed::default());
+    for names in names.chunks(at_once) {
+        let some = asked.update(|state| Ok(rekeyed(state, vault, names))).await?;
+        (all.changed, all.unchanged) = (all.changed + some.changed, all.unchanged + some.unchanged);
+        all.unreadable.extend(some.unreadable);
+    }
+    Ok(asked.answer(StatusCode::OK, &all))
+}
+
+/// Returns those of the secrets `names` that have an old key, with the present one.
+fn rekeyed(state: &State, vault: Option<&Vault>, names: &[&String]) -> (Vec<Definition>, Rekeyed) {
+    let (mut secrets, mut result) = (Vec::new(), Rekeyed::default());
+    for (name, old) in names.iter().filter_map(|name| Some((*name, state.secret(name)?))) {
+        match vault.and_then(|vault| Some((vault, vault.open(name, &old.sealed)?))) {
+            None => result.unreadable.push(name.clone()),
             Some((vault, _)) if vault.is_current(&old.sealed) => result.unchanged += 1,
             Some((vault, value)) => {
-                let secret = Secret { sealed: vault.close(&name, &value), ..Secret::clone(old) };
-                set(&asked, ClusterRule::Secret { name, secret: Some(Arc::new(secret)) }).await?;
+                let secret = Secret { sealed: vault.close(name, &value), ..Secret::clone(old) };
+                secrets.push(Definition::Secret(name.clone(), Some(Arc::new(secret))));
                 result.changed += 1;
             }
         }
     }
-    Ok(asked.answer(StatusCode::OK, &result))
+    (secrets, result)
 }
 
 fn name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {

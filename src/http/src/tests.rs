@@ -44,6 +44,7 @@ mod schedules;
 mod secrets;
 mod selections;
 mod streams;
+mod transactions;
 mod warnings;
 
 /// A test node that is a cluster of one server. Its log is only a counter.

@@ -9,7 +9,9 @@ use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::jobs::access::{Access, AccessChange, Rank, Role, Token};
+use cronclave_core::jobs::definitions::Definition;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
+use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::time::Wall;
 use cronclave_core::values;
@@ -266,10 +268,13 @@ pub(super) async fn set_role(
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = role_name(&name)?;
     let RoleBody { rank, jobs, labels } = selection::read(&asked, body, &selection::LISTS).await?;
-    let stored = asked.view(Asked::deadline()).await?.state.access().role(&name);
-    let stored = stored.unwrap_or_else(|| Role::whole(Rank::Viewer));
-    let role = role(&rank, jobs.unwrap_or(stored.jobs), labels.unwrap_or(stored.labels))?;
-    change(&asked, AccessChange::SetRole { name: name.clone(), role: role.clone() }).await?;
+    let with_stored_lists = |state: &State| {
+        let stored = state.access().role(&name).unwrap_or_else(|| Role::whole(Rank::Viewer));
+        let (jobs, labels) = (jobs.clone(), labels.clone());
+        let role = role(&rank, jobs.unwrap_or(stored.jobs), labels.unwrap_or(stored.labels))?;
+        Ok((vec![Definition::Role(name.clone(), Some(role.clone()))], role))
+    };
+    let role = asked.update(with_stored_lists).await?;
     let warning = warning(&asked).await;
     Ok(asked.answer(StatusCode::OK, &RoleView { warning, ..RoleView::new(&name, role) }))
 }

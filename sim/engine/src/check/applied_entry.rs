@@ -21,7 +21,7 @@ impl AppliedEntry<'_> {
     pub(crate) fn find(&self, id: ExecutionId) -> Option<&Arc<Execution>> {
         let ended = self.changes.iter().rev().find_map(|change| match change {
             Change::Put(row) if row.id == id => Some(row),
-            Change::Put(_) | Change::Forget(_) | Change::Did(_) => None,
+            Change::Put(_) | Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
         });
         self.state.open_execution(id).or(ended)
     }
@@ -30,7 +30,7 @@ impl AppliedEntry<'_> {
     pub(crate) fn created(&self) -> impl Iterator<Item = &Arc<Execution>> {
         let ended = self.changes.iter().filter_map(|change| match change {
             Change::Put(row) => Some(row),
-            Change::Forget(_) | Change::Did(_) => None,
+            Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
         });
         let rows = ended.chain(self.state.open());
         rows.filter(|row| row.id.claim == self.index)

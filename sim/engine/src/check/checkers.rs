@@ -29,6 +29,7 @@ use crate::check::clients::audit_log::AuditLog;
 use crate::check::clients::durability::Durability;
 use crate::check::clients::execution_lists::ExecutionLists;
 use crate::check::clients::linearizability::Linearizability;
+use crate::check::clients::transactions::Transactions;
 use crate::check::coverage::cluster::ClusterSituations;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
@@ -84,6 +85,7 @@ pub struct Checkers {
     job_rules: JobRules,
     next_run_times: NextRunTimes,
     planned_runs: PlannedRuns,
+    transactions: Transactions,
     started_commands: StartedCommands,
     audit_log: AuditLog,
     notifications: Notifications,
@@ -124,6 +126,7 @@ impl Checkers {
             job_rules: JobRules::new(),
             next_run_times: NextRunTimes::new(),
             planned_runs: PlannedRuns::new(),
+            transactions: Transactions::new(),
             started_commands: StartedCommands::new(),
             audit_log: AuditLog::new(),
             notifications: Notifications::new(),
@@ -296,6 +299,7 @@ impl Checkers {
         if self.has_log() {
             self.durability.on_end(&mut self.judge, &self.model, &ending.states);
             self.linearizability.on_end(&mut self.judge);
+            self.transactions.on_end(&mut self.judge);
             let world = (&self.model, &self.availability);
             self.ledger.on_ending(&mut self.judge, &self.setup, world, ending);
             self.job_rules.on_end(&mut self.judge, &self.model, &self.availability);
@@ -366,6 +370,7 @@ impl Checkers {
             ]);
             verdicts.extend(self.job_rules.verdicts(judge));
             verdicts.extend(self.planned_runs.verdict(judge));
+            verdicts.extend(self.transactions.verdicts(judge));
         }
         verdicts
     }
@@ -386,6 +391,7 @@ impl Checkers {
         self.execution_lists.on_asked(op, request, self.linearizability.told());
         self.linearizability.on_asked(op, request);
         self.durability.on_asked(op, request);
+        self.transactions.on_asked(op, request);
         self.situations.on_asked(judge, (op, via), request, self.setup.lease);
         let node = self.disks.machine(via).id;
         self.membership.on_asked(&self.availability, node, request);
@@ -398,6 +404,7 @@ impl Checkers {
             self.linearizability.on_answered(&mut self.judge, op, answer, upto);
             self.durability.on_answered(&mut self.judge, op, answer, upto);
             self.execution_lists.on_answered(self.judge.at, op, answer);
+            self.transactions.on_answered(&mut self.judge, op, answer);
         }
     }
 
@@ -717,6 +724,7 @@ impl Checkers {
             });
         }
         let made = AppliedEntry { index, term, state, changes };
+        self.transactions.on_entry(judge, (before, &made), entry);
         self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
         if let Command::SetClock { to } = entry.command {
             let from = entry.stamp.max(before.last_stamp());

@@ -59,7 +59,7 @@ impl TestRun {
             match change {
                 Change::Put(row) => drop(self.rows.insert(row.id, row)),
                 Change::Forget(job) => self.rows.retain(|_, row| row.job != job),
-                Change::Did(_) => {}
+                Change::Did(_) | Change::Rename { .. } => {}
             }
         }
         index

@@ -54,6 +54,8 @@ pub(super) enum Requester {
     Leaderless,
     /// The operator who asks a server to leave.
     Leaver,
+    /// The client that reads the audit log for an undo.
+    Undoer,
     /// Any other sender, which ignores the answer.
     Nobody,
 }
@@ -180,7 +182,13 @@ impl Sim {
         self.clients.op_last += 1;
         let op = OpId(self.clients.op_last);
         let request = make(self, op);
-        let is_write = matches!(request, Request::Write(_));
+        let is_write =
+            matches!(request, Request::Write(_) | Request::WriteBy(..) | Request::Transaction(..));
+        let patience = if let Request::Transaction(_, it) = &request {
+            PATIENCE + it.timeout()
+        } else {
+            PATIENCE
+        };
         self.clients.counts.asked += 1;
         self.clients.open.insert(op, Open { requester, is_write, via });
         self.see(&Observation::Asked { op, via, request: &request });
@@ -196,12 +204,14 @@ impl Sim {
         let request = if (is_batch || matches!(requester, Requester::Client(_)))
             && let Request::Write(write) = request
         {
-            let (name, from) = (format!("op-{}", op.0), String::new());
-            Request::WriteBy(Arc::new(Author { name, from }), write)
+            Request::WriteBy(
+                Arc::new(Author::trusted(format!("op-{}", op.0), String::new())),
+                write,
+            )
         } else {
             request
         };
-        self.after(PATIENCE, Event::Patience(op));
+        self.after(patience, Event::Patience(op));
         self.give(via, Input::Request { id, request });
     }
 
@@ -272,6 +282,7 @@ impl Sim {
             // It may have been rejected, or the outcome is unknown: a server that still runs is a
             // member at the end.
             Requester::Leaver => self.machines[via].has_left = is_granted,
+            Requester::Undoer => self.on_audit_page(answer),
             Requester::Nobody => {}
         }
     }
@@ -329,8 +340,18 @@ impl Sim {
     }
 }
 
+/// Returns a client that may do everything. Its address names the request.
+pub(super) fn author(op: OpId) -> Arc<Author> {
+    Arc::new(Author::trusted(String::new(), format!("op-{}", op.0)))
+}
+
 fn label(request: &Request) -> String {
     match request {
+        Request::Write(Write::Part(part)) => part.to_string(),
+        Request::Transaction(by, transaction) => {
+            let (parts, name) = (transaction.writes().len(), by.as_ref().map_or("", |by| &by.name));
+            format!("change in {parts} parts by {name:?}")
+        }
         Request::Write(Write::PutJob(spec)) => format!("put {} {}", spec.name, words::job(spec)),
         Request::Write(Write::DeleteJob(name)) => format!("delete {name}"),
         Request::Write(Write::ToggleJob(name)) => format!("toggle {name}"),
@@ -346,9 +367,13 @@ fn label(request: &Request) -> String {
         Request::Write(Write::RunWith { name, .. }) => format!("run {name} with settings"),
         Request::Write(Write::Access(change)) => change.to_string(),
         Request::Write(Write::Batch(edits)) => format!("apply {} edits", edits.len()),
-        Request::WriteBy(by, _) => format!("write of {}", by.name),
+        Request::WriteBy(by, write) => {
+            format!("{} by {:?}", label(&Request::Write(write.clone())), by.name)
+        }
         Request::Read(_) => "read".to_owned(),
-        Request::Executions { job, .. } => format!("executions of {job}"),
+        Request::Executions { job, .. } | Request::ExecutionsAs(_, job, ..) => {
+            format!("executions of {job}")
+        }
         Request::Members => "members".to_owned(),
         Request::Status => "status".to_owned(),
         Request::Leave => "leave".to_owned(),

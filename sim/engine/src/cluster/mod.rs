@@ -19,6 +19,7 @@
 //! | `faults` | what a plan does |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
 //! | `admin`, `copies` | changes of access and notifications; copies of data directories |
+//! | `transactions` | changes by clients of all roles: parts, restores, undos, renames |
 //! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
@@ -56,6 +57,7 @@ mod running_node;
 pub(crate) mod sessions;
 mod situations;
 mod snapshots;
+mod transactions;
 mod zone_rules;
 
 use std::time::Duration;
@@ -136,6 +138,8 @@ pub(crate) enum Event {
     Admin(u32),
     /// The next of this many random changes of the folder is applied.
     Rollout(u32),
+    /// The next of this many changes by clients with roles is made.
+    Transactions(u32),
     /// The next of this many updates of the time zone rules is sent.
     ZoneRules(u32),
     /// The time for the election after the death of a leader may be over.
@@ -175,6 +179,7 @@ impl Event {
             | Self::Pauses
             | Self::Admin(_)
             | Self::Rollout(_)
+            | Self::Transactions(_)
             | Self::ZoneRules(_)
             | Self::Failover
             | Self::Sample
@@ -301,6 +306,7 @@ pub(crate) struct Sim {
     control: Vec<Control>,
     draws: Streams,
     clients: Clients,
+    team: transactions::Team,
     stock: BulkJobs,
     probes: Probes,
     pauses: random_rules::Pauses,
@@ -358,6 +364,7 @@ impl Sim {
             net: Net::new(&options),
             hung: vec![vec![false; count]; count],
             clients: Clients::new(&options),
+            team: transactions::Team::default(),
             stock: BulkJobs::of(&options),
             probes: Probes::default(),
             pauses: random_rules::Pauses::default(),
@@ -502,6 +509,7 @@ impl Sim {
             Event::Pauses => self.on_pauses(),
             Event::Admin(left) => self.on_admin(left),
             Event::ZoneRules(left) => self.update_zone_rules(left),
+            Event::Transactions(left) => self.make_transactions(left),
             Event::Rollout(left) => self.roll_out(Rollout::Random(left)),
             Event::Failover => self.on_failover(),
             Event::Sample => self.on_sample(),

@@ -1,4 +1,4 @@
-//! A folder of jobs and settings whose changes are planned and saved in batches, as
+//! A folder of jobs and settings whose changes are planned and saved together, as
 //! `cronclave apply` does.
 
 use std::sync::Arc;
@@ -10,10 +10,11 @@ use cronclave_core::jobs::definitions::{Definition, Item, PauseOptions};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::options::Rules;
 use cronclave_core::jobs::pause_scope::Scope;
-use cronclave_core::node::request::{Request, Write};
+use cronclave_core::node::request::{Request, Transaction, Write};
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 
-use super::clients::Requester;
+use super::clients::{Requester, author};
 use super::{Event, Sim};
 use crate::check::observations::OpId;
 use crate::plan::{Range, Rollout};
@@ -36,6 +37,9 @@ impl Sim {
         if let Rollout::ZoneRules(count) = rollout {
             return self.update_zone_rules(count);
         }
+        if let Rollout::Transactions(count) = rollout {
+            return self.make_transactions(count);
+        }
         if let Rollout::Random(left @ 2..) = rollout
             && self.now < self.end
         {
@@ -49,9 +53,12 @@ impl Sim {
             let wanted = self.wanted(&state, rollout).into_iter();
             let wanted = wanted.map(|it| Item::from(it).owned_by(FOLDER)).collect();
             let plan = Plan::new(&state, wanted, self.wall(), &Role::whole(Rank::Admin));
-            let write = Write::Batch(Arc::new(plan.expect("the schedules are valid").edits));
+            let edits = plan.expect("the schedules are valid").edits;
             let via = self.draws.admin.index(self.options.servers);
-            self.ask(Requester::Nobody, via, |_, _| Request::Write(write));
+            self.ask(Requester::Nobody, via, |_, op| match state.level() >= Level::TRANSACTIONS {
+                true => Request::Transaction(Some(author(op)), Transaction::in_parts(&[&edits])),
+                false => Request::Write(Write::Batch(Arc::new(edits))),
+            });
         }
     }
 
@@ -83,7 +90,7 @@ impl Sim {
                 let jobs = jobs.map(|job| saved(JobSpec { rules: None, ..(*job.spec).clone() }));
                 jobs.chain([calendar(None)]).collect()
             }
-            Rollout::ZoneRules(_) => Vec::new(),
+            Rollout::ZoneRules(_) | Rollout::Transactions(_) => Vec::new(),
             Rollout::Limit(max) => vec![Definition::Limit(FOLDER.to_owned(), Some(max))],
             Rollout::Pause | Rollout::Resume => {
                 let options = (rollout == Rollout::Pause).then(PauseOptions::default);

@@ -107,7 +107,7 @@ pub enum During {
 /// The only time zone whose rules [`Rollout::ZoneRules`] changes.
 pub(crate) const CHANGING_ZONE: &str = "America/Vancouver";
 
-/// A change of a folder of jobs and settings, which is saved as one batch.
+/// A change of a folder of jobs and settings, which is saved as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rollout {
     /// Creates this many jobs, and a calendar in which today is a holiday for some of them.
@@ -126,6 +126,9 @@ pub enum Rollout {
     Random(u32),
     /// This many updates of the time zone rules, seconds apart, and jobs in the zone that changes.
     ZoneRules(u32),
+    /// This many changes by clients of all roles, about two a second: transactions of many parts,
+    /// restores, undos, renames, changes of the key, and changes of these roles.
+    Transactions(u32),
 }
 
 impl Rollout {
@@ -139,6 +142,7 @@ impl Rollout {
             ["resume"] => Self::Resume,
             ["limit", max] => Self::Limit(max.parse().ok()?),
             ["zone-rules", count] => Self::ZoneRules(count.parse().ok()?),
+            ["transactions", count] => Self::Transactions(count.parse().ok()?),
             ["random", count] => Self::Random(count.parse().ok()?),
             _ => return None,
         })
@@ -154,6 +158,7 @@ impl fmt::Display for Rollout {
             Self::Pause => f.write_str("pause"),
             Self::Resume => f.write_str("resume"),
             Self::Limit(max) => write!(f, "limit {max}"),
+            Self::Transactions(count) => write!(f, "transactions {count}"),
             Self::Random(count) => write!(f, "random {count}"),
             Self::ZoneRules(count) => write!(f, "zone-rules {count}"),
         }

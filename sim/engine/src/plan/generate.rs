@@ -125,6 +125,7 @@ pub fn generate(seed: u64) -> Plan {
     draft.administer(seed);
     draft.apply_folder(seed);
     draft.update_zone_rules(seed);
+    draft.make_transactions(seed);
     draft.reset_sessions(seed);
     draft.heal();
     draft.end_in_silence(seed);

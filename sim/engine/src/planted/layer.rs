@@ -123,6 +123,8 @@ impl Layer {
             }
             other @ (Request::Write(_)
             | Request::WriteBy(..)
+            | Request::Transaction(..)
+            | Request::ExecutionsAs(..)
             | Request::Members
             | Request::Status
             | Request::Leave

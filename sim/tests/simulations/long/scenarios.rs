@@ -109,6 +109,7 @@ scenarios! {
     spare_takes_the_place_of_a_server_cut_off,
     stand_of_a_lone_server,
     thousands_of_jobs,
+    transactions_through_outages,
     two_leaders_die_at_once,
     upgrade_held,
     upgrade_through_a_dead_leader,

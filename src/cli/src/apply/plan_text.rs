@@ -49,6 +49,9 @@ pub(super) fn changes(plan: &Value, deleted: &str) -> String {
         let last =
             change["last"].as_str().map(|it| format!(" ({})", plain(it))).unwrap_or_default();
         all += &match change["action"].as_str() {
+            _ if change["renamed_from"].is_string() => {
+                format!("~ {} is renamed to {title}\n", plain(&text(change, "renamed_from")))
+            }
             Some("create") if is_job => format!("+ {title} is new{last}\n"),
             Some("create") => format!("+ {title} is new{last}\n{}", difference(change)),
             Some("delete") => format!("- {title} {deleted}{last}\n"),

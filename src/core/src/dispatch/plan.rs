@@ -4,6 +4,8 @@
 //! |---|---|
 //! | [`owners`] | which owner an item gets, and what is pruned |
 //! | [`edits`] | the edits in the order in which they can be saved, and the state after them |
+//! | [`restore`], [`undo`] | the plans that bring back a backup, and that take changes back |
+//! | [`warnings`] | what a plan loses or breaks besides its edits |
 //! | `times` | the future runs of a job |
 //! | [`runs`] | the runs that appear, vanish or move |
 //! | [`collisions`] | overlaps, limits, peaks, clock changes and holidays |
@@ -14,5 +16,8 @@
 pub mod collisions;
 pub mod edits;
 pub mod owners;
+pub mod restore;
 pub mod runs;
 mod times;
+pub mod undo;
+pub mod warnings;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
+use crate::jobs::access::Credential;
 use crate::jobs::definitions::{Definition, Item};
 use crate::jobs::job::JobSpec;
 use crate::time::Wall;
@@ -20,7 +21,21 @@ pub struct Author {
     pub name: String,
     /// The client's address.
     pub from: String,
+    /// What decides the client's role. Without it the server has checked the client by itself, and
+    /// all is allowed. The audit log does not keep it.
+    #[serde(default, rename = "credential@2")]
+    pub credential: Option<Credential>,
 }
+
+impl Author {
+    /// Returns a client that may do everything.
+    pub fn trusted(name: String, from: String) -> Self {
+        Self { name, from, credential: None }
+    }
+}
+
+/// The beginning of the note with which a rename creates the new name of a job.
+pub(crate) const RENAMED_FROM: &str = "renamed from ";
 
 /// An entry of the audit log: a change that a client asked for and that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +55,7 @@ pub struct Deed {
     /// The definition of the job before the change, if the change affects it. `None` for a new job.
     pub before: Option<Arc<JobSpec>>,
     /// The setting before the change, if the change affects one. Entries before level 8 lack it.
+    /// Secrets and tokens are here from level 9 on, without their values.
     #[serde(default, rename = "setting@2")]
     pub setting: Option<Box<Item>>,
 }
@@ -51,6 +67,18 @@ impl Deed {
             Some(job) => Some(Definition::Job(job, self.before.clone()).into()),
             None => self.setting.as_deref().cloned(),
         }
+    }
+
+    /// Returns the earlier name of the job, if this entry gives it a new one.
+    pub(crate) fn renamed_from(&self) -> Option<JobName> {
+        let name = self.note.strip_prefix(RENAMED_FROM).filter(|_| self.act == Act::Create)?;
+        JobName::new(name).ok()
+    }
+
+    /// Returns the id, the time and the author of the change.
+    pub fn describe(&self) -> String {
+        let by = if self.by.name.is_empty() { &self.by.from } else { &self.by.name };
+        format!("change {} at {} by {by}", self.id.claim.0, Wall::from_secs(self.at.as_secs()))
     }
 
     /// Returns whether the definition of a job was changed.

@@ -21,4 +21,11 @@ pub enum Change {
     Forget(JobName),
     /// Adds an entry to the audit log.
     Did(Arc<Deed>),
+    /// Moves all records of a job to its new name, which has none.
+    Rename {
+        /// The old name.
+        from: JobName,
+        /// The new name.
+        to: JobName,
+    },
 }

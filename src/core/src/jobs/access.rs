@@ -58,6 +58,23 @@ pub struct Token {
     pub used: Option<Wall>,
 }
 
+/// What a client has shown to the server that received its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Credential {
+    /// Nothing. That is enough while the cluster has no token.
+    NoToken,
+    /// A token whose hash begins with these bytes. They tell it from another one of the same name.
+    Token([u8; 8]),
+}
+
+impl Credential {
+    /// Returns the credential of a client that has the token with this hash.
+    pub fn of(hash: &[u8; 32]) -> Self {
+        Self::Token(std::array::from_fn(|at| hash[at]))
+    }
+}
+
 /// The rights of the holders of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {

@@ -1,18 +1,20 @@
-//! Everything that users define in a cluster, in one type: [`Definition`]. Plans, batches and the
-//! audit log use it to treat jobs and settings alike.
+//! Everything that users define in a cluster, in one type: [`Definition`], and a change of it:
+//! [`Edit`]. Plans, transactions, permissions and the audit log treat jobs and settings alike.
 
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::JobName;
-use crate::jobs::access::Role;
+use crate::id::{JobName, NodeName};
+use crate::jobs::access::{Role, Token};
 use crate::jobs::calendars::Calendar;
 use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::run_status::Counts;
+use crate::jobs::secrets::Secret;
 use crate::time::Wall;
 
 /// A job or a setting, with its name. The value `None` means that it does not exist.
@@ -34,6 +36,12 @@ pub enum Definition {
     Job(JobName, Option<Arc<JobSpec>>),
     /// A pause.
     Pause(Scope, Option<PauseOptions>),
+    /// A secret.
+    Secret(String, Option<Arc<Secret>>),
+    /// A token.
+    Token(String, Option<Token>),
+    /// The time up to which the certificates of an agent are rejected. It never goes back.
+    Expelled(NodeName, Option<Wall>),
 }
 
 /// The parts of a pause that a client chooses.
@@ -59,12 +67,21 @@ pub enum Kind {
     Role,
     Job,
     Pause,
+    Secret,
+    Token,
+    Expelled,
 }
 
 impl Kind {
     /// The kinds of which a cluster has any number, each with a name and an owner.
     pub const LISTED: [Self; 6] =
         [Self::Calendar, Self::Limit, Self::Notification, Self::Role, Self::Job, Self::Pause];
+
+    /// Returns whether this kind gives access to something. Files do not define such items, and the
+    /// audit log does not keep their values.
+    pub fn is_credential(self) -> bool {
+        matches!(self, Self::Secret | Self::Token | Self::Expelled)
+    }
 
     /// Returns the name in the API.
     pub fn as_str(self) -> &'static str {
@@ -82,6 +99,9 @@ impl Kind {
             Self::Role => "roles",
             Self::Job => "jobs",
             Self::Pause => "pauses",
+            Self::Secret => "secrets",
+            Self::Token => "tokens",
+            Self::Expelled => "expelled agents",
         }
     }
 }
@@ -116,6 +136,9 @@ impl Definition {
             Self::Pause(Scope::Cluster, _) => (Kind::Pause, "cluster".to_owned()),
             Self::Pause(Scope::Job(name), _) => (Kind::Pause, format!("job {name}")),
             Self::Pause(Scope::Label(label), _) => (Kind::Pause, format!("label {label}")),
+            Self::Secret(name, _) => (Kind::Secret, name.clone()),
+            Self::Token(name, _) => (Kind::Token, name.clone()),
+            Self::Expelled(node, _) => (Kind::Expelled, node.to_string()),
         };
         Key { kind, name }
     }
@@ -130,6 +153,9 @@ impl Definition {
             Self::Role(_, role) => role.is_some(),
             Self::Job(_, spec) => spec.is_some(),
             Self::Pause(_, options) => options.is_some(),
+            Self::Secret(_, secret) => secret.is_some(),
+            Self::Token(_, token) => token.is_some(),
+            Self::Expelled(_, until) => until.is_some(),
         }
     }
 
@@ -145,6 +171,9 @@ impl Definition {
             Self::Role(name, _) => Self::Role(name, None),
             Self::Job(name, _) => Self::Job(name, None),
             Self::Pause(scope, _) => Self::Pause(scope, None),
+            Self::Secret(name, _) => Self::Secret(name, None),
+            Self::Token(name, _) => Self::Token(name, None),
+            Self::Expelled(node, _) => Self::Expelled(node, None),
         }
     }
 }
@@ -161,6 +190,12 @@ pub struct Item {
 impl From<Definition> for Item {
     fn from(definition: Definition) -> Self {
         Self { definition, owner: String::new() }
+    }
+}
+
+impl From<Arc<JobSpec>> for Item {
+    fn from(spec: Arc<JobSpec>) -> Self {
+        Definition::Job(spec.name.clone(), Some(spec)).into()
     }
 }
 
@@ -198,11 +233,39 @@ impl Item {
     }
 }
 
-/// The change of one job or setting.
+/// The change of one job or setting. If a job has another name afterwards, it is renamed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
     /// The item as the client saw it. The change is rejected if the cluster has another one.
     pub before: Item,
     /// The item after the change.
     pub after: Item,
+    /// How far a restored job had come.
+    #[serde(default, rename = "progress@2")]
+    pub progress: Option<Box<Progress>>,
+}
+
+impl Edit {
+    /// Returns the edit that replaces `before` by `after`.
+    pub fn new(before: Item, after: Item) -> Self {
+        Self { before, after, progress: None }
+    }
+
+    /// Returns the old and the new name, if this edit renames a job.
+    pub fn renames(&self) -> Option<(&JobName, &JobName)> {
+        let (old, new) = self.before.job().zip(self.after.job())?;
+        (old.name != new.name).then_some((&old.name, &new.name))
+    }
+}
+
+/// What a job keeps from the cluster in which it ran before.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The counters. Those of the job are raised to them.
+    pub counts: Counts,
+    /// The time from which `@every` counts, unless the job already has this schedule.
+    pub anchor: Option<Wall>,
+    /// Whether the job runs once now, because it was due in the meantime.
+    pub catches_up: bool,
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::ExecutionId;
+use crate::time::Wall;
 
 /// The executions of one run, counted by result. An attempt that is tried again does not count; the
 /// next attempt does.
@@ -54,4 +55,21 @@ impl JobStatus {
             Self::PartiallyFailed => "partially_failed",
         }
     }
+}
+
+/// Counters of the executions of a job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// Executions that succeeded.
+    pub successes: u64,
+    /// Executions that did not succeed.
+    pub errors: u64,
+    /// When an execution last succeeded.
+    pub last_success: Option<Wall>,
+    /// When an execution last ended without success.
+    pub last_error: Option<Wall>,
+    /// How the job's last run ended. It is used only if the job has not run in this cluster, and
+    /// from level 7 on.
+    #[serde(default, rename = "status@2")]
+    pub status: JobStatus,
 }

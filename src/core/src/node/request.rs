@@ -15,13 +15,20 @@ use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
 use crate::history::query::{Page, Select};
 use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
-use crate::jobs::access::AccessChange;
+use crate::jobs::access::{AccessChange, Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::job::JobSpec;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::command::{ClusterRule, Counts};
 use crate::state::command_result::Applied;
+use crate::state::permissions::{Action, Denial};
+use crate::state::transactions::Part;
+
+mod transaction;
+
+pub(super) use self::transaction::PART_TIMEOUT;
+pub use self::transaction::Transaction;
 
 /// A request of a client. Each is answered by one [`Reply`], within [`REQUEST_TIMEOUT`] unless its
 /// node dies.
@@ -68,6 +75,11 @@ pub enum Request {
         /// The part of the output to read.
         question: Question,
     },
+    /// Change any number of jobs and settings, all or none. Any server accepts it. Each part has its
+    /// own time limit, which is longer than [`REQUEST_TIMEOUT`]: see [`Transaction::timeout`].
+    Transaction(Option<Arc<Author>>, Transaction),
+    /// [`Request::Executions`] for a client with this role. A job outside of it is not found.
+    ExecutionsAs(Arc<Role>, JobName, Select, Consistency),
 }
 
 impl Request {
@@ -78,11 +90,13 @@ impl Request {
         match self {
             Self::Write(_)
             | Self::WriteBy(..)
+            | Self::Transaction(..)
             | Self::Leave
             | Self::Remove { .. }
             | Self::HandOver { .. } => true,
             Self::Read(_)
             | Self::Executions { .. }
+            | Self::ExecutionsAs(..)
             | Self::Members
             | Self::Status
             | Self::Output { .. } => false,
@@ -139,10 +153,12 @@ pub enum Write {
     },
     /// Change the access rules.
     Access(AccessChange),
-    /// Change many jobs and settings in this order, all of them or none.
+    /// Change many jobs and settings in this order, all of them or none, in a cluster of level 8.
     Batch(Arc<Vec<Edit>>),
     /// Replace the time zone rules.
     ZoneRules(Arc<ZoneUpdate>),
+    /// A part of a [`Transaction`], on its way to the leader.
+    Part(Part<Edit>),
 }
 
 /// The effect of a [`Write`] on one job, on which the leader's rules depend.
@@ -174,6 +190,7 @@ impl Write {
             | Self::Count(..)
             | Self::Access(_)
             | Self::Batch(_)
+            | Self::Part(_)
             | Self::ZoneRules(_) => Touch::Other,
         }
     }
@@ -200,7 +217,51 @@ impl Write {
     pub fn depends_on_zone(&self) -> bool {
         match self.touch() {
             Touch::Defines(_) | Touch::Runs(_) => true,
-            Touch::Other => matches!(self, Self::Batch(_) | Self::ZoneRules(_)),
+            Touch::Other => matches!(self, Self::Batch(_) | Self::Part(_) | Self::ZoneRules(_)),
+        }
+    }
+
+    /// Returns the permission that a client needs for this write: that of its command.
+    fn action(&self) -> Action<'_> {
+        match self {
+            Self::PutJob(spec) => Action::Save(spec),
+            Self::DeleteJob(name)
+            | Self::ForgetRuns(name)
+            | Self::Count(name, _)
+            | Self::RunWith { name, .. } => Action::OnJob(Rank::Editor, name),
+            Self::ToggleJob(name) | Self::RunJob(name) | Self::ForceJob(name) => {
+                Action::OnJob(Rank::Operator, name)
+            }
+            Self::Cancel { execution, .. } => Action::Cancel(*execution),
+            Self::DeleteTree(_) => Action::OnAll(Rank::Editor),
+            Self::Rule(rule) => Action::of_rule(rule),
+            Self::Batch(_) | Self::Part(_) => Action::Edits,
+            Self::SetTimezone(_) | Self::Access(_) | Self::ZoneRules(_) => {
+                Action::OnAll(Rank::Admin)
+            }
+        }
+    }
+
+    /// Checks whether a client may make this write in `state`.
+    ///
+    /// # Errors
+    /// If it may not.
+    pub fn authorize(&self, state: &State, by: &Author) -> Result<(), RequestError> {
+        let checked = state.authorize(by, self.action(), state.last_stamp());
+        checked.map(drop).map_err(|denial| self.denied(denial))
+    }
+
+    /// Returns the error for a client that may not make this write.
+    pub(super) fn denied(&self, denial: Denial) -> RequestError {
+        match (denial, self.action()) {
+            (Denial::Hidden, Action::Save(JobSpec { name, .. }) | Action::OnJob(_, name)) => {
+                RequestError::JobNotFound(name.clone())
+            }
+            (Denial::NotCovered, Action::Save(spec)) => {
+                RequestError::NotAllowed(format!("{denial} {}", spec.name))
+            }
+            (Denial::Hidden, _) => RequestError::NotAllowed(Denial::NotCovered.to_string()),
+            _ => RequestError::NotAllowed(denial.to_string()),
         }
     }
 }
@@ -322,13 +383,16 @@ pub enum RequestError {
     /// The client has no permission for this. State unchanged: the text says why.
     #[error("{0}")]
     NotAllowed(String),
+    /// A cluster below level 9 has saved some parts of a transaction, and the next one failed.
+    #[error("{0} of {1} parts were saved, apply again for the rest: {2}")]
+    SavedInPart(u32, u32, String),
 }
 
 impl RequestError {
     /// Returns whether a write with this error may have been carried out, or may still be.
     pub fn is_unknown(&self) -> bool {
         match self {
-            Self::Unknown | Self::UnknownDiskFull(_) => true,
+            Self::Unknown | Self::UnknownDiskFull(_) | Self::SavedInPart(..) => true,
             Self::NoLeader(_)
             | Self::DiskFull(_)
             | Self::Busy(_)

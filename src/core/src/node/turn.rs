@@ -544,7 +544,7 @@ impl Node {
         if leaves && !self.lifecycle.on_leave(now, id, me, raft, &self.agent) {
             return;
         }
-        if self.clients.on_request(now, id, request, &self.peers) && leaves {
+        if self.clients.on_request(now, id, request, &self.peers, &self.replica) && leaves {
             self.lifecycle.await_removal(id);
         }
     }

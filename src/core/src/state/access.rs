@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::jobs::access::{Access, AccessChange, Role, TOKENS_MAX};
+use crate::jobs::access::{Access, AccessChange, TOKENS_MAX};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
@@ -64,22 +64,5 @@ impl State {
             }
         }
         Ok(Applied::SettingsChanged)
-    }
-
-    /// Returns the state as the holder of `role` may see it: without the jobs that the role does
-    /// not apply to, and without their executions.
-    #[must_use]
-    pub fn seen_by(&self, role: &Role) -> Self {
-        let mut state = self.clone();
-        let hidden: Vec<_> = self.jobs().filter(|job| !role.covers(&job.spec)).cloned().collect();
-        for job in hidden {
-            let name = &job.spec.name;
-            let open: Vec<_> = self.open_by_job.of(name).collect();
-            for id in open {
-                state.remove_open(id);
-            }
-            state.remove_job(name);
-        }
-        state
     }
 }

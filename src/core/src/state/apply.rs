@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::history::change::Change;
 use crate::id::{LogIndex, NodeName};
+use crate::jobs::access::{Rank, Role};
 use crate::jobs::execution::Outcome;
 use crate::jobs::job::Job;
 use crate::planted::{Fault, is_planted};
@@ -32,6 +33,7 @@ impl State {
         self.applied = Some(index);
         self.last_stamp = self.last_stamp.max(entry.stamp);
         let mut turn = Turn::new(index, self.last_stamp, self.level);
+        self.staged.drop_abandoned(turn.stamp);
         let applied = match entry.id {
             None => self.carry_out_for(&mut turn, entry),
             Some(id) => match self.carried.look(id) {
@@ -39,7 +41,7 @@ impl State {
                 Seen::Forgotten => Applied::Rejected(Reject::Forgotten),
                 Seen::Never => {
                     let applied = self.carry_out_for(&mut turn, entry);
-                    if let Some(answer) = Answer::of(&applied) {
+                    if let Some(answer) = Answer::of(&applied, self.level) {
                         self.carried.remember(id, index, answer);
                     }
                     applied
@@ -73,15 +75,23 @@ impl State {
         }
     }
 
-    /// Carries out a command, decides about the children of the jobs that it has ended, and adds
-    /// an entry to the audit log if a client asked for it.
+    /// Carries out a command and decides about the children of the jobs that it has ended. If a
+    /// client asked for it, its role is checked before, and the audit log gets an entry afterwards.
     fn carry_out_for(&mut self, turn: &mut Turn, entry: &Stamped) -> Applied {
         let by = entry.by.as_ref().filter(|_| self.level >= Level::ACCESS);
+        let is_checked =
+            self.level >= Level::TRANSACTIONS && !is_planted(Fault::RoleCheckedOnlyBeforeTheLog);
+        if let Some(by) = by.filter(|_| is_checked) {
+            match self.authorize(by, entry.command.action(), turn.stamp) {
+                Ok(role) => turn.role = Some(role).filter(|it| *it != Role::whole(Rank::Admin)),
+                Err(denial) => return Applied::Rejected(Reject::Denied(denial)),
+            }
+        }
         let audited = by.map(|by| (by, self.before(&entry.command)));
         let applied = self.carry_out(turn, &entry.command);
         self.follow_all(turn);
         if let Some((by, before)) = audited {
-            self.note_deeds(turn, by, &entry.command, &applied, before);
+            self.audit(turn, by, &entry.command, &applied, before);
         }
         applied
     }
@@ -138,7 +148,9 @@ impl State {
             Command::Told { rule, upto, refusal } => self.told(turn.stamp, rule, *upto, refusal),
             Command::Batch(edits) => self.batch(turn, edits),
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),
+            Command::Transaction(part) => self.stage_or_commit(turn, part),
         };
+        self.staged.drop_outdated_by(command);
         if let Some(setting) = command.changed_setting() {
             self.forget_owner(&setting);
         }
@@ -158,6 +170,7 @@ impl State {
             }
             Answer::Claimed(claims) => Applied::Claimed(claims),
             Answer::Rejected(reject) => Applied::Rejected(reject),
+            Answer::Saved(index) => Applied::Saved(index),
             Answer::Toggled | Answer::Deleted | Answer::Other => Applied::Repeated,
         }
     }

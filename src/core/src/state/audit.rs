@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use super::command_properties::{AuditedAs, ChangedJobs};
 use super::turn::Turn;
-use crate::history::audit_entry::{Act, Author, Deed};
+use crate::history::audit_entry::{Act, Author, Deed, RENAMED_FROM};
 use crate::history::change::Change;
 use crate::id::JobName;
-use crate::jobs::definitions::{Edit, Item};
+use crate::jobs::definitions::{Definition, Edit, Item};
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::JobSpec;
 use crate::state::State;
@@ -46,26 +46,16 @@ impl State {
                 found
             }
         };
-        let setting = command.changed_setting().filter(|_| self.level >= Level::BATCHES);
-        Before(jobs, setting.map(|setting| self.item(&setting)))
-    }
-
-    /// Adds the entries that the edits of a batch would have as single commands.
-    fn note_batch(&self, turn: &mut Turn, by: &Author, edits: &[(Edit, Timing)]) {
-        for (Edit { before, after }, timing) in edits {
-            let command = Command::defining(&after.definition, *timing);
-            let applied = match after.job().and_then(|spec| self.job(&spec.name)) {
-                Some(job) => Applied::Put { job: Arc::clone(job), created: before.job().is_none() },
-                None => Applied::SettingsChanged,
-            };
-            let setting = command.changed_setting().map(|_| before.clone());
-            let before = Before(before.job().cloned().into_iter().collect(), setting);
-            self.note_deeds(turn, by, &command, &applied, before);
-        }
+        let is_kept = |setting: &Definition| match setting.key().kind.is_credential() {
+            true => self.level >= Level::TRANSACTIONS,
+            false => self.level >= Level::BATCHES,
+        };
+        let setting = command.changed_setting().filter(is_kept);
+        Before(jobs, setting.map(|setting| without_value(self.item(&setting))))
     }
 
     /// Adds entries to the audit log for what `command` has changed on behalf of `by`.
-    pub(super) fn note_deeds(
+    pub(super) fn audit(
         &self,
         turn: &mut Turn,
         by: &Author,
@@ -73,14 +63,11 @@ impl State {
         applied: &Applied,
         Before(before, setting): Before,
     ) {
-        if let (Command::Batch(edits), Applied::Saved(_)) = (command, applied) {
-            return self.note_batch(turn, by, edits);
+        for edit in std::mem::take(&mut turn.edits) {
+            audit_edit(turn, by, &edit);
         }
         let mut note = |act: Act, job: Option<&JobName>, note: String, before: Spec| {
-            let (id, at, job) = (turn.draw_id(), turn.stamp, job.cloned());
-            let (by, setting) = (by.clone(), setting.clone().map(Box::new));
-            let deed = Deed { id, at, by, act, job, note, before, setting };
-            turn.changes.push(Change::Did(Arc::new(deed)));
+            turn.audit(by, (act, job, note), before, setting.clone());
         };
         match (command.audited_as(), applied) {
             (_, Applied::Rejected(_)) | (AuditedAs::Nothing, _) => {}
@@ -119,6 +106,55 @@ impl State {
             }
             (AuditedAs::Entry(act, job, text), _) => note(act, job, text, None),
         }
+    }
+}
+
+/// Adds the entry that an edit would have as a command of its own. A rename has two.
+fn audit_edit(turn: &mut Turn, by: &Author, edit: &Edit) {
+    let Edit { before, after, .. } = edit;
+    let old = before.job().cloned();
+    if let Some((from, to)) = edit.renames() {
+        turn.audit(by, (Act::Delete, Some(from), format!("renamed to {to}")), old, None);
+        turn.audit(by, (Act::Create, Some(to), format!("{RENAMED_FROM}{from}")), None, None);
+    } else if let Definition::Job(job, new) = &after.definition {
+        let act = match (&old, new) {
+            _ if old == *new => return,
+            (None, _) => Act::Create,
+            (_, None) => Act::Delete,
+            (Some(_), Some(_)) => Act::Change,
+        };
+        turn.audit(by, (act, Some(job), String::new()), old, None);
+    } else {
+        let command =
+            Command::defining(&after.definition, Timing { anchor: turn.stamp, next: None });
+        if let AuditedAs::Entry(act, job, note) = command.audited_as() {
+            turn.audit(by, (act, job, note), None, Some(without_value(before.clone())));
+        }
+    }
+}
+
+/// Removes the value of a secret and the hash of a token, so that they end with their deletion.
+fn without_value(mut item: Item) -> Item {
+    if let Definition::Secret(_, Some(secret)) = &mut item.definition {
+        Arc::make_mut(secret).sealed = Vec::new();
+    } else if let Definition::Token(_, Some(token)) = &mut item.definition {
+        token.hash = [0; 32];
+    }
+    item
+}
+
+impl Turn {
+    fn audit(
+        &mut self,
+        by: &Author,
+        (act, job, note): (Act, Option<&JobName>, String),
+        before: Spec,
+        setting: Option<Item>,
+    ) {
+        let (id, at, job) = (self.draw_id(), self.stamp, job.cloned());
+        let (by, setting) = (Author { credential: None, ..by.clone() }, setting.map(Box::new));
+        let entry = Deed { id, at, by, act, job, note, before, setting };
+        self.changes.push(Change::Did(Arc::new(entry)));
     }
 }
 

@@ -46,6 +46,7 @@ use crate::state::pauses::Pauses;
 use crate::state::run_counts::{Day, Tally};
 use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
+use crate::state::transactions::Staged;
 use crate::state::write_dedup::{Carried, ClientImage, Seen};
 use crate::time::Wall;
 
@@ -101,6 +102,7 @@ pub struct State {
     /// The owners of the settings that have one.
     pub(super) owners: OrdMap<Key, String>,
     pub(super) zones: Arc<Zones>,
+    pub(super) staged: Staged,
 }
 
 /// A node that the cluster has admitted.
@@ -162,6 +164,8 @@ struct Image {
     joins: Vec<(JobName, Arc<Join>)>,
     #[serde(default, rename = "newest_runs@2")]
     newest_runs: Vec<(JobName, (ExecutionId, Wall))>,
+    #[serde(default, rename = "staged@2")]
+    staged: Staged,
 }
 
 impl State {
@@ -349,6 +353,7 @@ impl From<State> for Image {
             zones: state.zones,
             joins: state.joins.into_iter().collect(),
             newest_runs: state.newest_runs.into_iter().collect(),
+            staged: state.staged,
         }
     }
 }
@@ -377,6 +382,7 @@ impl From<Image> for State {
             outlets: image.outlets.into_iter().collect(),
             owners: image.owners.into_iter().collect(),
             zones: image.zones,
+            staged: image.staged,
             ..Self::default()
         };
         for job in image.jobs {

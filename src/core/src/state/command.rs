@@ -25,13 +25,14 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::{PauseEnd, Scope};
-use crate::jobs::run_status::JobStatus;
+pub use crate::jobs::run_status::Counts;
 use crate::jobs::secrets::Secret;
 use crate::schedule::ZoneUpdate;
 use crate::state::claim::Claim;
 use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::state::moved_runs::MovedRuns;
+use crate::state::transactions::Part;
 use crate::time::Wall;
 
 /// A command as it is stored in the log.
@@ -183,8 +184,8 @@ pub enum Command {
         /// Why the receiver did not accept the message; empty if it did.
         refusal: String,
     },
-    /// Changes many jobs and settings in this order, all of them or none. The [`Timing`] is used
-    /// only where a job is saved.
+    /// Changes many jobs and settings in this order, all of them or none, in a cluster of level 8.
+    /// The [`Timing`] is used only where a job is saved.
     Batch(Vec<(Edit, Timing)>),
     /// Replaces the time zone rules. The next scheduled times of the affected jobs change at once.
     ZoneRules {
@@ -195,6 +196,8 @@ pub enum Command {
     },
     /// Like [`Told`](Self::Told), for a result that differs between messages or recipients.
     Delivery(Box<DeliveryResult>),
+    /// Stages a part of a [transaction](super::transactions). The last part commits it.
+    Transaction(Part<(Edit, Timing)>),
 }
 
 impl Command {
@@ -219,25 +222,16 @@ impl Command {
                     None => ClusterRule::Pause { scope, reason, allows_edits },
                 })
             }
+            Definition::Secret(name, secret) => Self::Rule(ClusterRule::Secret { name, secret }),
+            Definition::Token(name, Some(token)) => {
+                Self::Access(AccessChange::Grant { name, token })
+            }
+            Definition::Token(name, None) => Self::Access(AccessChange::Revoke { name }),
+            Definition::Expelled(node, at) => {
+                Self::Access(AccessChange::Expel { node, at: at.unwrap_or_default() })
+            }
         }
     }
-}
-
-/// Counters of the executions of a job.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counts {
-    /// Executions that succeeded.
-    pub successes: u64,
-    /// Executions that did not succeed.
-    pub errors: u64,
-    /// When an execution last succeeded.
-    pub last_success: Option<Wall>,
-    /// When an execution last ended without success.
-    pub last_error: Option<Wall>,
-    /// How the job's last run ended. It is used only if the job has not run in this cluster, and
-    /// from the level [`LOST`](Level::LOST) on.
-    #[serde(default, rename = "status@2")]
-    pub status: JobStatus,
 }
 
 /// A change of a cluster-wide setting.
@@ -307,6 +301,28 @@ pub enum ClusterRule {
         /// The pauses. One that a client has extended meanwhile goes on.
         scopes: Vec<Scope>,
     },
+}
+
+impl ClusterRule {
+    /// Returns the setting that this rule gives the cluster at `now`, unless the leader has made it.
+    pub fn definition(&self, now: Wall) -> Option<Definition> {
+        let pause = |scope, reason, allows_edits, until| {
+            Definition::Pause(scope, Some(PauseOptions { reason, allows_edits, until }))
+        };
+        Some(match self.clone() {
+            Self::Limit { label, max } => Definition::Limit(label, max),
+            Self::Pause { scope, reason, allows_edits } => pause(scope, reason, allows_edits, None),
+            Self::PauseUntil { scope, reason, allows_edits, end } => {
+                pause(scope, reason, allows_edits, Some(end.time(now)))
+            }
+            Self::Resume { scope } => Definition::Pause(scope, None),
+            Self::Calendar { name, days } => Definition::Calendar(name, days),
+            Self::Misfire(misfire) => Definition::Misfire(misfire),
+            Self::Secret { name, secret } => Definition::Secret(name, secret),
+            Self::Notify { name, rule } => Definition::Notification(name, rule),
+            Self::EndPauses { .. } => return None,
+        })
+    }
 }
 
 /// The decision about an execution that waits for a node.

@@ -1,18 +1,19 @@
-//! Properties of commands: their [level](Command::level), what they change, their entries in the
-//! audit log, and a short description.
+//! Properties of commands: their [level](Command::level), the permission that they need, what they
+//! change, their entries in the audit log, and a short description.
 //!
 //! A new command is described here, and applied in `apply`.
 
 use std::fmt;
 
-use super::claim::Claim;
-use super::command::{ClusterRule, Command};
+use super::claim::{Claim, Plan};
+use super::command::{ClusterRule, Command, Timing};
 use super::level::Level;
 use super::moved_runs::MovedRuns;
+use super::permissions::Action;
 use crate::history::audit_entry::Act;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::AccessChange;
-use crate::jobs::definitions::Definition;
+use crate::jobs::access::{AccessChange, Rank};
+use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::pause_scope::Scope;
 use crate::schedule::ZoneUpdate;
 use crate::time::Wall;
@@ -101,10 +102,42 @@ impl Command {
             Self::SetClock { .. } => Level::CLOCK,
             Self::Delivery(_) => Level::DEFERRED_MAIL,
             Self::ZoneRules { .. } => Level::ZONE_RULES,
-            Self::Batch(edits) => {
-                let jobs = edits.iter().filter_map(|(edit, _)| edit.after.job());
-                jobs.map(|spec| Level::of_job(spec)).fold(Level::BATCHES, Level::max)
+            Self::Batch(edits) => level_of(edits, Level::BATCHES),
+            Self::Transaction(part) => level_of(&part.edits, Level::TRANSACTIONS),
+        }
+    }
+
+    /// Returns the permission that a client needs for this command.
+    pub(super) fn action(&self) -> Action<'_> {
+        match self {
+            Self::PutJob { spec, .. } => Action::Save(spec),
+            Self::DeleteJob { name } | Self::ForgetRuns { name } | Self::Count { name, .. } => {
+                Action::OnJob(Rank::Editor, name)
             }
+            Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
+            Self::Claim(claims) => match &claims[..] {
+                [Claim { job, plan: Plan::With { .. }, .. }] => Action::OnJob(Rank::Editor, job),
+                [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
+                _ => Action::OnAll(Rank::Admin),
+            },
+            Self::Cancel { execution, .. } => Action::Cancel(*execution),
+            Self::DeleteTree { .. } => Action::OnAll(Rank::Editor),
+            Self::Rule(rule) => Action::of_rule(rule),
+            Self::Batch(_) | Self::Transaction(_) => Action::Edits,
+            Self::Found { .. }
+            | Self::Admit { .. }
+            | Self::Settings { .. }
+            | Self::Started { .. }
+            | Self::Finished { .. }
+            | Self::Refound { .. }
+            | Self::Raise { .. }
+            | Self::SetClock { .. }
+            | Self::Place(_)
+            | Self::Mark(_)
+            | Self::Access(_)
+            | Self::Told { .. }
+            | Self::Delivery(_)
+            | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
         }
     }
 
@@ -116,25 +149,22 @@ impl Command {
     /// Returns the kind and the name of the setting that the command changes. The value in the
     /// result has no meaning.
     pub(super) fn changed_setting(&self) -> Option<Definition> {
-        if let Self::Settings { .. } = self {
-            return Some(Definition::Timezone(String::new()));
+        if let Self::Rule(rule) = self {
+            return rule.definition(Wall::EPOCH);
         }
-        if let Self::Access(AccessChange::SetRole { name, .. } | AccessChange::DropRole { name }) =
-            self
-        {
-            return Some(Definition::Role(name.clone(), None));
+        let Self::Access(change) = self else {
+            let is_zone = matches!(self, Self::Settings { .. });
+            return is_zone.then(|| Definition::Timezone(String::new()));
+        };
+        match change {
+            AccessChange::SetRole { name, .. } | AccessChange::DropRole { name } => {
+                Some(Definition::Role(name.clone(), None))
+            }
+            AccessChange::Grant { name, .. } | AccessChange::Revoke { name } => {
+                Some(Definition::Token(name.clone(), None))
+            }
+            AccessChange::Used { .. } | AccessChange::Expel { .. } => None,
         }
-        let Self::Rule(rule) = self else { return None };
-        Some(match rule {
-            ClusterRule::Limit { label, .. } => Definition::Limit(label.clone(), None),
-            ClusterRule::Pause { scope, .. }
-            | ClusterRule::PauseUntil { scope, .. }
-            | ClusterRule::Resume { scope } => Definition::Pause(scope.clone(), None),
-            ClusterRule::Calendar { name, .. } => Definition::Calendar(name.clone(), None),
-            ClusterRule::Misfire(misfire) => Definition::Misfire(*misfire),
-            ClusterRule::Notify { name, .. } => Definition::Notification(name.clone(), None),
-            ClusterRule::Secret { .. } | ClusterRule::EndPauses { .. } => return None,
-        })
     }
 
     /// Returns the scheduled times that the command changes.
@@ -187,7 +217,7 @@ impl Command {
             }
             Self::Access(AccessChange::Used { .. }) => none,
             // Each edit has the properties of its own command.
-            Self::Batch(_) => none,
+            Self::Batch(_) | Self::Transaction(_) => none,
             Self::Access(change) => entry(Act::Access, None, change.to_string()),
             Self::Found { .. }
             | Self::Admit { .. }
@@ -203,6 +233,12 @@ impl Command {
             | Self::Told { .. } => none,
         }
     }
+}
+
+/// Returns the level that the jobs in `edits` need, but not less than `least`.
+fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
+    let jobs = edits.iter().filter_map(|(edit, _)| edit.after.job());
+    jobs.map(|spec| Level::of_job(spec)).fold(least, Level::max)
 }
 
 /// Returns the entry of the audit log for a change of a cluster-wide setting.
@@ -296,6 +332,7 @@ impl fmt::Display for Command {
             Self::Mark(marked) => write!(f, "mark executions as late or overdue: {}", marked.len()),
             Self::Access(change) => change.fmt(f),
             Self::Batch(edits) => write!(f, "change {} jobs and settings", edits.len()),
+            Self::Transaction(part) => part.fmt(f),
             Self::ZoneRules { update, .. } => {
                 write!(f, "use the time zone rules {}", update.rules.version())
             }

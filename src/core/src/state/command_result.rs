@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Boot, ClusterId, ExecutionId, LogIndex, Revision};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
+use crate::state::permissions::Denial;
 use crate::time::Wall;
 
 /// Result of a command.
@@ -57,8 +58,10 @@ pub enum Applied {
     Placed,
     /// These open executions got marks that they did not have.
     Marked(Vec<Arc<Execution>>),
-    /// The log entry with this index has saved a whole batch.
+    /// The log entry with this index has saved a whole batch or transaction.
     Saved(LogIndex),
+    /// A part of a transaction is staged. Nothing has changed yet.
+    Staged,
 }
 
 impl Applied {
@@ -172,10 +175,22 @@ pub enum Reject {
     /// Tokens use the role.
     #[error("tokens use this role")]
     RoleInUse,
-    /// A job or setting of a batch is no longer as the client saw it.
+    /// A job or setting of a transaction is no longer as the client saw it.
     #[error("a job or setting was changed in the meantime")]
     Changed,
     /// The time zone rules are not new enough to replace those of the cluster.
     #[error("the cluster has or had newer time zone rules")]
     OlderZoneRules,
+    /// The client has no permission for the command.
+    #[error("{0}")]
+    Denied(Denial),
+    /// A job cannot get this name.
+    #[error("another job has this name, or a deleted job of this name still runs")]
+    NameTaken,
+    /// The earlier parts of a transaction were dropped.
+    #[error("the change took too long, or the time zone, a calendar or the clock was changed")]
+    PartsDropped,
+    /// The staged parts of all transactions have reached their limit.
+    #[error("other large changes are being saved")]
+    TooManyParts,
 }

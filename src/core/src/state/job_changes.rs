@@ -12,9 +12,11 @@ use super::workflows::ParentError;
 use crate::collections::boxed_default::BoxedDefault;
 use crate::history::change::Change;
 use crate::id::{JobName, Revision};
+use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::late_times::Span;
+use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::JobStatus;
 use crate::jobs::served_times::Served;
 use crate::planted::{Fault, is_planted};
@@ -76,6 +78,12 @@ impl State {
 
     /// Deletes a job with its history and its executions that have no node yet.
     pub(super) fn forget_job(&mut self, turn: &mut Turn, name: &JobName) -> Option<Arc<Job>> {
+        // The audit log gets the pause, so that an undo does not bring the job back without it.
+        let pause = self.item(&Definition::Pause(Scope::Job(name.clone()), None));
+        if pause.definition.exists() && self.level >= Level::TRANSACTIONS {
+            let ended = pause.definition.clone().deleted().into();
+            turn.edits.push(Edit::new(pause, ended));
+        }
         let job = self.remove_job(name)?;
         let waits = |row: &&Arc<Execution>| row.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();

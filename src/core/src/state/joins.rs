@@ -16,7 +16,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::lineage::{Lineage, Origins};
+use crate::jobs::lineage::{Lineage, Origins, Rename};
 use crate::jobs::options::RunOn;
 use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
@@ -202,6 +202,19 @@ impl Join {
     /// Returns a join for which these runs, and older ones, need no record.
     pub(super) fn after(decided: Origins) -> Self {
         Self { ends: Vec::new(), decided }
+    }
+
+    /// Renames a parent, or a job before the parents.
+    pub(super) fn rename(&mut self, rename: Rename<'_>) {
+        rename.origins(&mut self.decided);
+        for Held { end, key, .. } in &mut self.ends {
+            rename.name(&mut end.job);
+            rename.lineage(&mut end.lineage);
+            rename.origins(key);
+            if let Ending::Blocked(job) = &mut end.ending {
+                rename.name(job);
+            }
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -10,7 +10,7 @@
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
-//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`; joins by run, `kill_grace`, `wait_for`, moving retries |
+//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`, `Transaction`; joins by run, new retries and settings |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -113,6 +113,9 @@ impl Level {
     /// The first level at which the state has the mail that waits for deferred recipients, and
     /// counts the mail that was given up for a recipient.
     pub const DEFERRED_MAIL: Self = Self(9);
+    /// The first level with [transactions](super::transactions) of any size, with renames, and at
+    /// which the [role of a client](super::permissions) is checked when its write is applied.
+    pub const TRANSACTIONS: Self = Self(9);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(9);
@@ -244,7 +247,7 @@ mod tests {
         let before = Definition::Job(spec.name.clone(), None).into();
         let after = Definition::Job(spec.name.clone(), Some(Arc::new(spec))).into();
         let timing = Timing { anchor: Wall::from_secs(0), next: None };
-        let batch = Command::Batch(vec![(Edit { before, after }, timing)]);
+        let batch = Command::Batch(vec![(Edit::new(before, after), timing)]);
         assert_eq!(batch.level(), Level::KILL_GRACE);
     }
 }

@@ -7,7 +7,8 @@
 //! | [`level`] | the format version that all servers of a cluster can read |
 //! | [`cluster_state`] | the state, its indexes and its queries |
 //! | `apply`, `turn` | the application of one log entry |
-//! | `batches` | many jobs and settings in one log entry; the owners of settings |
+//! | [`transactions`], `edits`, `renames` | changes of many jobs and settings, all or none |
+//! | [`permissions`] | who may read and change what |
 //! | `new_runs`, `waiting_runs`, [`placement_order`] | how a run gets its nodes |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
 //! | `child_runs`, `joins`, `first_jobs` | which runs of its parents a child job follows |
@@ -23,7 +24,6 @@
 mod access;
 mod apply;
 mod audit;
-mod batches;
 mod calendars;
 mod child_runs;
 pub mod claim;
@@ -34,6 +34,7 @@ pub mod command;
 pub(crate) mod command_properties;
 pub mod command_result;
 pub mod delivery;
+mod edits;
 mod ended_pauses;
 mod execution_reports;
 mod execution_results;
@@ -50,8 +51,10 @@ mod new_runs;
 pub mod notifications;
 pub mod outlet;
 pub mod pauses;
+pub mod permissions;
 pub mod placement_order;
 mod problem_updates;
+mod renames;
 mod retries;
 pub mod run_counts;
 pub mod run_problems;
@@ -61,6 +64,7 @@ mod schedule_lag;
 pub mod secrets;
 #[cfg(test)]
 mod tests;
+pub mod transactions;
 mod turn;
 mod waiting_runs;
 pub mod workflows;

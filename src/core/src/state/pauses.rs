@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::JobName;
 use crate::jobs::job::JobSpec;
+use crate::jobs::lineage::Rename;
 use crate::jobs::pause_scope::Scope;
 use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
@@ -248,6 +249,19 @@ impl Pauses {
         self.older.forget(&scope);
         self.remove(&scope);
         self.past.retain(|pause| pause.scope != scope);
+    }
+
+    /// Moves the pauses of a job, in force and ended, to its new name.
+    pub(super) fn rename(&mut self, Rename { from, to }: Rename<'_>) {
+        let (from, to) = (Scope::Job(from.clone()), Scope::Job(to.clone()));
+        let moved = |pause: Pause| Pause { scope: to.clone(), ..pause };
+        if let Some(pause) = self.remove(&from) {
+            self.insert(moved(pause));
+        }
+        self.past.iter_mut().filter(|it| it.scope == from).for_each(|it| it.scope = to.clone());
+        if let Some(older) = self.older.by_scope.remove(&from) {
+            self.older.by_scope.insert(to.clone(), older.into_iter().map(moved).collect());
+        }
     }
 
     /// Adjusts the pauses after the clock was set back to `to`. Pauses that ended after `to` are

@@ -30,7 +30,7 @@ impl State {
             match change {
                 Change::Put(row) => self.record_end(now, row),
                 Change::Forget(job) => drop(self.problems.remove(job)),
-                Change::Did(_) => {}
+                Change::Did(_) | Change::Rename { .. } => {}
             }
         }
     }

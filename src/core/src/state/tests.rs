@@ -13,7 +13,9 @@ mod notices;
 mod problems;
 mod queues;
 mod random;
+mod renames;
 mod rules;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,6 +91,10 @@ impl History {
             match change {
                 Change::Put(row) => drop(self.0.insert(row.id, row)),
                 Change::Forget(job) => self.0.retain(|_, row| row.job != job),
+                Change::Rename { from, to } => {
+                    let own = self.0.values_mut().filter(|record| record.job == from);
+                    own.for_each(|record| Arc::make_mut(record).job = to.clone());
+                }
                 Change::Did(_) => {}
             }
         }

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName, LogIndex, Revision};
+use crate::jobs::access::Role;
+use crate::jobs::definitions::Edit;
 use crate::jobs::execution::{Course, Execution, Outcome, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::late_times::Span;
@@ -30,6 +32,10 @@ pub(super) struct Turn {
     pub(super) ends: VecDeque<(JobName, End)>,
     /// Runs by hand of jobs without parents that have ended before they got a node.
     pub(super) unstarted: BTreeSet<ExecutionId>,
+    /// The role of the client, if its edits have to be checked.
+    pub(super) role: Option<Role>,
+    /// The edits that a transaction has made, and those that follow from a rename or a deletion.
+    pub(super) edits: Vec<Edit>,
 }
 
 /// What a run of a child job follows. The default is for other runs.
@@ -44,7 +50,8 @@ impl Turn {
     /// Begins the entry at `index`, at which the cluster's clock shows `stamp`.
     pub(super) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
         let (ends, unstarted) = (VecDeque::new(), BTreeSet::new());
-        Self { index, stamp, level, slot: 0, changes: Vec::new(), ends, unstarted }
+        let (changes, edits) = (Vec::new(), Vec::new());
+        Self { index, stamp, level, slot: 0, changes, ends, unstarted, role: None, edits }
     }
 
     pub(super) fn next_id(&self) -> ExecutionId {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{Boot, CommandId, LogIndex, NodeId};
 use crate::state::command_result::{Applied, Reject, Rows};
+use crate::state::level::Level;
 
 /// The number of writes that are kept for each client. It is the number that a driver accepts in
 /// one turn, so a write that waited for a leader is not too old because of the writes after it.
@@ -46,6 +47,7 @@ pub(super) enum Answer {
     Claimed(Vec<Result<Rows, Reject>>),
     Other,
     Rejected(Reject),
+    Saved(LogIndex),
 }
 
 /// What is known about a write.
@@ -68,8 +70,9 @@ pub(super) struct ClientImage {
 impl Answer {
     /// Returns the short form of a result. `None` if the write was not carried out because it was
     /// applied before, or is too old to know.
-    pub(super) fn of(applied: &Applied) -> Option<Self> {
+    pub(super) fn of(applied: &Applied, level: Level) -> Option<Self> {
         match applied {
+            Applied::Saved(index) if level >= Level::TRANSACTIONS => Some(Self::Saved(*index)),
             Applied::Put { created, .. } => Some(Self::Put { created: *created }),
             Applied::Deleted(_) => Some(Self::Deleted),
             Applied::Toggled(_) => Some(Self::Toggled),
@@ -77,6 +80,7 @@ impl Answer {
             Applied::Founded(_)
             | Applied::Admitted
             | Applied::Saved(_)
+            | Applied::Staged
             | Applied::SettingsChanged
             | Applied::Started
             | Applied::Finished { .. }

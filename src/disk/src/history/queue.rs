@@ -213,11 +213,14 @@ fn add_rows(query: &mut Query, held: &[&[(LogIndex, Change)]]) -> bool {
     );
     for (_, change) in held.iter().copied().flatten() {
         match change {
-            Change::Put(_) | Change::Forget(_) if is_of_all => return false,
+            Change::Put(_) | Change::Forget(_) | Change::Rename { .. } if is_of_all => {
+                return false;
+            }
+            Change::Rename { from, to } if [from, to].contains(&&query.job) => return false,
             Change::Put(row) if row.job == query.job => query.open.push(Arc::clone(row)),
             Change::Forget(job) if *job == query.job => return false,
             Change::Did(_) if is_of_deeds => return false,
-            Change::Put(_) | Change::Forget(_) | Change::Did(_) => {}
+            Change::Put(_) | Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => {}
         }
     }
     true

@@ -249,7 +249,7 @@ fn ends(error: &HistoryError) -> bool {
 fn len_of(changes: &[(LogIndex, Change)]) -> u64 {
     let len = |change: &Change| match change {
         Change::Put(row) => ROW_OVERHEAD + (row.output.len() + row.reason.len()) as u64,
-        Change::Forget(_) => ROW_OVERHEAD,
+        Change::Forget(_) | Change::Rename { .. } => ROW_OVERHEAD,
         Change::Did(_) => 4 * ROW_OVERHEAD,
     };
     changes.iter().map(|(_, change)| len(change)).sum()

@@ -147,7 +147,7 @@ async fn grant(api: &Api, person: Person) -> Result<String, NotSignedIn> {
     };
     let (secret, created) = (draw_token(), now());
     let name = free_name(&view.state, &person.name, created);
-    let author = Author { name: name.clone(), from: String::new() };
+    let author = Author::trusted(name.clone(), String::new());
     let expires = Some(created + VALID_FOR);
     let token = Token { hash: hash_of(&secret), role: person.role, created, expires, used: None };
     let role = token.role.clone();
@@ -182,7 +182,7 @@ pub(super) async fn end_session(api: &Api, token: &str) {
     if !stored.is_some_and(|token| is_session(&caller.name, token)) {
         return;
     }
-    let author = Author { name: caller.name.clone(), from: String::new() };
+    let author = Author::trusted(caller.name.clone(), String::new());
     let write = Write::Access(AccessChange::Revoke { name: caller.name });
     let reply = api.backend.request(Request::WriteBy(Arc::new(author), write)).await;
     if let Reply::Failed(error) = reply {

@@ -106,6 +106,7 @@ impl Reader<'_> {
             }
             Kind::Notification => self.notification(typed(entry)?)?,
             Kind::Pause => self.pause(typed(entry)?)?,
+            Kind::Secret | Kind::Token | Kind::Expelled => return Err(not_in_files(kind)),
         };
         Ok((
             Item::from(definition).owned_by(checked_owner(&owner.unwrap_or_default())?),
@@ -180,7 +181,12 @@ pub(super) fn deletion(kind: Kind, name: &str) -> Result<Item, ApiError> {
         (Kind::Pause, Some(("label", it))) => Definition::Pause(Scope::Label(it.to_owned()), None),
         (Kind::Pause, _) => return Err(invalid("pause", name, "cluster, job NAME or label LABEL")),
         (Kind::Timezone | Kind::Misfire, _) => return Err(wrong("a default cannot be deleted")),
+        (Kind::Secret | Kind::Token | Kind::Expelled, _) => return Err(not_in_files(kind)),
     }))
+}
+
+fn not_in_files(kind: Kind) -> ApiError {
+    wrong(format!("files cannot define {}", kind.section()))
 }
 
 /// Returns the entry of a job or setting, without empty fields; `None` if it does not exist.
@@ -220,6 +226,17 @@ pub(super) fn entry(item: &Item) -> Option<Value> {
             };
             let until = until.map(|at| at.to_string());
             json!({ key: value, "reason": reason, "edits": allows_edits, "until": until })
+        }
+        Definition::Secret(name, secret) => {
+            let it = secret.as_ref()?;
+            json!({ "name": name, "jobs": it.jobs, "set": it.set.to_string() })
+        }
+        Definition::Token(name, token) => {
+            let it = token.as_ref()?;
+            json!({ "name": name, "role": it.role, "expires": it.expires.map(|at| at.to_string()) })
+        }
+        Definition::Expelled(node, until) => {
+            json!({ "name": node.as_str(), "until": until.as_ref()?.to_string() })
         }
     };
     entry["managed_by"] = json!(item.owner());

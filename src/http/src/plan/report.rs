@@ -37,12 +37,15 @@ pub(crate) struct Report {
     pub(super) digest: String,
     /// Whether the changes were saved.
     pub(super) saved: bool,
-    /// Id of the saved change, with which it can be undone, if it is one log entry.
+    /// Id of the saved change, with which it can be undone.
     pub(super) change: Option<String>,
     /// Number of entries that the cluster already has.
     pub(super) unchanged: usize,
     /// Number of jobs and settings that are not pruned because they have another owner, by kind.
     pub(super) kept: BTreeMap<&'static str, usize>,
+    /// Number of settings that would be deleted with the role in `as`, and that the caller cannot
+    /// read.
+    pub(super) hidden: usize,
     /// Reasons why nothing can be saved.
     pub(super) errors: Vec<Remark>,
     /// Problems that do not keep the changes from being saved.
@@ -86,12 +89,16 @@ impl Remark {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Change")]
 pub(super) struct ChangeView {
-    /// `job`, `timezone`, `misfire`, `calendar`, `limit`, `pause`, `notification` or `role`.
+    /// `job`, `timezone`, `misfire`, `calendar`, `limit`, `pause`, `notification` or `role`; in a
+    /// restore and its undo also `secret`, `token` or `expelled agent`.
     kind: &'static str,
     /// Name of the job or setting.
     name: String,
     /// `create`, `change` or `delete`.
     action: &'static str,
+    /// The old name of a job that is renamed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    renamed_from: Option<String>,
     /// The entry before the change.
     before: Option<Value>,
     /// The entry after the change.
@@ -113,15 +120,10 @@ impl ChangeView {
             _ => "change",
         };
         let job = edit.before.job().or(edit.after.job()).and_then(|spec| state.job(&spec.name));
-        let (revision, last) = (job.map(|job| job.revision.0), last.map(describe));
-        Self { kind: kind.as_str(), name, action, before, after, revision, last }
+        let (revision, last) = (job.map(|job| job.revision.0), last.map(Deed::describe));
+        let renamed_from = edit.renames().map(|(from, _)| from.to_string());
+        Self { kind: kind.as_str(), name, action, renamed_from, before, after, revision, last }
     }
-}
-
-/// Returns the id, the time and the author of a change.
-pub(super) fn describe(deed: &Deed) -> String {
-    let by = if deed.by.name.is_empty() { &deed.by.from } else { &deed.by.name };
-    format!("change {} at {} by {by}", deed.id.claim.0, Wall::from_secs(deed.at.as_secs()))
 }
 
 /// The runs that appear, vanish or move.
@@ -208,12 +210,22 @@ struct CollisionView {
 }
 
 impl Report {
+    /// Returns the report of a plan that has nothing but its changes.
+    pub(crate) fn of(state: &State, plan: &Plan) -> Self {
+        let edits = plan.edits.iter().filter(|edit| edit.before != edit.after);
+        let changes = edits.map(|edit| ChangeView::new(state, edit, None)).collect();
+        let mut report = Self { changes, ..Self::default() };
+        report.sum_up();
+        report
+    }
+
     /// Writes the summary of the changes.
     pub(super) fn sum_up(&mut self) {
         let count = |action: &str| self.changes.iter().filter(|it| it.action == action).count();
         let [create, change, delete] = ["create", "change", "delete"].map(count);
+        let delete = delete + self.hidden;
         self.summary = match self.errors.len() {
-            0 if self.changes.is_empty() => "no changes".to_owned(),
+            0 if self.changes.is_empty() && self.hidden == 0 => "no changes".to_owned(),
             0 => format!("{create} to create, {change} to change, {delete} to delete"),
             errors => format!("{}, so nothing can be saved", counted(errors, "error", "errors")),
         };

@@ -1,34 +1,39 @@
 //! Turns the body of a plan or an apply into a [`Plan`], with an error for each refused entry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::codec::encode;
 use cronclave_core::dispatch::leader::fits;
 use cronclave_core::dispatch::plan::edits::{Plan, searches_jobs};
 use cronclave_core::dispatch::plan::owners::Owner;
+use cronclave_core::dispatch::plan::restore::ended_pause;
+use cronclave_core::dispatch::plan::undo::Past;
+use cronclave_core::dispatch::plan::warnings::losses;
 use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::secret_refs;
 use cronclave_core::id::{JobName, NodeName};
-use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::access::Role;
 use cronclave_core::jobs::definitions::{Definition, Item, Key, Kind};
+use cronclave_core::node::request::Transaction;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
-use cronclave_formats::cluster_file::{ClusterFile, SecretEntry, entry_name};
+use cronclave_core::values::text_of;
+use cronclave_formats::cluster_file::{ClusterFile, RENAMED_FROM, SecretEntry, entry_name};
+use cronclave_formats::wording::counted;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::empty_lists;
 use super::entries::{Reader, checked_owner, deletion, typed, wrong};
-use super::history::{Past, Undo};
-use super::permissions::{reads, reads_kind, refusal};
-use super::report::{ChangeView, Remark, Report, describe};
+use super::history::Undo;
+use super::report::{ChangeView, Remark, Report};
 use crate::error::ApiError;
 use crate::jobs::never_due;
 use crate::query::invalid;
 
-/// Maximum number of calendars and pauses of labels in one request. Each takes a search through all
-/// jobs.
+/// Maximum number of calendars and pauses of labels in one request, and of renames. Each takes a
+/// search through all jobs, or all settings.
 const SEARCHES_MAX: usize = 4_096;
 
 /// Maximum number of errors in an answer, and of warnings.
@@ -44,6 +49,9 @@ pub(crate) struct PlanBody {
     /// `label LABEL`.
     #[serde(default)]
     delete: BTreeMap<String, Vec<String>>,
+    /// The new name of each of these jobs.
+    #[serde(default)]
+    rename: BTreeMap<String, String>,
     /// The revision that each of these jobs must still have; 0 if it must not exist.
     #[serde(default)]
     revisions: BTreeMap<String, u64>,
@@ -61,14 +69,17 @@ pub(crate) struct PlanBody {
     pub(super) undo: Option<Undo>,
 }
 
+/// Nodes with their tags.
+pub(crate) type Nodes = Vec<(NodeName, BTreeMap<String, String>)>;
+
 /// The cluster and the caller of a request.
 pub(super) struct Context {
     /// The whole state, also for a role that sees only some jobs.
     pub(super) state: State,
     pub(super) now: Wall,
     pub(super) plugins: Plugins,
-    /// The live nodes with their tags.
-    pub(super) nodes: Vec<(NodeName, BTreeMap<String, String>)>,
+    /// The live nodes.
+    pub(super) nodes: Nodes,
     /// The role of the caller.
     pub(super) reader: Role,
     /// The role that has to be allowed to make the changes.
@@ -79,37 +90,48 @@ pub(super) struct Context {
 /// Plans a request. `past` has the items that it undoes.
 pub(super) fn plan(
     context: &Context,
-    body: &PlanBody,
-    past: &Past,
+    mut body: PlanBody,
+    past: Option<&Past>,
 ) -> Result<(Plan, Report), ApiError> {
-    let state = &context.state;
+    let Context { state, reader, writer, now, .. } = context;
+    let renamed = take_old_names(&mut body.file);
     let name = checked_owner(body.owner.as_deref().unwrap_or_default())?;
     let owner = Owner { name, takes_over: body.take_over };
     let (wanted, places, report) = Default::default();
-    let mut draft = Draft { context, wanted, places, report };
+    let mut draft = Draft { context, plan: Plan::empty(state, *now), wanted, places, report };
+    draft.add_renames(&body, &renamed, owner)?;
+    let undo = past.map(|past| past.undo(&mut draft.plan)).unwrap_or_default();
     draft.add_entries(&body.file, owner);
     let is_same = |item: &&Item| **item == state.item(&item.definition);
     draft.report.unchanged += draft.wanted.iter().filter(is_same).count();
-    draft.add_deletions(body, owner)?;
-    draft.add_past(past);
+    draft.add_deletions(&body, owner)?;
+    let gap = past.and_then(Past::gap);
+    draft.report.warnings.extend(gap.map(|text| Remark::general("warning", text)));
+    undo.conflicts.into_iter().for_each(|(key, text)| draft.remark(&key, "changed", text));
+    undo.kept.into_iter().for_each(|(key, text)| draft.remark(&key, "warning", text));
+    for item in undo.wanted {
+        if draft.is_first(&item.key(), None) {
+            draft.want(item, None);
+        }
+    }
     draft.check_revisions(&body.revisions)?;
     draft.check_secrets(body.file.secrets.as_deref().unwrap_or_default());
     if draft.wanted.iter().filter(|item| searches_jobs(item)).count() > SEARCHES_MAX {
         return Err(wrong(format!("more than {SEARCHES_MAX} calendars and pauses of labels")));
     }
-    let wanted = std::mem::take(&mut draft.wanted);
-    let plan = Plan::new(state, wanted, context.now, &context.reader).map_err(wrong)?;
-    for edit in &plan.edits {
+    let mut plan = std::mem::replace(&mut draft.plan, Plan::empty(state, *now));
+    plan.save(std::mem::take(&mut draft.wanted), reader).map_err(wrong)?;
+    plan.forbidden(writer).for_each(|(key, text)| draft.remark(&key, "forbidden", text));
+    let implied = plan.implied.iter().filter(|edit| plan.before.shows(reader, &edit.after));
+    for edit in plan.edits.iter().chain(implied) {
         let key = edit.after.key();
-        if let Some(text) = refusal(&context.writer, edit) {
-            draft.remark(&key, "forbidden", text);
-        }
         for text in warnings(context, &plan.after, &edit.after) {
             draft.remark(&key, "warning", text);
         }
-        let last = past.items.get(&key).map(|(_, deed)| &**deed);
+        let last = past.and_then(|past| past.last_change(&key));
         draft.report.changes.push(ChangeView::new(state, edit, last));
     }
+    losses(&plan, reader).into_iter().for_each(|(key, text)| draft.remark(&key, "warning", text));
     for (key, text) in &plan.rejected {
         draft.remark(key, "invalid", text.clone());
     }
@@ -120,20 +142,39 @@ pub(super) fn plan(
         let text = "jobs or settings were changed since the plan was made: plan again";
         report.errors.push(Remark::general("changed", text.to_owned()));
     }
-    if let parts @ 2.. = plan.batches().len() {
-        let text = format!(
-            "the change is checked as a whole, but saved in {parts} parts, because it is very \
-             large or the cluster is being upgraded"
-        );
-        report.warnings.push(Remark::general("warning", text));
+    match Transaction::of(&plan) {
+        Ok(transaction) if transaction.is_atomic() => {}
+        Ok(transaction) => {
+            let text = format!(
+                "the change is checked as a whole, but saved in {} parts, because the cluster is \
+                 being upgraded; only undo --at takes back all of them",
+                transaction.writes().len()
+            );
+            report.warnings.push(Remark::general("warning", text));
+        }
+        Err(text) => report.errors.push(Remark::general("invalid", text)),
     }
     report.sum_up();
     Ok((plan, report))
 }
 
+/// Removes `renamed_from` from the jobs of a file. Returns the position, the name and the old name
+/// of each job that had it.
+fn take_old_names(file: &mut ClusterFile) -> Vec<(usize, String, Value)> {
+    let renamed = file.jobs.iter_mut().flatten().enumerate().filter_map(|(index, job)| {
+        let fields = job.as_object_mut()?;
+        let key = fields.keys().find(|key| key.eq_ignore_ascii_case(RENAMED_FROM))?.clone();
+        let old = fields.remove(&key).filter(|old| !old.is_null() && *old != "")?;
+        Some((index, entry_name("jobs", job), old))
+    });
+    renamed.collect()
+}
+
 /// The items of a request that were read so far.
 struct Draft<'a> {
     context: &'a Context,
+    /// The renames, which come before all other edits.
+    plan: Plan,
     wanted: Vec<Item>,
     /// All items that the request names, also invalid ones, with their positions in their lists.
     places: BTreeMap<Key, Option<usize>>,
@@ -165,8 +206,8 @@ impl Draft<'_> {
 
     /// Adds an item that the caller may read. With `owner`, it gets the owner that it will have.
     fn want(&mut self, item: Item, owner: Option<Owner<'_>>) {
-        let (Context { state, reader, .. }, key) = (self.context, item.key());
-        if !reads(reader, state, &item) {
+        let (state, reader, key) = (&self.plan.after, &self.context.reader, item.key());
+        if !state.shows(reader, &item) {
             let text = format!("the role {reader} of the caller does not cover it");
             return self.remark(&key, "forbidden", text);
         }
@@ -176,8 +217,63 @@ impl Draft<'_> {
         }
     }
 
+    /// Adds the renames of the body, and those of its `renamed` jobs that are still to be made.
+    fn add_renames(
+        &mut self,
+        body: &PlanBody,
+        renamed: &[(usize, String, Value)],
+        owner: Owner<'_>,
+    ) -> Result<(), ApiError> {
+        let Context { state, reader, .. } = self.context;
+        let name = |text: &str| JobName::new(text.trim()).map_err(|it| format!("{text:?}: {it}"));
+        let mut renames = Vec::new();
+        for (from, to) in &body.rename {
+            renames.push((None, name(from).map_err(wrong)?, name(to).map_err(wrong)?));
+        }
+        let jobs = body.file.jobs.iter().flatten().filter(|_| !renamed.is_empty());
+        let named: BTreeSet<String> = jobs.map(|job| entry_name("jobs", job)).collect();
+        let exists = |job: &JobName| state.job(job).is_some_and(|it| reader.covers(&it.spec));
+        for (index, to, from) in renamed {
+            let from = text_of(from).ok_or_else(|| "expected the name of a job".to_owned());
+            let (code, text) = match (from.and_then(|from| name(&from)), name(to)) {
+                (Ok(from), Ok(to)) if exists(&from) && !exists(&to) => {
+                    renames.push((Some(*index), from, to));
+                    continue;
+                }
+                (Ok(from), Ok(_)) if exists(&from) && !named.contains(from.as_str()) => {
+                    ("warning", format!("it already exists, so {from} is not renamed"))
+                }
+                (Ok(_), _) => continue,
+                (Err(error), _) => ("invalid", format!("{RENAMED_FROM}: {error}")),
+            };
+            self.push(Remark { kind: "job", name: to.clone(), index: Some(*index), code, text });
+        }
+        if renames.len() > SEARCHES_MAX {
+            return Err(wrong(format!("more than {SEARCHES_MAX} renames")));
+        }
+        for (index, from, to) in renames {
+            // As a change by hand, a rename on its own leaves the owner as it is.
+            let old = Item::from(Definition::Job(from.clone(), None));
+            let claimed = owner.claim(state, old).map(drop).or_else(|error| match exists(&from) {
+                true => Err(format!("{from}: {error}")),
+                false => Ok(()),
+            });
+            if let Err(text) = claimed.and_then(|()| self.plan.rename(&from, &to, reader)) {
+                self.push(Remark {
+                    kind: "job",
+                    name: to.to_string(),
+                    index,
+                    code: "invalid",
+                    text,
+                });
+            }
+        }
+        Ok(())
+    }
+
     fn add_entries(&mut self, file: &ClusterFile, owner: Owner<'_>) {
-        let Context { state, plugins, entry_len_max, reader: role, writer, now, .. } = self.context;
+        let Context { plugins, entry_len_max, reader: role, writer, now, .. } = self.context;
+        let state = &self.plan.after.clone();
         let zone = file.timezone.as_ref().and_then(Value::as_str).unwrap_or(state.timezone());
         let zone = state.zones().get_or_utc(zone);
         let reader = Reader { state, plugins, zone, len_max: *entry_len_max };
@@ -196,8 +292,8 @@ impl Draft<'_> {
                 if entry.is_null() || !self.is_first(&key, Some(index)) {
                     continue;
                 }
-                if !reads_kind(role, kind) {
-                    let code = if reads_kind(writer, kind) { "warning" } else { "forbidden" };
+                if !role.reads(kind) {
+                    let code = if writer.reads(kind) { "warning" } else { "forbidden" };
                     let text = "it cannot be compared or saved without the role admin";
                     self.remark(&key, code, text.to_owned());
                     continue;
@@ -207,7 +303,7 @@ impl Draft<'_> {
                     Ok((item, warnings))
                 });
                 match read {
-                    Ok((item, _)) if is_over(&item, *now) => {
+                    Ok((item, _)) if ended_pause(&item.definition, *now).is_some() => {
                         self.report.unchanged += 1;
                         self.remark(&key, "warning", "its end has passed: it is ignored".into());
                     }
@@ -222,7 +318,7 @@ impl Draft<'_> {
     }
 
     fn add_deletions(&mut self, body: &PlanBody, owner: Owner<'_>) -> Result<(), ApiError> {
-        let Context { state, reader, .. } = self.context;
+        let (Context { reader, writer, .. }, state) = (self.context, &self.plan.after.clone());
         let kinds: Vec<Kind> = body.prune.iter().map(|it| listed(it)).collect::<Result<_, _>>()?;
         if !kinds.is_empty() && self.places.is_empty() {
             return Err(wrong("the request has no entries, so prune would delete everything"));
@@ -236,31 +332,27 @@ impl Draft<'_> {
                 }
             }
         }
-        let is_left = |it: &Item| reads(reader, state, it) && !self.places.contains_key(&it.key());
+        for kind in kinds.iter().filter(|kind| !reader.reads(**kind)) {
+            let is_its = |key: &Key| key.kind == *kind && !self.places.contains_key(key);
+            let count = extra.iter().map(Item::key).filter(is_its).count();
+            let (is_deleted, text) = match writer.reads(*kind) {
+                true => (true, "would be deleted; only the role admin can see which"),
+                false => (false, "cannot be deleted without the role admin"),
+            };
+            self.report.hidden += if is_deleted { count } else { 0 };
+            let text = format!(
+                "{} in none of the files {text}",
+                counted(count, kind.as_str(), kind.section())
+            );
+            self.report.warnings.extend((count > 0).then(|| Remark::general("warning", text)));
+        }
+        let is_left = |it: &Item| state.shows(reader, it) && !self.places.contains_key(&it.key());
         let extra = extra.into_iter().filter(is_left);
         self.wanted.extend(extra.map(|item| Item::from(item.definition.deleted())));
         for item in others.into_iter().filter(is_left) {
             *self.report.kept.entry(item.key().kind.section()).or_default() += 1;
         }
         Ok(())
-    }
-
-    fn add_past(&mut self, past: &Past) {
-        self.report.warnings.extend(past.gap().map(|text| Remark::general("warning", text)));
-        for (key, (item, _)) in &past.items {
-            let present = self.context.state.item(&item.definition);
-            let later = past.later.get(key).filter(|(left, _)| ![left, item].contains(&&present));
-            if let Some((_, deed)) = later {
-                let text = format!("it was changed again by {}: undo that first", describe(deed));
-                self.remark(key, "changed", text);
-            } else if self.is_first(key, None) {
-                let is_over = is_over(item, self.context.now);
-                self.want(
-                    if is_over { present.definition.deleted().into() } else { item.clone() },
-                    None,
-                );
-            }
-        }
     }
 
     fn check_revisions(&mut self, revisions: &BTreeMap<String, u64>) -> Result<(), ApiError> {
@@ -285,7 +377,7 @@ impl Draft<'_> {
         let known: BTreeMap<_, _> = state.secrets().collect();
         for (index, entry) in entries.iter().enumerate().filter(|(_, entry)| !entry.is_null()) {
             let text = match typed::<SecretEntry>(entry) {
-                Ok(it) if reader.rank < Rank::Editor || known.contains_key(&it.name) => continue,
+                Ok(it) if !reader.reads(Kind::Secret) || known.contains_key(&it.name) => continue,
                 Ok(_) => "it does not exist: create it with cronclave secret set".to_owned(),
                 Err(error) => error.to_string(),
             };
@@ -293,12 +385,6 @@ impl Draft<'_> {
             self.push(Remark { kind: "secret", name, index: Some(index), code: "invalid", text });
         }
     }
-}
-
-/// Returns whether an item is a pause whose end has passed.
-fn is_over(item: &Item, now: Wall) -> bool {
-    let Definition::Pause(_, Some(options)) = &item.definition else { return false };
-    options.until.is_some_and(|until| until <= now)
 }
 
 /// Returns the kind that has this key in files.
@@ -328,7 +414,7 @@ fn warnings(context: &Context, after: &State, item: &Item) -> Vec<String> {
     };
     let names = settings.iter().flat_map(|(_, text)| secret_refs::names(text));
     let missing =
-        names.filter(|it| context.reader.rank >= Rank::Editor && !usable.contains_key(*it));
+        names.filter(|it| context.reader.reads(Kind::Secret) && !usable.contains_key(*it));
     warnings.extend(missing.map(|name| format!("there is no secret {name:?} that it may use")));
     warnings
 }

@@ -15,17 +15,17 @@ impl Bench {
         self.fake.apply(Command::Raise { level: Level::KNOWN, by: "test".to_owned() });
     }
 
-    async fn restore(&self, query: &str, file: &str) -> Answer {
+    pub(super) async fn restore(&self, query: &str, file: &str) -> Answer {
         self.post(&format!("/v1/restore?{query}"), file.to_owned()).await
     }
 
-    async fn change(&self, method: Method, path: &str, body: Value) -> Answer {
+    pub(super) async fn change(&self, method: Method, path: &str, body: Value) -> Answer {
         let answer = self.send(self.request(method, path).body(body.to_string())).await;
         assert!(answer.status.is_success(), "{path}: {}", answer.text);
         answer
     }
 
-    async fn start_with_vault(vault: &Vault) -> Self {
+    pub(super) async fn start_with_vault(vault: &Vault) -> Self {
         let config = HttpConfig { vault: Some(vault.clone()), ..HttpConfig::new(node_name()) };
         let bench = Self::start_with(config).await;
         bench.apply_level();
@@ -42,6 +42,7 @@ fn lines_of(backup: &str, key: &str) -> Vec<Value> {
 #[tokio::test]
 async fn a_backup_makes_another_cluster_what_this_one_was() {
     let (old, new) = (Bench::start().await, Bench::start().await);
+    new.apply_level();
     let set = |path: &'static str, body: Value| {
         old.send(old.request(Method::PUT, path).body(body.to_string()))
     };
@@ -96,7 +97,7 @@ async fn a_backup_that_is_not_whole_changes_nothing() {
 async fn what_was_due_since_the_backup_runs_once_if_it_is_asked_for() {
     let (old, new) = (Bench::start().await, Bench::start().await);
     old.put("often", json!({ "schedule": "@every 1s" })).await;
-    old.put("rare", json!({ "schedule": "0 0 0 1 1 *" })).await;
+    old.put("rare", json!({ "schedule": "@at 2099-01-01T00:00:00Z" })).await;
     let backup = old.get("/v1/backup").await.text;
     for _ in 0..5 {
         new.put("other", json!({ "owner": "x" })).await;
@@ -250,7 +251,7 @@ async fn a_restore_saves_what_it_can_with_its_status_and_names_the_rest() {
     assert_eq!(dry["jobs"], report["jobs"]);
     let failed = report["jobs"].as_array().unwrap().iter().filter(|it| it["result"] == "failed");
     let failed: Vec<&str> = failed.map(|it| it["job"].as_str().unwrap()).collect();
-    assert_eq!(failed, ["good", "bad", "typed", "plugin", "one", "two", "holiday", "orphan"]);
+    assert_eq!(failed, ["good", "bad", "typed", "plugin", "holiday", "one", "orphan", "two"]);
     assert_eq!(bench.get("/v1/jobs").await.names(), ["child", "good"]);
     assert_eq!(bench.get("/v1/jobs?status=failed").await.names(), ["good"]);
     let text = bench.restore("", &list).await.text;

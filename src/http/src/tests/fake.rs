@@ -34,7 +34,27 @@ impl FakeNode {
         }
         Some(match request {
             Request::Write(write) => Reply::Written(Box::new(self.write(write, None))),
-            Request::WriteBy(by, write) => Reply::Written(Box::new(self.write(write, Some(by)))),
+            Request::WriteBy(by, write) => match write.authorize(&self.jobs, &by) {
+                Ok(()) => Reply::Written(Box::new(self.write(write, Some(by)))),
+                Err(error) => Reply::Failed(error),
+            },
+            Request::Transaction(by, transaction) => {
+                let mut applied = Applied::SettingsChanged;
+                for write in transaction.writes() {
+                    if let Some(Err(error)) = by.as_ref().map(|it| write.authorize(&self.jobs, it))
+                    {
+                        return Some(Reply::Failed(error));
+                    }
+                    if !matches!(applied, Applied::Rejected(_)) {
+                        applied = self.write(write.clone(), by.clone());
+                    }
+                }
+                Reply::Written(Box::new(applied))
+            }
+            Request::ExecutionsAs(role, job, ..) if self.jobs.hides(&role, &job) => {
+                Reply::Failed(RequestError::JobNotFound(job))
+            }
+            Request::ExecutionsAs(_, job, select, _) => self.executions(job, select),
             Request::Read(_) => Reply::View(Box::new(View {
                 state: self.jobs.clone(),
                 applied: Some(LogIndex(self.index)),
@@ -109,6 +129,10 @@ impl FakeNode {
             Write::Access(change) => Command::Access(change),
             Write::Batch(edits) => {
                 Command::Batch(with_timings(&self.jobs, &edits, self.stamp()).unwrap())
+            }
+            Write::Part(part) => {
+                let edits = with_timings(&self.jobs, &part.edits, self.stamp()).unwrap();
+                Command::Transaction(part.with(edits))
             }
             Write::RunWith { name: job, is_forced, settings } => {
                 let revision = self.jobs.job(&job).map(|job| job.revision).unwrap_or_default();

@@ -190,6 +190,7 @@ async fn events_are_told_as_they_come_and_again_to_who_missed_them() {
 #[tokio::test]
 async fn a_saved_list_of_jobs_is_restored_with_parents_first_and_counters() {
     let bench = Bench::start().await;
+    bench.apply_level();
     let saved = json!([
         { "name": "leaf", "parent_job": "root", "executor": "shell",
           "executor_config": { "command": "date" }, "success_count": 7, "error_count": 2,
@@ -227,7 +228,7 @@ async fn a_saved_list_of_jobs_is_restored_with_parents_first_and_counters() {
     let missing = json!([{ "name": "a", "parent_job": "x", "executor": "shell",
         "executor_config": { "command": "x" } }]);
     let refused = bench.post("/v1/restore", missing.to_string()).await;
-    refused.assert_error(400, "invalid_job", "parent x of job a does not exist");
+    refused.assert_error(400, "invalid_job", "job a: specified parent job not found: x");
     let wrong = json!([job("a"), { "name": "b", "schedule": "soon" }]).to_string();
     bench.post("/v1/restore?strict", wrong).await.assert_error(400, "invalid_job", "job 2 (b)");
     assert_eq!(bench.fake.writes(), writes);

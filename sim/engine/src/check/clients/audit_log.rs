@@ -45,7 +45,7 @@ impl AuditLog {
             .iter()
             .filter_map(|change| match change {
                 Change::Did(deed) => Some(&**deed),
-                Change::Put(_) | Change::Forget(_) => None,
+                Change::Put(_) | Change::Forget(_) | Change::Rename { .. } => None,
             })
             .collect();
         let Some(by) = entry.by.as_ref().filter(|_| applied.state.level() >= Level::ACCESS) else {
@@ -57,13 +57,17 @@ impl AuditLog {
             });
             return self.learn(model, steps);
         };
-        let is_its = |deed: &&Deed| deed.by == **by && deed.id.claim == applied.index;
+        let is_its = |deed: &&Deed| {
+            (&deed.by.name, &deed.by.from, deed.id.claim) == (&by.name, &by.from, applied.index)
+        };
         self.count.check(judge, told.iter().all(is_its), || {
             format!("entry {} is a write of {by:?}, but the audit log has {told:?}", applied.index)
         });
         for step in steps {
             let Step::Write { kind, job, fate, .. } = step else { continue };
             let of_job = told.iter().filter(|deed| deed.job.as_ref() == Some(job));
+            // The pause of a deleted job ends with it.
+            let of_job = of_job.filter(|it| (*kind, it.act) != (WriteKind::Delete, Act::Resume));
             let (acts, before): (Vec<Act>, Vec<_>) =
                 of_job.map(|deed| (deed.act, deed.before.as_ref())).unzip();
             let defined = |step: &Step| {

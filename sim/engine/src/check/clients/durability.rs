@@ -74,7 +74,7 @@ impl Durability {
     }
 
     pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
-        let Request::Write(write) = request else { return };
+        let (Request::Write(write) | Request::WriteBy(_, write)) = request else { return };
         let (kind, job) = match write {
             Write::PutJob(spec) => (WriteKind::Put, &spec.name),
             Write::DeleteJob(name) => (WriteKind::Delete, name),
@@ -89,6 +89,7 @@ impl Durability {
             | Write::ForgetRuns(_)
             | Write::Count(..)
             | Write::Batch(_)
+            | Write::Part(_)
             | Write::ZoneRules(_)
             | Write::Access(_) => return,
         };
@@ -295,6 +296,7 @@ fn known_by(applied: &Applied) -> Known {
         | Applied::Founded(_)
         | Applied::Admitted
         | Applied::Saved(_)
+        | Applied::Staged
         | Applied::Started
         | Applied::Cancelled
         | Applied::Placed

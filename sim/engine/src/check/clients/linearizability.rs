@@ -252,6 +252,7 @@ fn position_of(applied: &Applied) -> Option<LogIndex> {
         Applied::Founded(_)
         | Applied::Admitted
         | Applied::Saved(_)
+        | Applied::Staged
         | Applied::SettingsChanged
         | Applied::ClockSet { .. }
         | Applied::Started

@@ -7,6 +7,7 @@
 //! | `execution_lists` | lists of executions |
 //! | `access` | tokens, roles and expelled agents |
 //! | `audit_log` | records of what clients have changed |
+//! | `transactions` | changes of many jobs and settings, undo, restore, rename, roles |
 //! | `liveness` | servers answer, or do not, as a plan expects |
 
 pub(crate) mod access;
@@ -17,3 +18,4 @@ pub(crate) mod linearizability;
 pub(crate) mod liveness;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transactions;

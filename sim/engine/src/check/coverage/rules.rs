@@ -78,7 +78,7 @@ impl RuleSituations {
                         _ => Situation::RetryGivenUp,
                     })
                 }
-                Step::RuleEffect(RuleEffect::Secret(_))
+                Step::RuleEffect(RuleEffect::Secret(_) | RuleEffect::Renamed(..))
                 | Step::Write { .. }
                 | Step::Defined { .. }
                 | Step::Timed { .. }

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use cronclave_core::history::audit_entry::Author;
 use cronclave_core::id::{LogIndex, NodeName};
-use cronclave_core::jobs::access::{Access, AccessChange, Role, Token};
+use cronclave_core::jobs::access::{Access, AccessChange, Credential, Rank, Role, Token};
 use cronclave_core::time::Wall;
 
 /// The roles that every cluster has.
 const BUILT_IN: [&str; 4] = ["viewer", "operator", "editor", "admin"];
 
 /// Tokens, roles and expelled agents, as the log defines them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ExpectedAccess {
     tokens: BTreeMap<String, Token>,
-    roles: BTreeMap<String, Role>,
+    pub(super) roles: BTreeMap<String, Role>,
     /// The entries that expelled each agent, with the time up to which its certificates are void.
     expelled: BTreeMap<NodeName, Vec<(LogIndex, Wall)>>,
     /// The last entry whose change was accepted.
@@ -49,6 +50,18 @@ impl ExpectedAccess {
         };
         self.changed_by = is_done.then_some(index).or(self.changed_by);
         is_done
+    }
+
+    /// Returns the role of a client with a credential, unless that is not valid at `now`.
+    pub(crate) fn role_of(&self, by: &Author, now: Wall) -> Option<Role> {
+        if by.credential == Some(Credential::NoToken) {
+            return self.tokens.is_empty().then(|| Role::whole(Rank::Admin));
+        }
+        let token = self.tokens.get(&by.name)?;
+        let is_valid = by.credential == Some(Credential::of(&token.hash))
+            && token.expires.is_none_or(|end| now < end);
+        let built_in = || Rank::of(&token.role).map(Role::whole);
+        self.roles.get(&token.role).cloned().or_else(built_in).filter(|_| is_valid)
     }
 
     /// Returns whether a token has this role.

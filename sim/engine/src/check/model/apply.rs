@@ -6,7 +6,7 @@ use cronclave_core::id::{ExecutionId, JobName, LogIndex, Revision};
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::run_status::JobStatus;
-use cronclave_core::state::command::{Command, Counts, Stamped, Timing};
+use cronclave_core::state::command::{ClusterRule, Command, Counts, Stamped, Timing};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
@@ -21,10 +21,14 @@ impl Model {
     pub(crate) fn apply(&mut self, index: LogIndex, entry: &Stamped, steps: &mut Vec<Step>) {
         self.last_stamp = self.last_stamp.max(entry.stamp);
         self.ended_runs.clear();
+        self.drop_abandoned_parts();
         let known = entry.id.map_or(WriteResult::Done, |id| self.writes.look(id));
         let mut context = EntryContext { index, stamp: self.last_stamp, slot: 0, steps };
         let is_done = match known {
-            WriteResult::Done => self.carry_out(&mut context, &entry.command),
+            WriteResult::Done => {
+                self.permits(entry.by.as_deref(), &entry.command)
+                    && self.carry_out(&mut context, &entry.command)
+            }
             WriteResult::Repeated | WriteResult::Rejected => false,
         };
         self.follow_all(&mut context);
@@ -42,6 +46,9 @@ impl Model {
 
     /// Returns whether the command was accepted.
     pub(super) fn carry_out(&mut self, context: &mut EntryContext<'_>, command: &Command) -> bool {
+        if moves_all_times(command) {
+            self.staged.clear();
+        }
         match command {
             Command::PutJob { spec, timing } => self.put(context, spec, *timing),
             Command::DeleteJob { name } => self.delete(context, name),
@@ -82,6 +89,7 @@ impl Model {
             Command::Rule(rule) => self.rule(context, rule),
             Command::ZoneRules { update, .. } => self.update_zone_rules(context, update),
             Command::Batch(edits) => self.batch(context, edits),
+            Command::Transaction(part) => self.part(context, part),
             Command::DeleteTree { name } => self.delete_tree(context, name),
             Command::Cancel { execution, reason } => self.cancel(context, *execution, reason),
             Command::Place(placements) => {
@@ -101,20 +109,22 @@ impl Model {
             Command::Access(change) => self.access.change(context.index, change),
             // Notifications are compared by a checker of their own.
             Command::Told { .. } | Command::Delivery(_) => true,
-            Command::Raise { level, .. } => {
-                if *level >= Level::CLOCK && self.level < Level::CLOCK {
-                    self.take_all_for_served();
-                }
-                if *level >= Level::JOINS && self.level < Level::JOINS {
-                    self.begin_joins();
-                }
-                self.level = self.level.max(*level);
-                true
-            }
+            Command::Raise { level, .. } => self.raise(*level),
         }
     }
 
-    fn count(&mut self, name: &JobName, counts: Counts) -> bool {
+    fn raise(&mut self, level: Level) -> bool {
+        if level >= Level::CLOCK && self.level < Level::CLOCK {
+            self.take_all_for_served();
+        }
+        if level >= Level::JOINS && self.level < Level::JOINS {
+            self.begin_joins();
+        }
+        self.level = self.level.max(level);
+        true
+    }
+
+    pub(super) fn count(&mut self, name: &JobName, counts: Counts) -> bool {
         let Some(job) = self.jobs.get_mut(name) else { return false };
         job.counts.raise(counts);
         if self.level >= Level::LOST && job.last_group.is_none() {
@@ -235,6 +245,17 @@ impl Model {
     }
 }
 
+/// Returns whether a command can make the scheduled times in staged parts wrong.
+fn moves_all_times(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Settings { .. }
+            | Command::SetClock { .. }
+            | Command::ZoneRules { .. }
+            | Command::Rule(ClusterRule::Calendar { .. })
+    )
+}
+
 /// Returns the write of a client that this entry contains, if there is one.
 fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
     let (kind, job, displayname) = match &entry.command {
@@ -266,6 +287,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Told { .. }
         | Command::Delivery(_)
         | Command::Batch(_)
+        | Command::Transaction(_)
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,
     };

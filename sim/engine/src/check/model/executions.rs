@@ -34,6 +34,8 @@ pub(crate) struct ExpectedExecution {
     pub(crate) group: ExecutionId,
     pub(crate) job: JobName,
     pub(crate) job_created: LogIndex,
+    /// The names that its job had before, since it was claimed.
+    pub(crate) earlier_names: Vec<JobName>,
     pub(crate) due: Wall,
     pub(crate) trigger: Trigger,
     pub(crate) node: Option<NodeId>,
@@ -273,6 +275,30 @@ impl ExpectedExecutions {
             self.unbegun.push(id);
         }
         self.insert(row);
+    }
+
+    /// Returns a copy without the ended executions.
+    pub(super) fn only_open(&self) -> Self {
+        let all = self.open_rows().map(|it| (it.id, it.clone())).collect();
+        let (open, waiting, groups) =
+            (self.open.clone(), self.waiting.clone(), self.groups.clone());
+        Self { all, by_job: open.clone(), open, waiting, groups, unbegun: Vec::new() }
+    }
+
+    /// Moves all executions of a job to its new name.
+    pub(super) fn rename(&mut self, job: &Job, to: &JobName) {
+        let from = &job.spec.name;
+        let own = self.named(from).filter(|it| it.job_created == job.created);
+        for id in own.map(|it| it.id).collect::<Vec<_>>() {
+            for index in [&mut self.by_job, &mut self.open] {
+                if index.get_mut(from).is_some_and(|ids| ids.remove(&id)) {
+                    index.entry(to.clone()).or_default().insert(id);
+                }
+            }
+            if let Some(execution) = self.all.get_mut(&id) {
+                execution.earlier_names.push(std::mem::replace(&mut execution.job, to.clone()));
+            }
+        }
     }
 
     /// Returns whether this run has an open execution.
@@ -565,6 +591,7 @@ fn new_row(
         group,
         job: job.spec.name.clone(),
         job_created: job.created,
+        earlier_names: Vec::new(),
         due: why.1,
         trigger: why.0,
         node: None,

@@ -61,11 +61,24 @@ impl KeptRecords {
                         .collect();
                     ids.into_iter().for_each(|id| self.remove(job, id));
                 }
+                Change::Rename { from, to } => self.rename(from, to),
                 Change::Did(_) => continue,
             }
             self.sizes.insert(index, (self.by_end.len() as u64, self.bytes));
         }
         reached
+    }
+
+    fn rename(&mut self, from: &JobName, to: &JobName) {
+        let own = self.by_job.remove(from).unwrap_or_default();
+        let (old_len, new_len) = (from.as_str().len() as u64, to.as_str().len() as u64);
+        for (id, end) in &own {
+            if let Some((job, size)) = self.by_end.get_mut(&(*end, *id)) {
+                (*job, *size) = (to.clone(), *size + new_len - old_len);
+                self.bytes = self.bytes + new_len - old_len;
+            }
+        }
+        self.by_job.insert(to.clone(), own);
     }
 
     fn put(&mut self, limits: Limits, index: LogIndex, row: &Execution, reached: &mut Vec<Bound>) {

@@ -11,7 +11,7 @@
 //! | `job`, `executions`, `cluster_rules`, `run_counts`, `write_dedup` | its parts |
 //! | `steps` | the effects of an entry |
 //! | `apply` | applies an entry |
-//! | `batches` | many edits in one entry, all or none |
+//! | `transactions` | many edits, all or none; renames; permissions |
 //! | `claims`, `run_lifecycle`, `dependencies` | starts and ends of runs, and workflows |
 //! | `child_runs`, `joins` | which runs of its parents a child job follows |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
@@ -20,7 +20,6 @@
 
 pub(crate) mod access;
 mod apply;
-mod batches;
 mod child_runs;
 mod claims;
 pub(crate) mod cluster_rules;
@@ -36,5 +35,6 @@ pub(crate) mod run_lifecycle;
 pub(crate) mod schedule;
 pub(crate) mod state;
 pub(crate) mod steps;
+mod transactions;
 mod write_dedup;
 pub(crate) mod zone_rules;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::access::Role;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
@@ -13,6 +14,7 @@ use super::executions::ExpectedExecutions;
 use super::history::KeptRecords;
 use super::job::Job;
 use super::run_counts::{Days, Ends, Group};
+use super::transactions::Staged;
 use super::write_dedup::WriteDedup;
 use super::zone_rules::RulesInEffect;
 
@@ -40,4 +42,7 @@ pub(crate) struct Model {
     pub(crate) history: KeptRecords,
     pub(crate) level: Level,
     pub(super) writes: WriteDedup,
+    pub(crate) staged: Staged,
+    /// The role of the client whose entry is being applied, if it has shown a credential.
+    pub(super) role: Option<Role>,
 }

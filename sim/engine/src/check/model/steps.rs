@@ -109,6 +109,8 @@ pub(crate) enum RuleEffect {
     GivenUp(Box<GivenUp>),
     /// The secret with this name was set or deleted.
     Secret(String),
+    /// The job with the first name has got the second.
+    Renamed(JobName, JobName),
 }
 
 /// A waiting execution that got its nodes.

@@ -52,6 +52,8 @@ impl Membership {
             Request::Remove { member, .. } => drop(self.leavers.insert(member.clone())),
             Request::Write(_)
             | Request::WriteBy(..)
+            | Request::Transaction(..)
+            | Request::ExecutionsAs(..)
             | Request::Read(_)
             | Request::Executions { .. }
             | Request::Members

@@ -248,6 +248,7 @@ impl JobRules {
             | Step::Opened(_)
             | Step::RuleEffect(
                 RuleEffect::Replaced
+                | RuleEffect::Renamed(..)
                 | RuleEffect::Placed(_)
                 | RuleEffect::GivenUp(_)
                 | RuleEffect::Secret(_),

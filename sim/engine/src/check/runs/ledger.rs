@@ -162,7 +162,7 @@ impl Ledger {
         let row = model.executions.get(id);
         let fits = row.is_some_and(|row| {
             row.node == Some(start.node)
-                && row.job == start.job
+                && (row.job == start.job || row.earlier_names.contains(&start.job))
                 && row.due == start.due
                 && start.wall + setup.early_max >= row.not_before
         });
@@ -231,6 +231,10 @@ impl Ledger {
                         None => Some(late).filter(VecDeque::is_empty),
                     });
                     self.plans.insert(spec.name.clone(), plan);
+                }
+                Step::RuleEffect(RuleEffect::Renamed(from, to)) => {
+                    let plan = self.plans.remove(from);
+                    self.plans.extend(plan.map(|plan| (to.clone(), plan)));
                 }
                 Step::Stopped { job, until, missed, is_deleted } => {
                     self.on_stopped(judge, (job, *until), *missed, *is_deleted);

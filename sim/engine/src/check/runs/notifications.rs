@@ -20,7 +20,7 @@ use cronclave_core::state::State;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::state::Model;
-use crate::check::model::steps::Step;
+use crate::check::model::steps::{RuleEffect, Step};
 use crate::check::observations::Receipt;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -74,6 +74,10 @@ impl Notifications {
     pub(crate) fn on_entry(&mut self, applied: &AppliedEntry<'_>, model: &Model, steps: &[Step]) {
         let is_on = applied.state.outlets().next().is_some();
         for step in steps {
+            if let Step::RuleEffect(RuleEffect::Renamed(from, to)) = step {
+                let last = self.over.remove(from);
+                self.over.extend(last.map(|last| (to.clone(), last)));
+            }
             let Step::Closed { id, has_row: true, is_corrected } = step else { continue };
             let Some(row) = model.executions.get(*id) else { continue };
             let Some(job) = model.jobs.get(&row.job) else {

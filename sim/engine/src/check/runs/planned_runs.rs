@@ -1,10 +1,11 @@
 //! The checker `planned runs`: what the plan of a change promises is what then happens.
 //!
-//! Each batch is planned on the state before it. The runs that appear, vanish and move are applied
+//! Each transaction is planned on the state before it. The runs that appear, vanish and move are applied
 //! to those that were promised before, and the result is compared with the scheduled times that
 //! leaders then decide. A promise ends with a change that was not planned.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::dispatch::plan::edits::Plan;
@@ -14,6 +15,7 @@ use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Edit, Item};
 use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped, Timing};
@@ -54,8 +56,17 @@ impl PlannedRuns {
         entry: &Stamped,
         (model, steps): (&Model, &[Step]),
     ) {
-        if let Command::Batch(edits) = &entry.command {
-            return self.on_batch(judge, (before, applied), edits, steps);
+        if let Command::Batch(_) | Command::Transaction(_) = &entry.command {
+            let edits: Vec<(Edit, Timing)> = before.edits_of(&entry.command).cloned().collect();
+            let is_plain = |(edit, _): &(Edit, Timing)| {
+                let is_secret = edit.after.key().kind.is_credential();
+                edit.progress.is_none() && edit.renames().is_none() && !is_secret
+            };
+            return match edits.iter().all(is_plain) {
+                true => self.on_batch(judge, (before, applied), &edits, steps),
+                // The checker `transactions` has the promises of restores and renames.
+                false => self.promises.clear(),
+            };
         }
         if matches!(
             entry.command,
@@ -108,7 +119,7 @@ impl PlannedRuns {
         let (old, new, now) = (items(before), items(state), state.last_stamp());
         let audited = changes.iter().filter_map(|change| {
             let Change::Did(deed) = change else { return None };
-            deed.item_before()
+            deed.item_before().filter(|item| old.iter().any(|it| it.key() == item.key()))
         });
         let is_whole = match old == new {
             true => changes.is_empty(),
@@ -122,7 +133,16 @@ impl PlannedRuns {
         let is_same = plan.as_ref().is_some_and(|plan| plan.after.items().eq(state.items()));
         self.count.check(judge, is_same, || format!("entry {index} does not do what was planned"));
         for runs in plan.iter().flat_map(|plan| compare(plan, now + AHEAD, &Durations::new())) {
-            match state.job(&runs.job).filter(|it| !it.spec.is_child() && !it.spec.ephemeral) {
+            // An interval counts from the moment in which its part was staged.
+            let is_exact = |it: &&Arc<Job>| {
+                let is_staged = |(edit, timing): &(Edit, Timing)| {
+                    timing.anchor < now && edit.after.job().is_some_and(|it| it.name == runs.job)
+                };
+                let is_estimated =
+                    it.spec.schedule.contains("@every") && edits.iter().any(is_staged);
+                !(it.spec.is_child() || it.spec.ephemeral || is_estimated)
+            };
+            match state.job(&runs.job).filter(is_exact) {
                 Some(_) => self.promise(now, runs),
                 None => drop(self.promises.remove(&runs.job)),
             }

@@ -77,7 +77,12 @@ impl StartedCommands {
     /// A process starts. The run ledger checks executions that the log does not know.
     pub(crate) fn on_start(&mut self, judge: &mut Judge, model: &Model, start: &Start) {
         let Some(row) = model.executions.get(start.execution) else { return };
-        let all = self.defined.get(&row.job).map_or(&[][..], Vec::as_slice);
+        let names: BTreeSet<&JobName> = row.earlier_names.iter().chain([&row.job]).collect();
+        let all = names.into_iter().filter_map(|name| self.defined.get(name)).flatten();
+        let is_renamed = !row.earlier_names.is_empty();
+        let mut all: Vec<&Defined> =
+            all.filter(|it| !is_renamed || it.created == row.job_created).collect();
+        all.sort_by_key(|defined| defined.from);
         let claimed = all.partition_point(|defined| defined.from <= start.execution.claim);
         let since = &all[claimed.saturating_sub(1)..];
         // Settings for one run have keys that no job has.
@@ -89,7 +94,7 @@ impl StartedCommands {
             });
         }
         let hash = hash_of(&start.executor, &config);
-        let is_it = |of: &Defined| (of.created, of.hash) == (row.job_created, hash);
+        let is_it = |of: &&Defined| (of.created, of.hash) == (row.job_created, hash);
         self.count.check(judge, since.iter().any(is_it), || {
             let known = all.iter().rfind(|of| is_it(of)).map(|of| of.from);
             format!("{start:?} has the settings of none of {since:?}, but those of {known:?}")

@@ -60,6 +60,14 @@ impl Draft {
         }
     }
 
+    /// In one seed in five, clients of all roles make transactions.
+    pub(super) fn make_transactions(&mut self, seed: u64) {
+        let rng = &mut StdRng::seed_from_u64(seed ^ 0x7472_616e_7361_6374);
+        if rng.random_ratio(1, 5) && self.at < FOLDER_PLAN_MAX {
+            self.push(FOUNDED, Action::Apply(Rollout::Transactions(rng.random_range(20..=100))));
+        }
+    }
+
     /// In one seed in six, the rules of a time zone keep changing. Its jobs are due every few
     /// seconds, as those of the folder.
     pub(super) fn update_zone_rules(&mut self, seed: u64) {

@@ -14,10 +14,11 @@ use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::Reject;
 use crate::state::level::Level;
+use crate::state::permissions::Denial;
 use crate::state::workflows::in_levels;
 use crate::time::Wall;
 
-/// Maximum number of edits in one log entry. A server does nothing else while it applies them.
+/// Maximum number of edits in one log entry.
 pub const BATCH_EDITS_MAX: usize = 10_000;
 
 /// Maximum size of the edits in one log entry, in bytes: half of what one frame holds.
@@ -34,7 +35,8 @@ const NAMES_MAX: usize = 5;
 pub struct Plan {
     /// The time at which the change is assumed to be saved.
     pub now: Wall,
-    /// The state before the change.
+    /// The state before the change, but with the new names of renamed jobs, so that their runs can
+    /// be compared.
     pub before: State,
     /// The state after all edits that are not rejected.
     pub after: State,
@@ -42,6 +44,8 @@ pub struct Plan {
     pub edits: Vec<Edit>,
     /// The edits that the cluster would reject, with the reasons.
     pub rejected: Vec<(Key, String)>,
+    /// The edits that the cluster makes by itself because jobs are renamed.
+    pub implied: Vec<Edit>,
 }
 
 impl Plan {
@@ -50,24 +54,96 @@ impl Plan {
     /// # Errors
     /// If a schedule or a time zone is not valid.
     pub fn new(state: &State, wanted: Vec<Item>, now: Wall, reader: &Role) -> Result<Self, String> {
-        let now = now.max(state.last_stamp());
-        let mut edits = differences(state, wanted);
+        let mut plan = Self::empty(state, now);
+        plan.save(wanted, reader)?;
+        Ok(plan)
+    }
+
+    /// Returns a plan that changes nothing yet.
+    pub fn empty(state: &State, now: Wall) -> Self {
+        let (edits, rejected, implied) = (Vec::new(), Vec::new(), Vec::new());
+        let (now, before, after) = (now.max(state.last_stamp()), state.clone(), state.clone());
+        Self { now, before, after, edits, rejected, implied }
+    }
+
+    /// Plans to rename a job. All renames come before [`Plan::save`].
+    ///
+    /// # Errors
+    /// If `reader` sees no such job, or the name is not free.
+    pub fn rename(&mut self, from: &JobName, to: &JobName, reader: &Role) -> Result<(), String> {
+        let job = self.after.job(from).filter(|job| reader.covers(&job.spec));
+        let old = Arc::clone(&job.ok_or_else(|| format!("there is no job {from}"))?.spec);
+        lacks_level(&self.after, Level::TRANSACTIONS).map_or(Ok(()), Err)?;
+        if from == to {
+            return Err("the job already has this name".to_owned());
+        }
+        let new = Arc::new(JobSpec { name: to.clone(), ..JobSpec::clone(&old) });
+        let timed = [(Edit::new(old.into(), new.into()), Timing { anchor: self.now, next: None })];
+        let (made, rejects) = self.after.try_edits(self.now, &timed);
+        rejects.first().map_or(Ok(()), |(_, reject)| Err(reject.to_string()))?;
+        let mut made = made.into_iter();
+        self.edits.extend(made.next());
+        self.implied.extend(made);
+        self.before = self.after.clone();
+        Ok(())
+    }
+
+    /// Plans to save the `wanted` items, once. Reasons list only jobs that `reader` may see.
+    ///
+    /// # Errors
+    /// If a schedule or a time zone is not valid.
+    pub fn save(&mut self, wanted: Vec<Item>, reader: &Role) -> Result<(), String> {
+        let edits = differences(&self.before, wanted);
+        self.make(edits, reader)
+    }
+
+    /// Sorts edits, tries them, and adds them to the plan.
+    pub(super) fn make(&mut self, mut edits: Vec<Edit>, reader: &Role) -> Result<(), String> {
+        let state = &self.before;
         let mut rejected = sort(state, &mut edits);
-        let timed = with_timings(state, &edits, now)?;
-        let (after, rejects) = state.try_batch(now, &timed);
-        for (at, reject) in rejects {
+        let timed = with_timings(state, &edits, self.now)?;
+        for (at, reject) in self.after.try_edits(self.now, &timed).1 {
             let item = &edits[at].after;
-            rejected.entry(item.key()).or_insert_with(|| explain(&after, item, reject, reader));
+            let reason = || explain(&self.after, item, reject, reader);
+            rejected.entry(item.key()).or_insert_with(reason);
         }
-        let is_paused = state.pause_forbids(&edits);
-        for (Edit { after, .. }, timing) in &timed {
-            if is_paused && after.job().is_some() {
-                let reason = "the cluster is paused, and the pause allows no changes of jobs";
-                rejected.insert(after.key(), reason.to_owned());
-            }
-            rejected.extend(lacks_level(state, after, *timing).map(|text| (after.key(), text)));
+        for (Edit { after, .. }, timing) in timed.iter().filter(|_| state.level() < Level::KNOWN) {
+            let needed = match after.job().is_none() && !after.owner().is_empty() {
+                true => Level::BATCHES,
+                false => Command::defining(&after.definition, *timing).level(),
+            };
+            rejected.extend(lacks_level(state, needed).map(|text| (after.key(), text)));
         }
-        Ok(Self { now, before: state.clone(), after, edits, rejected: Vec::from_iter(rejected) })
+        self.edits.extend(edits);
+        if state.pause_forbids(&self.edits) {
+            let reason = "the cluster is paused, and the pause allows no changes of jobs";
+            let saved = self.edits.iter().filter(|it| it.after.job().is_some());
+            let changed = saved.filter(|it| it.before != it.after);
+            rejected.extend(changed.map(|it| (it.after.key(), reason.to_owned())));
+        }
+        self.rejected.extend(rejected);
+        Ok(())
+    }
+
+    /// Returns the edits that `role` may not make, each with the reason.
+    pub fn forbidden<'a>(&'a self, role: &'a Role) -> impl Iterator<Item = (Key, String)> + 'a {
+        self.edits.iter().filter_map(move |edit| {
+            let text = match self.before.check_edit(role, edit).err()? {
+                Denial::Rank(rank) => {
+                    format!(
+                        "this change needs the role {}, but the caller is {role}",
+                        rank.as_str()
+                    )
+                }
+                Denial::OnlySomeJobs => {
+                    format!("this change needs a role for all jobs, but the caller is {role}")
+                }
+                Denial::Credential | Denial::NotCovered | Denial::Hidden => {
+                    format!("the role {role} of the caller does not cover it")
+                }
+            };
+            Some((edit.after.key(), text))
+        })
     }
 
     /// Returns the edits in the parts that each go into one log entry.
@@ -78,7 +154,9 @@ impl Plan {
         let (mut batches, mut first, mut at, mut work, mut len) = (Vec::new(), 0, 0, 0, 0);
         for edits in self.edits.chunk_by(are_inseparable) {
             let searches = edits.iter().any(|edit| searches_jobs(&edit.after));
-            let searched = if searches { self.after.job_count() } else { 0 };
+            // What is saved comes before the jobs, and what is deleted after them.
+            let state = if edits[0].after.definition.exists() { &self.before } else { &self.after };
+            let searched = if searches { state.job_count() } else { 0 };
             let bytes: usize = edits.iter().map(|edit| encode(edit).len()).sum();
             let own = (edits.len() + searched / SEARCHED_PER_EDIT, bytes);
             (work, len) = (work + own.0, len + own.1);
@@ -111,11 +189,27 @@ pub fn with_timings(
     edits: &[Edit],
     stamp: Wall,
 ) -> Result<Vec<(Edit, Timing)>, String> {
-    let calendars = state.calendars_after(edits);
+    with_timings_after(state, std::iter::empty(), edits, stamp)
+}
+
+/// As [`with_timings`], for edits that follow the `staged` ones.
+pub(crate) fn with_timings_after<'a>(
+    state: &State,
+    staged: impl Iterator<Item = &'a Edit> + Clone,
+    edits: &'a [Edit],
+    stamp: Wall,
+) -> Result<Vec<(Edit, Timing)>, String> {
+    // Renames, the time zone and the calendars come before the first job that is saved.
+    let is_early = |edit: &&Edit| edit.after.job().is_none() || edit.renames().is_some();
+    let all = staged.take_while(is_early).chain(edits);
+    let (calendars, old_names) = (state.calendars_after(all.clone()), old_names(all));
     let timed = edits.iter().map(|edit| {
         let mut timing = Timing { anchor: stamp, next: None };
         if let Some(spec) = edit.after.job() {
-            timing.anchor = state.anchor_for(spec, stamp);
+            let stored = state.job(old_names.get(&spec.name).copied().unwrap_or(&spec.name));
+            let kept = stored.filter(|job| job.spec.has_schedule_of(spec)).map(|job| job.anchor);
+            let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
+            timing.anchor = kept.or(restored.map(|anchor| anchor.min(stamp))).unwrap_or(stamp);
             timing.next = first_after(&calendars, spec, stamp, timing.anchor)
                 .map_err(|error| format!("can't parse the schedule of {}: {error}", spec.name))?;
         } else if let Definition::Timezone(zone) = &edit.after.definition {
@@ -126,8 +220,18 @@ pub fn with_timings(
     timed.collect()
 }
 
+/// Returns the names that jobs have before these edits, by the names to which they are renamed.
+pub fn old_names<'a>(edits: impl Iterator<Item = &'a Edit>) -> BTreeMap<&'a JobName, &'a JobName> {
+    let mut names = BTreeMap::new();
+    for (from, to) in edits.filter_map(Edit::renames) {
+        let oldest = names.remove(from).unwrap_or(from);
+        names.insert(to, oldest);
+    }
+    names
+}
+
 /// Returns an edit for each wanted item that differs from the present one.
-fn differences(state: &State, wanted: Vec<Item>) -> Vec<Edit> {
+pub(super) fn differences(state: &State, wanted: Vec<Item>) -> Vec<Edit> {
     let mut items = BTreeMap::new();
     for item in wanted {
         // A pause ends with its job. As an edit of its own it is shown, and can be undone.
@@ -137,8 +241,7 @@ fn differences(state: &State, wanted: Vec<Item>) -> Vec<Edit> {
         }
         items.insert(item.key(), item);
     }
-    let edits =
-        items.into_values().map(|it| Edit { before: state.item(&it.definition), after: it });
+    let edits = items.into_values().map(|it| Edit::new(state.item(&it.definition), it));
     edits.filter(|edit| edit.before != edit.after).collect()
 }
 
@@ -163,10 +266,11 @@ fn sort(state: &State, edits: &mut [Edit]) -> BTreeMap<Key, String> {
 
 /// Returns the place of an edit among the others. `saved` and `deleted` have the depths of jobs.
 ///
-/// Jobs run between the parts of a large change, and the later parts can fail. So a pause begins
-/// before its jobs are changed, and ends afterwards. The pause of one job is beside that job.
+/// Below level 9, jobs run between the parts of a large change, and the later parts can fail. So a
+/// pause begins before its jobs are changed, and ends afterwards. The pause of one job is beside
+/// that job.
 fn rank(
-    Edit { before, after }: &Edit,
+    Edit { before, after, .. }: &Edit,
     saved: &BTreeMap<JobName, usize>,
     deleted: &BTreeMap<JobName, usize>,
 ) -> (u8, usize, Option<JobName>, i8) {
@@ -188,6 +292,8 @@ fn rank(
         Definition::Pause(Scope::Job(name), _) if saved.contains_key(name) => save(name, 1),
         Definition::Pause(..) if forbids_edits(after) => last,
         Definition::Pause(..) if forbids_edits(before) => first,
+        Definition::Token(_, None) => (0, 0, None, -1),
+        Definition::Token(_, Some(_)) => (4, 0, None, 0),
         Definition::Calendar(_, None)
         | Definition::Pause(Scope::Job(_), _)
         | Definition::Pause(_, None) => last,
@@ -197,6 +303,8 @@ fn rank(
         | Definition::Limit(..)
         | Definition::Notification(..)
         | Definition::Role(..)
+        | Definition::Secret(..)
+        | Definition::Expelled(..)
         | Definition::Pause(..) => first,
     }
 }
@@ -255,13 +363,9 @@ fn explain(state: &State, item: &Item, reject: Reject, reader: &Role) -> String 
     format!("it cannot be deleted, because {reject}: {jobs}").trim_end_matches(": ").to_owned()
 }
 
-/// Returns the reason if the cluster's level is too low for an item.
-fn lacks_level(state: &State, item: &Item, timing: Timing) -> Option<String> {
-    let level = Some(state.level()).filter(|level| *level < Level::KNOWN)?;
-    let needed = match item.job().is_none() && !item.owner().is_empty() {
-        true => Level::BATCHES,
-        false => Command::defining(&item.definition, timing).level(),
-    };
+/// Returns the reason if the cluster's level is too low.
+fn lacks_level(state: &State, needed: Level) -> Option<String> {
+    let level = state.level();
     (needed > level).then(|| {
         format!("the cluster has level {level}, but this needs level {needed}: finish the upgrade")
     })

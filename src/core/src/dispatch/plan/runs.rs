@@ -45,7 +45,7 @@ pub struct JobRuns {
 pub fn affected(plan: &Plan) -> BTreeSet<JobName> {
     let (mut open, mut calendars, mut labels) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     let (mut has_zone, mut is_all) = (false, false);
-    for Edit { before, after } in &plan.edits {
+    for Edit { before, after, .. } in &plan.edits {
         match &after.definition {
             same if *same == before.definition => {}
             Definition::Job(name, _) | Definition::Pause(Scope::Job(name), _) => open.push(name),
@@ -56,7 +56,10 @@ pub fn affected(plan: &Plan) -> BTreeSet<JobName> {
             Definition::Misfire(_)
             | Definition::Limit(..)
             | Definition::Notification(..)
-            | Definition::Role(..) => {}
+            | Definition::Role(..)
+            | Definition::Secret(..)
+            | Definition::Token(..)
+            | Definition::Expelled(..) => {}
         }
     }
     let follows = |spec: &JobSpec| {

@@ -5,8 +5,9 @@
 //! | `deeds` | the entry's id | a CRC-32C, then the [`Deed`] as [`codec::value`] writes it |
 //! | `deeds_by_job` | a job's name, the entry's id | nothing |
 //!
-//! The newest [`DEEDS_MAX`] entries are kept, but at most [`DEEDS_LEN_MAX`] bytes of them. They are
-//! kept when their jobs are deleted.
+//! The newest [`DEEDS_MAX`] entries are kept, but at most [`DEEDS_LEN_MAX`] bytes of them. The oldest
+//! change counts as one entry, so one of any size stays whole, and can be undone, until the later
+//! ones alone fill the log. Entries are kept when their jobs are deleted.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use redb::{
 };
 
 use super::error::HistoryError;
-use super::tables::Meta;
+use super::tables::{Meta, OldestChange};
 use crate::codec;
 use crate::history::audit_entry::Deed;
 use crate::id::{ExecutionId, JobName, LogIndex};
@@ -72,18 +73,41 @@ impl<'t> Deeds<'t> {
         meta.deeds += 1;
         meta.deeds_len += bytes.len() as u64;
         for _ in 0..DROPS_MAX {
-            if meta.deeds <= DEEDS_MAX && meta.deeds_len <= DEEDS_LEN_MAX {
+            if (meta.deeds <= DEEDS_MAX && meta.deeds_len <= DEEDS_LEN_MAX)
+                || !self.drop_oldest(claim, meta)?
+            {
                 break;
             }
-            let Some((key, value)) = self.deeds.pop_first()? else { break };
-            let (key, deed, len) = (key.value(), decode(value.value())?, value.value().len());
-            if let Some(job) = &deed.job {
-                self.by_job.remove((job.as_str(), key.0, key.1))?;
-            }
-            meta.deeds = meta.deeds.saturating_sub(1);
-            meta.deeds_len = meta.deeds_len.saturating_sub(len as u64);
         }
         Ok(())
+    }
+
+    /// Deletes the oldest entry, unless the log is within its limits without the other entries of
+    /// the same change. `newest` is the change that is being added. Returns whether it has.
+    fn drop_oldest(&mut self, newest: u64, meta: &mut Meta) -> Result<bool, HistoryError> {
+        let first = self.deeds.first()?.map(|(key, value)| (key.value(), value.value().len()));
+        let Some((key, len)) = first.filter(|(key, _)| key.0 != newest) else { return Ok(false) };
+        let (oldest, len) = (&mut meta.oldest_change, len as u64);
+        if oldest.index != key.0 || oldest.count == 0 {
+            *oldest = OldestChange { index: key.0, count: 0, len: 0 };
+            for item in self.deeds.range(key..=(key.0, u32::MAX))? {
+                oldest.count += 1;
+                oldest.len += item?.1.value().len() as u64;
+            }
+        }
+        (oldest.count, oldest.len) =
+            (oldest.count.saturating_sub(1), oldest.len.saturating_sub(len));
+        if meta.deeds <= DEEDS_MAX + oldest.count && meta.deeds_len <= DEEDS_LEN_MAX + oldest.len {
+            (oldest.count, oldest.len) = (oldest.count + 1, oldest.len + len);
+            return Ok(false);
+        }
+        let deed = self.deeds.remove(key)?.map(|value| decode(value.value())).transpose()?;
+        if let Some(job) = deed.and_then(|deed| deed.job) {
+            self.by_job.remove((job.as_str(), key.0, key.1))?;
+        }
+        meta.deeds = meta.deeds.saturating_sub(1);
+        meta.deeds_len = meta.deeds_len.saturating_sub(len);
+        Ok(true)
     }
 }
 

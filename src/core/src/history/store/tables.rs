@@ -61,12 +61,27 @@ pub(super) struct Meta {
     /// Their size in bytes.
     #[serde(default, rename = "deeds_len@2")]
     pub(super) deeds_len: u64,
+    /// The oldest change in the audit log, as it was when it was last measured.
+    #[serde(default, rename = "oldest_change@2")]
+    pub(super) oldest_change: OldestChange,
+}
+
+/// The entries of the audit log that one log entry has made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OldestChange {
+    /// The index of the log entry.
+    pub(super) index: u64,
+    /// The number of its entries that are left.
+    pub(super) count: u64,
+    /// Their size in bytes.
+    pub(super) len: u64,
 }
 
 impl Default for Meta {
     fn default() -> Self {
         let newest = Wall::from_micros(i64::MIN);
-        Self { upto: None, job_next: 0, rows: 0, bytes: 0, newest, deeds: 0, deeds_len: 0 }
+        let (deeds, deeds_len, oldest_change) = (0, 0, OldestChange::default());
+        Self { upto: None, job_next: 0, rows: 0, bytes: 0, newest, deeds, deeds_len, oldest_change }
     }
 }
 
@@ -153,21 +168,12 @@ const EXECUTION_AT: usize = 42;
 
 /// Encodes a record without its output.
 pub(super) fn encode_row(row: &Execution) -> Vec<u8> {
-    let bare = Execution { output: Arc::from(""), ..row.clone() };
-    let output_len = u32::try_from(row.output.len()).unwrap_or(u32::MAX);
-    let mut bytes = vec![0; DUE_AT];
-    bytes.extend_from_slice(&row.due.as_micros().to_le_bytes());
-    for time in [row.started_at, row.finished_at] {
-        bytes.push(u8::from(time.is_some()));
-        bytes.extend_from_slice(&time.map_or(0, Wall::as_micros).to_le_bytes());
+    BareRow {
+        execution: Execution { output: Arc::from(""), ..row.clone() },
+        output_len: row.output.len(),
+        output_crc: crc32c::crc32c(row.output.as_bytes()),
     }
-    bytes.extend_from_slice(&row.attempt.to_le_bytes());
-    bytes.extend_from_slice(&output_len.to_le_bytes());
-    bytes.extend_from_slice(&crc32c::crc32c(row.output.as_bytes()).to_le_bytes());
-    bytes.extend_from_slice(&codec::encode(&bare));
-    let crc = crc32c::crc32c(&bytes[DUE_AT..]);
-    bytes[..DUE_AT].copy_from_slice(&crc.to_le_bytes());
-    bytes
+    .encode()
 }
 
 /// Reads the sort key of a value in `rows`, without decoding the rest.
@@ -195,6 +201,24 @@ pub(super) struct BareRow {
 }
 
 impl BareRow {
+    /// Returns the value for `rows`.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let Self { execution, output_len, output_crc } = self;
+        let mut bytes = vec![0; DUE_AT];
+        bytes.extend_from_slice(&execution.due.as_micros().to_le_bytes());
+        for time in [execution.started_at, execution.finished_at] {
+            bytes.push(u8::from(time.is_some()));
+            bytes.extend_from_slice(&time.map_or(0, Wall::as_micros).to_le_bytes());
+        }
+        bytes.extend_from_slice(&execution.attempt.to_le_bytes());
+        bytes.extend_from_slice(&u32::try_from(*output_len).unwrap_or(u32::MAX).to_le_bytes());
+        bytes.extend_from_slice(&output_crc.to_le_bytes());
+        bytes.extend_from_slice(&codec::encode(execution));
+        let crc = crc32c::crc32c(&bytes[DUE_AT..]);
+        bytes[..DUE_AT].copy_from_slice(&crc.to_le_bytes());
+        bytes
+    }
+
     /// Decodes a value in `rows`. The record must have the id in `key`.
     pub(super) fn decode(key: RowKey, bytes: &[u8]) -> Result<Self, HistoryError> {
         if bytes.len() < EXECUTION_AT {

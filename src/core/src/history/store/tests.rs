@@ -1,5 +1,6 @@
 //! Tests of the history store against a plain list: retention, queries, transfers and crashes.
 
+mod audit_log;
 mod crash;
 mod model;
 mod pages;

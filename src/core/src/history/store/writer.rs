@@ -64,6 +64,7 @@ impl<'t> Writer<'t> {
             }
             Change::Forget(job) => self.forget(job),
             Change::Did(deed) => self.put_deed(deed),
+            Change::Rename { from, to } => self.rename(from, to),
         }
     }
 
@@ -175,6 +176,26 @@ impl<'t> Writer<'t> {
         if !is_planted(Fault::HistoryBytesNotFreed) {
             self.meta.bytes = self.meta.bytes.saturating_sub(job.bytes);
         }
+        Ok(())
+    }
+
+    /// Gives all records of a job another name. They keep their keys, and no output is read.
+    fn rename(&mut self, from: &JobName, to: &JobName) -> Result<(), HistoryError> {
+        self.forget(to)?;
+        let Some(mut job) = self.job(from)? else { return Ok(()) };
+        let keys = self.rows.range(keys_of(job))?.map(|item| Ok(item?.0.value()));
+        let keys: Vec<RowKey> = keys.collect::<Result<_, HistoryError>>()?;
+        self.meta.bytes = self.meta.bytes.saturating_sub(std::mem::take(&mut job.bytes));
+        for key in keys {
+            let stored = self.rows.get(key)?.map(|value| BareRow::decode(key, value.value()));
+            let Some(mut record) = stored.transpose()? else { continue };
+            record.execution.job = to.clone();
+            job.bytes += record.weight();
+            self.rows.insert(key, &*record.encode())?;
+        }
+        self.meta.bytes += job.bytes;
+        self.jobs.remove(from.as_str())?;
+        self.jobs.insert(to.as_str(), <(u64, u64, u64)>::from(job))?;
         Ok(())
     }
 

@@ -18,12 +18,13 @@ use super::io::Output;
 use super::peers::Peers;
 use super::peers::message::{Message, Refusal};
 use super::replica::Replica;
-use super::request::{Consistency, Reply, Request, RequestError, Write};
+use super::request::{Consistency, Reply, Request, RequestError, Transaction, Write};
 use crate::consensus::ProposeError;
 use crate::history::query::{Page, Query, Select};
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId};
+use crate::jobs::access::Credential;
 use crate::planted::{Fault, is_planted};
-use crate::state::command_result::Applied;
+use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::time::Mono;
 
@@ -89,9 +90,17 @@ impl Clients {
         id: RequestId,
         request: Request,
         peers: &Peers,
+        replica: &Replica,
     ) -> bool {
         let changes_cluster = request.changes_cluster();
-        let mut stage = Stage::Waiting;
+        let (mut stage, mut rest) = (Stage::Waiting, None);
+        let mut executions = |job, select, consistency, role| {
+            if consistency == Consistency::Stale || is_planted(Fault::OldListOfExecutions) {
+                // Any applied state will do.
+                stage = Stage::Applying(LogIndex(0));
+            }
+            What::Read(Look::Executions { job, select, role })
+        };
         let what = match request {
             Request::Status => return self.query(id, LocalQuery::Status),
             Request::Members => return self.query(id, LocalQuery::Members),
@@ -102,22 +111,34 @@ impl Clients {
             }
             Request::Write(write) => What::Write { write, by: None },
             Request::WriteBy(by, write) => What::Write { write, by: Some(by) },
+            Request::Transaction(by, Transaction { mut writes }) => {
+                let Some(write) = writes.pop_front() else {
+                    self.reply(id, Reply::Written(Box::new(Applied::SettingsChanged)));
+                    return false;
+                };
+                rest = Some(writes);
+                What::Write { write, by }
+            }
             Request::Read(Consistency::Linearizable) => What::Read(Look::State),
             Request::Executions { job, select, consistency } => {
-                if consistency == Consistency::Stale || is_planted(Fault::OldListOfExecutions) {
-                    // Any applied state will do.
-                    stage = Stage::Applying(LogIndex(0));
-                }
-                What::Read(Look::Executions { job, select })
+                executions(job, select, consistency, None)
+            }
+            Request::ExecutionsAs(role, job, select, consistency) => {
+                executions(job, select, consistency, Some(role))
             }
             Request::Leave => What::Leave,
             Request::Remove { member, is_forced } => What::Remove { member, is_forced },
             Request::HandOver { to } => What::HandOver { to },
         };
-        let opened = self.requests.open(now, id, changes_cluster, what, stage);
+        let opened = check_for_old_servers(&what, replica)
+            .and_then(|()| self.requests.open(now, id, changes_cluster, what, stage));
         if let Err(error) = opened {
             self.reply(id, Reply::Failed(error));
             return false;
+        }
+        if let Some(writes) = rest {
+            let first = CommandId { node: self.me, boot: self.boot, seq: 0 };
+            self.requests.begin_transaction(now, id, first, writes);
         }
         true
     }
@@ -133,9 +154,11 @@ impl Clients {
 
     /// Answers an open request and removes it.
     pub(super) fn answer(&mut self, id: RequestId, reply: Reply) {
-        if self.requests.close(id).is_some() {
-            self.reply(id, reply);
+        let Some(open) = self.requests.close(id) else { return };
+        if let Reply::Failed(error) = reply {
+            return self.reply(id, Reply::Failed(open.failure(error)));
         }
+        self.reply(id, reply);
     }
 
     /// Answers a request with an error, because this node is stopping.
@@ -192,7 +215,7 @@ impl Clients {
             }
             (false, None, None) => RequestError::NoLeader(peers.missing(replica)),
         };
-        self.reply(id, Reply::Failed(error));
+        self.reply(id, Reply::Failed(open.failure(error)));
     }
 
     /// Continues a read whose log entry is applied. Returns false if it has to wait for something
@@ -211,7 +234,13 @@ impl Clients {
                 self.query(id, LocalQuery::State);
                 true
             }
-            Look::Executions { job, select } => self.read_history(id, job, select, replica),
+            Look::Executions { job, role: Some(role), .. }
+                if replica.read(|state| state.hides(&role, &job)) == Some(true) =>
+            {
+                self.answer(id, Reply::Failed(RequestError::JobNotFound(job)));
+                true
+            }
+            Look::Executions { job, select, .. } => self.read_history(id, job, select, replica),
         }
     }
 
@@ -334,6 +363,13 @@ impl Clients {
     fn on_refused(&mut self, now: Mono, id: RequestId, refusal: Refusal) {
         let Some(open) = self.requests.get_mut(id) else { return };
         let error = match refusal {
+            Refusal::Failed(RequestError::Unknown) if open.is_transaction() => None,
+            Refusal::Failed(RequestError::Busy(_) | RequestError::LogFull)
+                if open.is_transaction() =>
+            {
+                open.undo_attempt();
+                None
+            }
             Refusal::Failed(error) if error.is_unknown() => Some(error),
             Refusal::Failed(error) => {
                 open.undo_attempt();
@@ -369,9 +405,32 @@ impl Clients {
             // Only the first entry of the write shows whether it has enabled or disabled the job.
             // This server answers when it applies that entry.
             Ok(applied) if is_toggle && *applied == Applied::Repeated => {}
-            Ok(applied) => self.answer(request, Reply::Written(applied)),
+            Ok(applied) => self.on_written(now, request, applied),
             Err(refusal) => self.on_refused(now, request, refusal),
         }
+    }
+
+    /// Answers a write that was applied, or goes on to the next one of its transaction.
+    fn on_written(&mut self, now: Mono, request: RequestId, applied: Box<Applied>) {
+        let Some(open) = self.requests.get_mut(request) else { return };
+        let is_saved_in_part = open.is_saved_in_part();
+        let reply = if let Applied::Rejected(reject) = *applied {
+            match (reject, &open.what) {
+                (Reject::Denied(denial), What::Write { write, .. }) => {
+                    Reply::Failed(write.denied(denial))
+                }
+                _ if is_saved_in_part => Reply::Failed(RequestError::Invalid(reject.to_string())),
+                _ => Reply::Written(applied),
+            }
+        } else if self.requests.next_part(now, request) {
+            return;
+        } else if is_saved_in_part {
+            // No single entry has made the whole change.
+            Reply::Written(Box::new(Applied::SettingsChanged))
+        } else {
+            Reply::Written(applied)
+        };
+        self.answer(request, reply);
     }
 
     /// Handles that the log did not accept a write that this node has proposed as the leader.
@@ -381,7 +440,7 @@ impl Clients {
         if error != ProposeError::Unknown {
             open.undo_attempt();
         }
-        if error == ProposeError::LogFull && !open.may_have_acted() {
+        if error == ProposeError::LogFull && !open.may_have_acted() && !open.is_transaction() {
             return self.answer(request, Reply::Failed(RequestError::LogFull));
         }
         self.requests.pause(now, request);
@@ -435,4 +494,21 @@ impl Clients {
     pub(super) fn poll_effect(&mut self) -> Option<ClientsEffect> {
         self.effects.pop_front()
     }
+}
+
+/// Checks the role of a client against this server's state, while the cluster's level is so low that
+/// neither the leader nor the replicated state does.
+fn check_for_old_servers(what: &What, replica: &Replica) -> Result<(), RequestError> {
+    let What::Write { write, by: Some(by) } = what else { return Ok(()) };
+    let checked = replica.read(|state| match state.level() >= Level::TRANSACTIONS {
+        true => Ok(()),
+        // A server that has applied nothing yet knows no roles, and no jobs that they hide.
+        false
+            if state.cluster().is_none() && matches!(by.credential, Some(Credential::Token(_))) =>
+        {
+            Err(RequestError::NoLeader("this server has not joined its cluster yet".to_owned()))
+        }
+        false => write.authorize(state, by),
+    });
+    checked.unwrap_or(Ok(()))
 }

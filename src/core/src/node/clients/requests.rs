@@ -2,16 +2,17 @@
 //!
 //! A write keeps its [`CommandId`] when it is forwarded again, and the replicated state carries out
 //! each id only once. So a write that may have been lost is sent again until it is answered or its
-//! time is over.
+//! time is over. The parts of a transaction are such writes, one after the other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::history::audit_entry::Author;
 use crate::history::query::Select;
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, RequestId};
-use crate::node::request::{OPEN_MAX, REQUEST_TIMEOUT, RequestError, Write};
+use crate::jobs::access::Role;
+use crate::node::request::{OPEN_MAX, PART_TIMEOUT, REQUEST_TIMEOUT, RequestError, Write};
 use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
@@ -30,7 +31,9 @@ pub(super) struct Open {
     /// A number that no other request of this start has.
     pub(super) number: u64,
     pub(super) stage: Stage,
-    pub(super) deadline: Mono,
+    deadline: Mono,
+    /// The other writes, if this is a transaction.
+    rest: Option<Box<Rest>>,
     /// Whether the cluster may be changed by it.
     changes_cluster: bool,
     /// Whether a leader may have acted on it.
@@ -39,7 +42,36 @@ pub(super) struct Open {
     was_exposed: bool,
 }
 
+/// The writes of a transaction besides the present one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Rest {
+    /// The number of earlier writes.
+    done: u32,
+    writes: VecDeque<Write>,
+}
+
 impl Open {
+    /// Returns whether this is a transaction. It is tried again whenever that may help, because its
+    /// client waits, and cannot easily find out what has become of it.
+    pub(super) fn is_transaction(&self) -> bool {
+        self.rest.is_some()
+    }
+
+    /// Returns whether earlier writes of this transaction have taken effect on their own.
+    pub(super) fn is_saved_in_part(&self) -> bool {
+        !matches!(self.what, What::Write { write: Write::Part(_), .. })
+            && self.rest.as_ref().is_some_and(|rest| rest.done > 0)
+    }
+
+    /// Returns the error for the client if the present write has failed for this reason.
+    pub(super) fn failure(&self, error: RequestError) -> RequestError {
+        let Some(rest) = self.rest.as_ref().filter(|_| self.is_saved_in_part()) else {
+            return error;
+        };
+        let left = u32::try_from(rest.writes.len() + 1).unwrap_or(u32::MAX);
+        RequestError::SavedInPart(rest.done, rest.done.saturating_add(left), error.to_string())
+    }
+
     /// Starts an attempt: the request is given to `leader`. From then on this node has to assume
     /// that the leader acts on it.
     pub(super) fn begin_attempt(&mut self, leader: NodeId) {
@@ -106,8 +138,8 @@ impl What {
 pub(super) enum Look {
     /// The replicated state.
     State,
-    /// Executions of a job.
-    Executions { job: JobName, select: Select },
+    /// Executions of a job, unless it is outside of the role.
+    Executions { job: JobName, select: Select, role: Option<Arc<Role>> },
 }
 
 /// The stage of a request.
@@ -130,6 +162,7 @@ pub(super) enum Stage {
 pub(super) struct Requests {
     open: BTreeMap<RequestId, Open>,
     by_number: BTreeMap<u64, RequestId>,
+    deadlines: BTreeSet<(Mono, RequestId)>,
     /// Reads that the store of the execution history has not answered, including those that have
     /// expired.
     reading: BTreeSet<RequestId>,
@@ -162,12 +195,56 @@ impl Requests {
             number: self.last,
             stage,
             deadline: now + REQUEST_TIMEOUT,
+            rest: None,
             changes_cluster,
             exposed: false,
             was_exposed: false,
         };
+        self.deadlines.insert((open.deadline, request));
         self.open.insert(request, open);
         Ok(())
+    }
+
+    /// Makes an open write the first of a transaction. `id` is its id without the number.
+    pub(super) fn begin_transaction(
+        &mut self,
+        now: Mono,
+        request: RequestId,
+        id: CommandId,
+        mut writes: VecDeque<Write>,
+    ) {
+        let Some(open) = self.open.get_mut(&request) else { return };
+        let What::Write { write: first, .. } = &mut open.what else { return };
+        for write in std::iter::once(first).chain(&mut writes) {
+            if let Write::Part(part) = write {
+                part.transaction = CommandId { seq: open.number, ..id };
+            }
+        }
+        open.rest = Some(Box::new(Rest { done: 0, writes }));
+        self.begin_part(now, request);
+    }
+
+    /// Goes on to the next write of a transaction. Returns false if there is none.
+    pub(super) fn next_part(&mut self, now: Mono, request: RequestId) -> bool {
+        let Some(Open { what: What::Write { write, .. }, rest: Some(rest), .. }) =
+            self.open.get_mut(&request)
+        else {
+            return false;
+        };
+        let Some(next) = rest.writes.pop_front() else { return false };
+        (*write, rest.done) = (next, rest.done + 1);
+        self.begin_again(request);
+        self.begin_part(now, request);
+        true
+    }
+
+    fn begin_part(&mut self, now: Mono, request: RequestId) {
+        let Some(open) = self.open.get_mut(&request) else { return };
+        let only_stages =
+            matches!(&open.what, What::Write { write: Write::Part(part), .. } if !part.is_last);
+        self.deadlines.remove(&(open.deadline, request));
+        (open.deadline, open.changes_cluster) = (now + PART_TIMEOUT, !only_stages);
+        self.deadlines.insert((open.deadline, request));
     }
 
     pub(super) fn get_mut(&mut self, request: RequestId) -> Option<&mut Open> {
@@ -197,6 +274,7 @@ impl Requests {
     pub(super) fn close(&mut self, request: RequestId) -> Option<Open> {
         let open = self.open.remove(&request)?;
         self.by_number.remove(&open.number);
+        self.deadlines.remove(&(open.deadline, request));
         Some(open)
     }
 
@@ -274,11 +352,9 @@ impl Requests {
         }
     }
 
-    /// Returns the requests whose deadline has passed. All have the same timeout and ids grow, so
-    /// the oldest come first.
+    /// Returns the requests whose deadline has passed.
     pub(super) fn overdue(&self, now: Mono) -> Vec<RequestId> {
-        let late = |open: &Open| open.deadline <= now;
-        self.open.iter().take_while(|(_, open)| late(open)).map(|(&id, _)| id).collect()
+        self.deadlines.iter().take_while(|(at, _)| *at <= now).map(|(_, id)| *id).collect()
     }
 
     pub(super) fn all(&self) -> Vec<RequestId> {
@@ -286,7 +362,7 @@ impl Requests {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Mono> {
-        let expiry = self.open.first_key_value().map(|(_, open)| open.deadline);
+        let expiry = self.deadlines.first().map(|(at, _)| *at);
         expiry.into_iter().chain(self.resume_at).min()
     }
 }

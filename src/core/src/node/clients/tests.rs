@@ -30,7 +30,7 @@ impl Bench {
     }
 
     fn request(&mut self, request: Request) {
-        assert!(self.clients.on_request(NOW, ID, request, &self.peers));
+        assert!(self.clients.on_request(NOW, ID, request, &self.peers, &Replica::default()));
     }
 
     /// Passes on what waits. Returns the messages for the leader.

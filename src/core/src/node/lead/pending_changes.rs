@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{CommandId, JobName};
+use crate::state::State;
 use crate::state::command::{ClusterRule, Command};
 use crate::state::command_properties::ChangedTimes;
 use crate::time::Wall;
@@ -19,20 +20,27 @@ pub(super) struct PendingChanges {
 }
 
 impl PendingChanges {
-    pub(super) fn on_proposed(&mut self, id: CommandId, command: &Command) {
-        if let Command::Batch(edits) = command {
-            for (edit, timing) in edits {
-                self.on_proposed(id, &Command::defining(&edit.after.definition, *timing));
+    pub(super) fn on_proposed(&mut self, id: CommandId, state: &State, command: &Command) {
+        for (edit, timing) in state.edits_of(command) {
+            match edit.renames() {
+                Some((from, _)) => self.on_job(id, from, None),
+                None => self.on_command(id, &Command::defining(&edit.after.definition, *timing)),
             }
         }
+        self.on_command(id, command);
+    }
+
+    fn on_job(&mut self, id: CommandId, job: &JobName, first: Option<Wall>) {
+        self.jobs.entry(id).or_default().push(job.clone());
+        self.firsts.insert((job.clone(), id), first);
+    }
+
+    fn on_command(&mut self, id: CommandId, command: &Command) {
         if let Command::Rule(ClusterRule::Notify { name, rule: None }) = command {
             self.deleted_rules.entry(id).or_default().insert(name.clone());
         }
         match command.changed_times() {
-            Some(ChangedTimes::OfJob { job, first }) => {
-                self.jobs.entry(id).or_default().push(job.clone());
-                self.firsts.insert((job.clone(), id), first);
-            }
+            Some(ChangedTimes::OfJob { job, first }) => self.on_job(id, job, first),
             Some(ChangedTimes::OfCluster) => drop(self.zones.insert(id)),
             None => {}
         }

@@ -19,10 +19,11 @@ use super::{Context, Fresh, Lead, LeadEffect, Leading};
 use crate::codec::encode;
 use crate::collections::string_map::StringMap;
 use crate::dispatch::leader::{fits, in_entries};
-use crate::dispatch::plan::edits::with_timings;
+use crate::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 use crate::dispatch::{moved_runs, timing};
 use crate::history::audit_entry::Author;
 use crate::id::{CommandId, JobName, NodeId, Revision};
+use crate::jobs::definitions::Edit;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::valid;
@@ -33,6 +34,8 @@ use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Stamped, Timing};
+use crate::state::level::Level;
+use crate::state::transactions::Part;
 use crate::time::{Now, Wall};
 
 /// How long a manual run waits for a node that has just joined. Shorter than
@@ -79,6 +82,14 @@ impl Lead {
         by: Option<Arc<Author>>,
     ) -> Result<(), Refusal> {
         let state = context.state;
+        // A write that is sent again may have changed the role or begun the pause itself.
+        let is_new = || !state.has_carried_out(id);
+        if let Some(by) = by.as_ref().filter(|it| it.credential.is_some())
+            && state.level() >= Level::TRANSACTIONS
+            && is_new()
+        {
+            write.authorize(state, by)?;
+        }
         if write.runs().is_some() {
             check_history(context)?;
         }
@@ -91,10 +102,9 @@ impl Lead {
             return Err(RequestError::DiskFull(text).into());
         }
         let forbids_edits = state.pauses().of_cluster().is_some_and(|pause| !pause.allows_edits);
-        // A batch that is sent again may have begun the pause itself.
-        let forbids_batch = matches!(write, Write::Batch(edits) if state.pause_forbids(edits))
-            && !state.has_carried_out(id);
-        if forbids_batch || (forbids_edits && write.defines().is_some()) {
+        if (forbids_edits && write.defines().is_some())
+            || (state.pause_forbids_all(edits_of(state, write)) && is_new())
+        {
             return Err(RequestError::Paused.into());
         }
         let no_leader = || RequestError::NoLeader("this node is no longer the leader".into());
@@ -110,7 +120,7 @@ impl Lead {
         check_level(state, &command)?;
         self.claim_overdue(context, stamp, id, write)?;
         if let Some(leading) = &mut self.leading {
-            leading.pending.on_proposed(id, &command);
+            leading.pending.on_proposed(id, state, &command);
         }
         let payload = encode(&Stamped { stamp, id: Some(id), command, by });
         self.effects.push_back(LeadEffect::Propose { id, payload });
@@ -151,7 +161,7 @@ impl Lead {
         write: &Write,
     ) -> Result<(), Refusal> {
         let state = context.state;
-        let changed = changed_jobs(write);
+        let changed = changed_jobs(state, write);
         if changed.is_empty() || state.has_carried_out(id) {
             return Ok(());
         }
@@ -224,6 +234,11 @@ impl Lead {
             }
             Write::Access(change) => Ok(Command::Access(change.clone())),
             Write::Batch(edits) => with_timings(state, edits, stamp).map(Command::Batch),
+            Write::Part(part) => {
+                let staged = state.staged_before(part).map(|(edit, _)| edit);
+                let edits = with_timings_after(state, staged, &part.edits, stamp)?;
+                Ok(Command::Transaction(part.with(edits)))
+            }
             Write::RunJob(name) | Write::ForceJob(name) | Write::RunWith { name, .. } => {
                 Ok(Command::Claim(vec![self.claim_by_hand(context, stamp, name, write)?]))
             }
@@ -288,11 +303,27 @@ fn check_history(context: &Context<'_>) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// Returns the jobs that a write saves, with their new definitions, or the one that it toggles.
-fn changed_jobs(write: &Write) -> Vec<(&JobName, Option<&JobSpec>)> {
-    if let Write::Batch(edits) = write {
-        let saved = edits.iter().filter_map(|edit| edit.after.job());
-        return saved.map(|spec| (&spec.name, Some(&**spec))).collect();
+/// Returns the edits that a write makes together: those of a batch, or of the transaction that it
+/// commits.
+fn edits_of<'a>(state: &'a State, write: &'a Write) -> impl Iterator<Item = &'a Edit> + Clone {
+    let (staged, own) = if let Write::Batch(edits) = write {
+        (None, &edits[..])
+    } else if let Write::Part(part @ Part { is_last: true, .. }) = write {
+        (Some(state.staged_before(part)), &part.edits[..])
+    } else {
+        (None, &[][..])
+    };
+    staged.into_iter().flatten().map(|(edit, _)| edit).chain(own)
+}
+
+/// Returns the present names of the jobs that a write saves, with their new definitions, or of the
+/// one that it toggles.
+fn changed_jobs<'a>(state: &'a State, write: &'a Write) -> Vec<(&'a JobName, Option<&'a JobSpec>)> {
+    if matches!(write, Write::Batch(_) | Write::Part(_)) {
+        let old_names = old_names(edits_of(state, write));
+        let name = |spec: &'a JobSpec| old_names.get(&spec.name).copied().unwrap_or(&spec.name);
+        let saved = edits_of(state, write).filter_map(|edit| edit.after.job());
+        return saved.map(|spec| (name(spec), Some(&**spec))).collect();
     }
     let spec = if let Write::PutJob(spec) = write { Some(&**spec) } else { None };
     write.defines().map(|name| (name, spec)).into_iter().collect()

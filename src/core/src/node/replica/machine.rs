@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{DecodeError, decode, encode, value};
 use crate::consensus::Machine;
 use crate::history::change::Change;
-use crate::id::{CommandId, ExecutionId, LogIndex, Revision, Term};
+use crate::id::{CommandId, ExecutionId, JobName, LogIndex, Revision, Term};
 use crate::jobs;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
@@ -31,7 +31,7 @@ pub(in crate::node) struct Outcome {
     pub(in crate::node) changes: Vec<Change>,
     /// The execution that has started, according to this entry.
     pub(in crate::node) started: Option<Arc<Execution>>,
-    /// The jobs that a batch has saved.
+    /// The jobs that a transaction has saved.
     saved: Vec<Arc<Job>>,
 }
 
@@ -45,7 +45,7 @@ impl Outcome {
         for change in &self.changes {
             match change {
                 Change::Put(row) => events.push(Event::RunEnded(Arc::clone(row))),
-                Change::Forget(name) => forgotten.push(name),
+                Change::Forget(name) | Change::Rename { from: name, .. } => forgotten.push(name),
                 Change::Did(_) => {}
             }
         }
@@ -76,12 +76,10 @@ pub(in crate::node) struct Unread {
 }
 
 impl Replicated {
-    /// Returns the jobs that a command has saved, if it is a batch.
-    fn saved(&self, command: &Command, applied: &Applied) -> Vec<Arc<Job>> {
-        let (Command::Batch(edits), Applied::Saved(_)) = (command, applied) else {
-            return Vec::new();
-        };
-        edits.iter().filter_map(|(edit, _)| self.0.job(&edit.after.job()?.name)).cloned().collect()
+    /// Returns the jobs that a command saves, if it commits a transaction.
+    fn saves(&self, command: &Command) -> Vec<JobName> {
+        let jobs = self.0.edits_of(command).filter_map(|(edit, _)| edit.after.job());
+        jobs.map(|spec| spec.name.clone()).collect()
     }
 
     /// Returns the execution that a command marks as started, if it was not marked before.
@@ -98,10 +96,11 @@ impl Machine for Replicated {
     fn apply(&mut self, index: LogIndex, _term: Term, payload: &[u8]) -> Outcome {
         match decode::<Stamped>("log entry", payload) {
             Ok(entry) => {
-                let starts = self.starts(&entry.command);
+                let (starts, saves) = (self.starts(&entry.command), self.saves(&entry.command));
                 let (applied, changes) = self.0.apply(index, &entry);
                 let started = starts.and_then(|id| self.0.open_execution(id)).cloned();
-                let saved = self.saved(&entry.command, &applied);
+                let saved = saves.iter().filter(|_| applied == Applied::Saved(index));
+                let saved = saved.filter_map(|job| self.0.job(job)).cloned().collect();
                 Outcome { id: entry.id, applied: Ok(applied), changes, started, saved }
             }
             Err(error) => {

@@ -167,7 +167,7 @@ enum Must {
 fn weight(change: &Change) -> u64 {
     match change {
         Change::Put(row) => CHANGE_OVERHEAD + texts(row),
-        Change::Forget(_) => CHANGE_OVERHEAD,
+        Change::Forget(_) | Change::Rename { .. } => CHANGE_OVERHEAD,
         // Contains two definitions of a job, most of which are far smaller.
         Change::Did(_) => 4 * CHANGE_OVERHEAD,
     }

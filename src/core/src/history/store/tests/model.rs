@@ -39,6 +39,14 @@ impl Model {
                 }
             }
             Change::Forget(name) => self.rows.retain(|(job, _), _| job != name),
+            Change::Rename { from, to } => {
+                self.rows.retain(|(job, _), _| job != to);
+                let moved: Vec<_> = self.rows.extract_if(.., |(job, _), _| job == from).collect();
+                for ((_, id), mut record) in moved {
+                    Arc::make_mut(&mut record).job = to.clone();
+                    self.rows.insert((to.clone(), id), record);
+                }
+            }
             Change::Did(deed) => self.deeds.push(Arc::clone(deed)),
         }
     }
@@ -160,7 +168,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
         let deed = Deed {
             id: id(0),
             at: Wall::from_secs(0),
-            by: Author { name: "a".to_owned(), from: String::new() },
+            by: Author::trusted("a".to_owned(), String::new()),
             act: Act::Run,
             job: NAMES.get(name).map(|name| job(name)),
             note: "x".repeat(len),
@@ -169,10 +177,15 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
         };
         Change::Did(Arc::new(deed))
     });
-    vec(prop_oneof![12 => put, 1 => forget, 2 => did], 1..len_max).prop_map(|changes| {
-        let changes = changes.into_iter().enumerate();
-        changes.map(|(at, change)| (LogIndex(at as u64 / 2), place(change, at))).collect()
-    })
+    // No job runs under these names, so that ids stay unique.
+    let rename = (0..NAMES.len())
+        .prop_map(|name| Change::Rename { from: job(NAMES[name]), to: job("ab-renamed") });
+    vec(prop_oneof![12 => put, 1 => forget, 2 => did, 1 => rename], 1..len_max).prop_map(
+        |changes| {
+            let changes = changes.into_iter().enumerate();
+            changes.map(|(at, change)| (LogIndex(at as u64 / 2), place(change, at))).collect()
+        },
+    )
 }
 
 /// Makes the change unique: its end time or its id depends on its position `at`.
@@ -184,7 +197,7 @@ fn place(change: Change, at: usize) -> Change {
             *end = end.map(|end| end + since);
             Change::Put(row)
         }
-        Change::Forget(name) => Change::Forget(name),
+        Change::Forget(_) | Change::Rename { .. } => change,
         Change::Did(mut deed) => {
             Arc::make_mut(&mut deed).id = id(at as u64);
             Change::Did(deed)

@@ -1,4 +1,4 @@
-//! Batches: many jobs and settings that one log entry changes, all of them or none.
+//! Jobs and settings as [items](Item), and the application of [edits](Edit) to them.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use super::command::{Command, Timing};
 use super::command_result::{Applied, Reject};
 use super::turn::Turn;
 use crate::id::LogIndex;
+use crate::jobs::access::Token;
 use crate::jobs::definitions::{Definition, Edit, Item, PauseOptions};
-use crate::jobs::job::JobSpec;
 use crate::jobs::pause_scope::Scope;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
@@ -47,16 +47,26 @@ impl State {
                 });
                 Definition::Pause(scope, options)
             }
+            Definition::Secret(name, _) => {
+                let secret = self.secret(&name).cloned();
+                Definition::Secret(name, secret)
+            }
+            Definition::Token(name, _) => {
+                // The use of a token does not change it.
+                let token = self.access.tokens.get(&name);
+                Definition::Token(name, token.map(|it| Token { used: None, ..it.clone() }))
+            }
+            Definition::Expelled(node, _) => {
+                let until = self.access.expelled.get(&node).copied();
+                Definition::Expelled(node, until)
+            }
         };
         let owner = self.owners.get(&definition.key()).map_or("", String::as_str);
         Item::from(definition).owned_by(owner)
     }
 
-    /// Returns all settings and jobs, those of each kind sorted by name.
+    /// Returns all settings and jobs that files can define, those of each kind sorted by name.
     pub fn items(&self) -> impl Iterator<Item = Item> {
-        let job = |spec: &Arc<JobSpec>| {
-            Item::from(Definition::Job(spec.name.clone(), Some(Arc::clone(spec))))
-        };
         [Definition::Timezone(String::new()), Definition::Misfire(self.misfire)]
             .into_iter()
             .chain(self.calendars.keys().map(|name| Definition::Calendar(name.clone(), None)))
@@ -65,24 +75,31 @@ impl State {
             .chain(self.access.roles.keys().map(|name| Definition::Role(name.clone(), None)))
             .chain(self.pauses.open().map(|pause| Definition::Pause(pause.scope.clone(), None)))
             .map(|like| self.item(&like))
-            .chain(self.jobs().map(move |it| job(&it.spec)))
+            .chain(self.jobs().map(|job| Item::from(Arc::clone(&job.spec))))
     }
 
     /// Returns whether a pause of the cluster forbids these edits: they save a job, and leave the
     /// pause as strict as it is.
     pub fn pause_forbids(&self, edits: &[Edit]) -> bool {
+        self.pause_forbids_all(edits.iter())
+    }
+
+    pub(crate) fn pause_forbids_all<'a>(
+        &self,
+        mut edits: impl Iterator<Item = &'a Edit> + Clone,
+    ) -> bool {
         let lifts = |edit: &Edit| {
             matches!(&edit.after.definition, Definition::Pause(Scope::Cluster, options)
                 if options.as_ref().is_none_or(|options| options.allows_edits))
         };
         self.pauses.of_cluster().is_some_and(|pause| !pause.allows_edits)
-            && edits.iter().any(|edit| edit.after.job().is_some())
-            && !edits.iter().any(lifts)
+            && edits.clone().any(|edit| edit.after.job().is_some() && edit.before != edit.after)
+            && !edits.any(lifts)
     }
 
     /// Returns a state that has only the time zone, its rules and the calendars that apply after
     /// `edits`.
-    pub(crate) fn calendars_after(&self, edits: &[Edit]) -> Self {
+    pub(crate) fn calendars_after<'a>(&self, edits: impl Iterator<Item = &'a Edit>) -> Self {
         let (mut timezone, mut calendars) = (self.timezone.clone(), self.calendars.clone());
         for edit in edits {
             if let Definition::Timezone(zone) = &edit.after.definition {
@@ -94,54 +111,60 @@ impl State {
         Self { timezone, calendars, zones: Arc::clone(&self.zones), ..Self::default() }
     }
 
-    /// Returns the state after a batch at `stamp`, and the positions of the edits that would be
-    /// rejected. All others are carried out, so that a plan can name every error at once.
-    pub(crate) fn try_batch(
-        &self,
+    /// Carries out edits at `stamp` outside of the log, also those after a rejected one, so that a
+    /// plan can name every error at once. Returns the edits that were made, with those that follow
+    /// from renames, and the positions of the rejected ones.
+    pub(crate) fn try_edits(
+        &mut self,
         stamp: Wall,
         edits: &[(Edit, Timing)],
-    ) -> (Self, Vec<(usize, Reject)>) {
+    ) -> (Vec<Edit>, Vec<(usize, Reject)>) {
         let index = LogIndex(self.applied.map_or(0, |index| index.0).saturating_add(1));
-        let (mut state, mut turn) = (self.clone(), Turn::new(index, stamp, self.level));
-        let results = edits.iter().map(|(edit, timing)| state.edit(&mut turn, edit, *timing));
+        let mut turn = Turn::new(index, stamp, self.level);
+        let results = edits.iter().map(|(edit, timing)| self.edit(&mut turn, edit, *timing));
         let rejected = results.enumerate().filter_map(|(at, result)| Some((at, result.err()?)));
         let rejected = rejected.collect();
-        state.update_firsts();
-        (state, rejected)
+        self.update_firsts();
+        (turn.edits, rejected)
     }
 
-    pub(super) fn batch(
+    /// Returns whether the job or setting of an edit is as its client saw it.
+    pub(super) fn meets_condition(&self, edit: &Edit) -> bool {
+        let is_secret = matches!(edit.before.definition, Definition::Secret(..));
+        self.item(&edit.before.definition) == edit.before
+            || (is_secret && is_planted(Fault::RekeyOverwritesASecret))
+    }
+
+    /// Carries out one edit, if the role of the client allows it.
+    pub(super) fn edit(
         &mut self,
         turn: &mut Turn,
-        edits: &[(Edit, Timing)],
-    ) -> Result<Applied, Reject> {
-        if edits.iter().any(|(edit, _)| self.item(&edit.after.definition) != edit.before) {
-            return Err(Reject::Changed);
+        edit: &Edit,
+        timing: Timing,
+    ) -> Result<(), Reject> {
+        if let Some(role) = &turn.role {
+            self.check_edit(role, edit).map_err(Reject::Denied)?;
         }
-        let before = self.clone();
-        let result = edits.iter().try_for_each(|(edit, timing)| self.edit(turn, edit, *timing));
-        if result.is_err() && !is_planted(Fault::BatchSavedInPart) {
-            *self = before;
-            turn.changes.clear();
+        if let Some((from, to)) = edit.renames() {
+            return self.rename_job(turn, from, to);
         }
-        result.map(|()| Applied::Saved(turn.index))
-    }
-
-    fn edit(&mut self, turn: &mut Turn, edit: &Edit, timing: Timing) -> Result<(), Reject> {
-        let Edit { before, after } = edit;
+        let Edit { before, after, progress } = edit;
         if before.definition != after.definition {
             let command = Command::defining(&after.definition, timing);
             if let Applied::Rejected(reject) = self.carry_out(turn, &command) {
                 return Err(reject);
             }
         }
-        if after.job().is_none() {
+        if let Some(spec) = after.job() {
+            progress.as_ref().map(|it| self.count_more(&spec.name, it.counts)).transpose()?;
+        } else {
             match after.owner() {
                 "" => self.owners.remove(&after.key()),
                 owner => self.owners.insert(after.key(), owner.to_owned()),
             };
             self.forget_owner(&after.definition);
         }
+        turn.edits.push(edit.clone());
         Ok(())
     }
 

@@ -1,0 +1,363 @@
+//! The checkers of changes, which compare the states before and after each log entry with what
+//! clients have sent and were told. None of them uses the reference model.
+//!
+//! | checker | what users can rely on |
+//! |---|---|
+//! | `all or nothing` | a change is saved whole or not at all, and as its client is told |
+//! | `undo` | an undo right after a change brings back all jobs and settings as they were |
+//! | `restore` | a backup that is restored into a new cluster runs the same jobs at the same times |
+//! | `rename` | a renamed job keeps its counters, its next run, its pause and its executions |
+//! | `rekey` | a change of the key changes no value of a secret |
+//! | `roles` | nobody changes what their role forbids at that moment |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::dispatch::explain::next_after;
+use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::dispatch::plan::restore::{Backup, SavedJob};
+use cronclave_core::dispatch::plan::undo::{Changes, Past};
+use cronclave_core::history::audit_entry::{Author, Deed};
+use cronclave_core::history::change::Change;
+use cronclave_core::id::LogIndex;
+use cronclave_core::jobs::access::{Credential, Rank, Role};
+use cronclave_core::jobs::definitions::{Definition, Edit, Item, Key, Kind};
+use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::job::{Job, JobSpec};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::node::request::{Reply, Request, Write};
+use cronclave_core::schedule::{Replaces, ZoneUpdate};
+use cronclave_core::state::State;
+use cronclave_core::state::command::{Command, Counts, Stamped};
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::level::Level;
+
+use super::linearizability::token;
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::observations::{Answer, OpId};
+use crate::check::violations::{Count, Judge, Verdict};
+
+/// The most jobs of a cluster whose restore is tried after each change.
+const RESTORED_MAX: usize = 100;
+
+/// No part may stay staged for longer than this after the last entry of any transaction.
+const STAGED_FOR_MAX: Duration = Duration::from_secs(120);
+
+/// A transaction that a client has sent.
+#[derive(Debug)]
+struct Sent {
+    edits: Vec<Edit>,
+    /// The entry that has saved it.
+    saved_by: Option<LogIndex>,
+    /// The entry that the client was told, or `None` if it was told that nothing was saved.
+    answer: Option<Option<LogIndex>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Transactions {
+    whole: Count,
+    undo: Count,
+    restore: Count,
+    rename: Count,
+    rekey: Count,
+    roles: Count,
+    sent: BTreeMap<OpId, Sent>,
+    /// The state after the last entry of a transaction.
+    last_part: Option<State>,
+}
+
+impl Transactions {
+    pub(crate) fn new() -> Self {
+        let [whole, undo, restore, rename, rekey, roles] =
+            ["all or nothing", "undo", "restore", "rename", "rekey", "roles"].map(Count::new);
+        Self { whole, undo, restore, rename, rekey, roles, sent: BTreeMap::new(), last_part: None }
+    }
+
+    pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
+        let Request::Transaction(_, transaction) = request else { return };
+        let parts = transaction.writes().filter_map(|write| {
+            let Write::Part(part) = write else { return None };
+            Some(part.edits.iter().cloned())
+        });
+        let edits: Vec<Edit> = parts.flatten().collect();
+        self.sent.extend(
+            (!edits.is_empty()).then_some((op, Sent { edits, saved_by: None, answer: None })),
+        );
+    }
+
+    pub(crate) fn on_answered(&mut self, judge: &mut Judge, op: OpId, answer: &Answer) {
+        let (Some(sent), Answer::Reply(reply)) = (self.sent.get_mut(&op), answer) else { return };
+        if let Reply::Failed(error) = reply {
+            sent.answer = (!error.is_unknown()).then_some(None);
+        } else if let Reply::Written(applied) = reply {
+            if let Applied::Saved(index) = **applied {
+                sent.answer = Some(Some(index));
+            } else if let Applied::Rejected(reject) = **applied {
+                sent.answer = (reject != Reject::Forgotten).then_some(None);
+            } else {
+                self.whole.check(judge, false, || format!("change {} got {applied:?}", op.0));
+            }
+        }
+    }
+
+    /// An entry was applied to the state `before`.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        entry: &Stamped,
+    ) {
+        let AppliedEntry { index, state, .. } = *applied;
+        if let Some(by) = entry.by.as_ref().filter(|by| by.credential.is_some()) {
+            self.check_role(judge, (before, applied), by);
+        }
+        let Command::Transaction(_) = &entry.command else {
+            let since = |last: &State| state.last_stamp().saturating_since(last.last_stamp());
+            let is_left = |_: State| state.staged_parts() > 0;
+            if self.last_part.take_if(|it| since(it) > STAGED_FOR_MAX).is_some_and(is_left) {
+                self.whole
+                    .check(judge, false, || format!("parts are still staged at entry {index}"));
+            }
+            return;
+        };
+        self.last_part = Some(state.clone());
+        let op = entry.by.as_ref().and_then(|by| token(&by.from));
+        let Some(sent) = op.and_then(|op| self.sent.get_mut(&op)) else { return };
+        let counted = |state: &State, edit: &Edit| {
+            state.job(&edit.after.job()?.name).map(|job| RunsSoFar::of(job))
+        };
+        let has_changed = !differences(before, state).is_empty()
+            || sent.edits.iter().any(|edit| counted(before, edit) != counted(state, edit));
+        if !has_changed {
+            return;
+        }
+        let missing = wanted_by(&sent.edits).find(|it| state.item(&it.definition) != *it);
+        let earlier = sent.saved_by.replace(index);
+        self.whole.check(judge, missing.is_none() && earlier.is_none(), || {
+            format!("entry {index} saves a change without {missing:?}, or again after {earlier:?}")
+        });
+        let edits = sent.edits.clone();
+        self.check_renames(judge, (before, state), &edits);
+        self.check_rekey(judge, (before, state), &edits);
+        self.check_undo(judge, (before, applied));
+        if state.job_count() <= RESTORED_MAX {
+            self.check_restore(judge, state);
+        }
+    }
+
+    fn check_role(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        by: &Author,
+    ) {
+        let (access, now) = (before.access(), applied.state.last_stamp());
+        let token = access.tokens.get(&by.name).filter(|token| {
+            by.credential == Some(Credential::of(&token.hash))
+                && token.expires.is_none_or(|end| now < end)
+        });
+        let role = match by.credential == Some(Credential::NoToken) {
+            true => access.tokens.is_empty().then(|| Role::whole(Rank::Admin)),
+            false => token.and_then(|token| access.role(&token.role)),
+        };
+        let may = |rank: Rank, job: Option<&Arc<JobSpec>>| {
+            let has_job = |role: &Role| job.map_or(!role.is_narrow(), |job| role.covers(job));
+            role.as_ref().is_some_and(|role| role.rank >= rank && has_job(role))
+        };
+        let spec_of = |job| before.job(job).or(applied.state.job(job)).map(|job| &job.spec);
+        let changed = differences(before, applied.state);
+        let forbidden = changed.iter().find(|Edit { before: old, after: new, .. }| {
+            let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
+            let is_toggle = old.job().map(enabled) == new.job().map(enabled);
+            !if let Definition::Job(..) = new.definition {
+                let rank = if is_toggle { Rank::Operator } else { Rank::Editor };
+                old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
+            } else if let Definition::Pause(scope, _) = &new.definition {
+                may(Rank::Operator, if let Scope::Job(job) = scope { spec_of(job) } else { None })
+            } else {
+                may(Rank::Admin, None)
+            }
+        });
+        let mut runs = applied.created().filter(|it| it.trigger == Trigger::Manual);
+        let run = runs.find(|it| !may(Rank::Operator, spec_of(&it.job))).map(|it| &it.job);
+        let (index, holds) = (applied.index, forbidden.is_none() && run.is_none());
+        self.roles.check(judge, holds || before.level() < Level::TRANSACTIONS, || {
+            format!(
+                "entry {index} of {by:?} with the role {role:?} makes {forbidden:?}, runs {run:?}"
+            )
+        });
+    }
+
+    fn check_renames(
+        &mut self,
+        judge: &mut Judge,
+        (before, after): (&State, &State),
+        edits: &[Edit],
+    ) {
+        // Other edits may change the job on purpose.
+        let [edit] = edits else { return };
+        let Some((from, to)) = edit.renames() else { return };
+        let [old, new] = [(before, from), (after, to)].map(|(state, name)| {
+            let job = state.job(name)?;
+            let open: Vec<_> = state.open_of(job).map(|execution| execution.id).collect();
+            let pause = state.pauses().get(&Scope::Job(name.clone())).map(|pause| pause.from);
+            Some((RunsSoFar::of(job), job.next, pause, open))
+        });
+        self.rename
+            .check(judge, old == new, || format!("{from} had {old:?}, but {to} has {new:?}"));
+    }
+
+    fn check_rekey(
+        &mut self,
+        judge: &mut Judge,
+        (before, after): (&State, &State),
+        edits: &[Edit],
+    ) {
+        for edit in edits {
+            if let (Definition::Secret(name, Some(old)), Definition::Secret(_, Some(new))) =
+                (&edit.before.definition, &edit.after.definition)
+                && old.set == new.set
+            {
+                let [had, has] = [before, after].map(|state| state.secret(name).map(|it| it.set));
+                self.rekey.check(judge, had == has, || {
+                    format!("a change of the key replaces the secret {name} of {had:?} by that of {has:?}")
+                });
+            }
+        }
+    }
+
+    fn check_undo(&mut self, judge: &mut Judge, (before, applied): (&State, &AppliedEntry<'_>)) {
+        let (AppliedEntry { index, state, changes, .. }, admin) =
+            (*applied, Role::whole(Rank::Admin));
+        let audited = changes.iter().rev().filter_map(|change| {
+            let Change::Did(entry) = change else { return None };
+            Some(Arc::clone(entry))
+        });
+        let audited: Vec<Arc<Deed>> = audited.collect();
+        let (mut past, mut pages) =
+            (Past::new(state, &admin, Changes::One(index)), audited.chunks(2));
+        while past.next_page().is_some()
+            && past.read(pages.next().unwrap_or_default().to_vec()).is_ok()
+        {}
+        let mut plan = Plan::empty(state, state.last_stamp());
+        let undo = past.undo(&mut plan);
+        let is_planned = plan.save(undo.wanted, &admin).is_ok();
+        let mut left = differences(before, &plan.after);
+        // The undo names the secrets whose values it cannot bring back; a new key stays as well.
+        left.retain(|edit| {
+            edit.after.key().kind != Kind::Secret || !edit.before.definition.exists()
+        });
+        left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
+        let is_over = |edit: &Edit| matches!(&edit.before.definition, Definition::Pause(_, Some(it)) if it.until.is_some());
+        left.retain(|edit| !is_over(edit));
+        self.undo.check(judge, is_planned && left.is_empty(), || {
+            format!("an undo of entry {index} leaves {left:?}, and is refused {:?}", plan.rejected)
+        });
+    }
+
+    fn check_restore(&mut self, judge: &mut Judge, state: &State) {
+        let (now, mut new) = (state.last_stamp(), State::default());
+        let raise = Command::Raise { level: state.level(), by: String::new() };
+        let rules = state.zones().rules().map(|rules| {
+            let update = ZoneUpdate::new(Arc::clone(rules), "a backup".to_owned(), Replaces::Older);
+            Command::ZoneRules { update: Arc::new(update), moved: Arc::default() }
+        });
+        for (index, command) in (1..).zip([raise].into_iter().chain(rules)) {
+            new.apply(LogIndex(index), &Stamped { stamp: now, id: None, command, by: None });
+        }
+        let restore = backup_of(state, |_| true).plan(&new, now, &Role::whole(Rank::Admin), false);
+        let Some(restore) = restore.ok().filter(|restore| restore.left_out.is_empty()) else {
+            self.restore.check(judge, false, || format!("the state at {now} cannot be restored"));
+            return;
+        };
+        for job in state.jobs() {
+            let [old, new] = [state, &restore.plan.after].map(|state| {
+                let job = state.job(&job.spec.name)?;
+                let is_paused = state.pauses().at(&job.spec, now).is_some();
+                let next = next_after(state, job, now);
+                Some((Arc::clone(&job.spec), RunsSoFar::of(job), is_paused, next))
+            });
+            self.restore.check(judge, old == new || job.anchor > now, || {
+                format!("{old:?} is restored as {new:?}")
+            });
+        }
+    }
+
+    /// The run is over.
+    pub(crate) fn on_end(&mut self, judge: &mut Judge) {
+        for (op, Sent { saved_by, answer, edits }) in &self.sent {
+            // A change that only raises counters may find them raised.
+            let may_be_void = edits.iter().all(|edit| edit.before == edit.after);
+            let holds =
+                answer.is_none_or(|told| told == *saved_by || (may_be_void && saved_by.is_none()));
+            self.whole.check(judge, holds, || {
+                format!("change {} was answered with {answer:?}, but saved by {saved_by:?}", op.0)
+            });
+        }
+    }
+
+    /// Returns the results of the checkers that had something to compare.
+    pub(crate) fn verdicts(&self, judge: &Judge) -> impl Iterator<Item = Verdict> {
+        let all = [&self.whole, &self.undo, &self.restore, &self.rename, &self.rekey, &self.roles];
+        all.map(|count| count.verdict(judge)).into_iter().filter(|verdict| verdict.comparisons > 0)
+    }
+}
+
+/// The counters of a job.
+#[derive(Debug, PartialEq, Eq)]
+struct RunsSoFar(Counts);
+
+impl RunsSoFar {
+    fn of(job: &Job) -> Self {
+        let Job { success_count, error_count, last_success, last_error, status, .. } = *job;
+        Self(Counts {
+            successes: success_count,
+            errors: error_count,
+            last_success,
+            last_error,
+            status,
+        })
+    }
+}
+
+/// Returns a backup of the jobs and settings that `has` accepts.
+pub(crate) fn backup_of(state: &State, has: impl Fn(&Key) -> bool) -> Backup {
+    let mut backup = Backup::default();
+    for item in everything(state).filter(|item| has(&item.key())) {
+        let Some(job) = item.job().and_then(|spec| state.job(&spec.name)) else {
+            backup.settings.push(item.definition);
+            continue;
+        };
+        let mut saved = SavedJob::new(Arc::clone(&job.spec));
+        (saved.counts, saved.anchor, saved.cursor) =
+            (RunsSoFar::of(job).0, Some(job.anchor), Some(job.cursor));
+        backup.jobs.insert(job.spec.name.clone(), saved);
+    }
+    backup
+}
+
+/// Returns all jobs and settings, and the secrets.
+fn everything(state: &State) -> impl Iterator<Item = Item> {
+    let secrets =
+        state.secrets().map(|(name, it)| Definition::Secret(name.clone(), Some(Arc::clone(it))));
+    state.items().chain(secrets.map(Item::from))
+}
+
+/// Returns all jobs and settings that differ between two states.
+fn differences(before: &State, after: &State) -> Vec<Edit> {
+    let mut seen = BTreeSet::new();
+    let all = everything(before).chain(everything(after)).filter(|item| seen.insert(item.key()));
+    let edits = all.map(|it| Edit::new(before.item(&it.definition), after.item(&it.definition)));
+    edits.filter(|edit| edit.before != edit.after).collect()
+}
+
+/// Returns the jobs and settings as these edits leave them.
+fn wanted_by(edits: &[Edit]) -> impl Iterator<Item = Item> {
+    let mut wanted = BTreeMap::new();
+    for Edit { before, after, .. } in edits {
+        wanted.insert(before.key(), Item::from(before.definition.clone().deleted()));
+        wanted.insert(after.key(), after.clone());
+    }
+    wanted.into_values()
+}

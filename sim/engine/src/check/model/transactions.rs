@@ -1,0 +1,204 @@
+//! Transactions in the reference model: staged parts, permissions, and edits that are all carried
+//! out or none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::history::audit_entry::Author;
+use cronclave_core::id::{CommandId, JobName, Revision};
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::definitions::{Definition, Edit};
+use cronclave_core::jobs::execution::Trigger;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::command::{ClusterRule, Command, Timing};
+use cronclave_core::state::level::Level;
+use cronclave_core::state::transactions::Part;
+use cronclave_core::time::Wall;
+
+use super::cluster_rules::Limit;
+use super::state::Model;
+use super::steps::{EntryContext, RuleEffect, Step};
+
+/// How long staged parts wait for the next one.
+const ABANDONED_AFTER: Duration = Duration::from_secs(60);
+
+/// The staged parts of each transaction, and when the last one came.
+pub(crate) type Staged = BTreeMap<CommandId, (Vec<Vec<(Edit, Timing)>>, Wall)>;
+
+impl Model {
+    pub(super) fn drop_abandoned_parts(&mut self) {
+        let now = self.last_stamp;
+        self.staged.retain(|_, (_, at)| now.saturating_since(*at) <= ABANDONED_AFTER);
+    }
+
+    /// Returns whether the client of a command may make it. Simulated clients with a token make
+    /// only the commands that are named here.
+    pub(super) fn permits(&mut self, by: Option<&Author>, command: &Command) -> bool {
+        self.role = None;
+        let is_checked =
+            |by: &&Author| by.credential.is_some() && self.level >= Level::TRANSACTIONS;
+        let Some(by) = by.filter(is_checked) else { return true };
+        let Some(role) = self.access.role_of(by, self.last_stamp) else { return false };
+        let is_permitted = if let Command::Transaction(_) = command {
+            role.rank >= Rank::Operator
+        } else if let Command::DeleteJob { name } = command {
+            self.may(&role, Rank::Editor, name)
+        } else if let Command::ToggleJob { name, .. }
+        | Command::Rule(ClusterRule::Pause { scope: Scope::Job(name), .. }) = command
+        {
+            self.may(&role, Rank::Operator, name)
+        } else if let Command::Claim(claims) = command {
+            claims.iter().all(|claim| self.may(&role, Rank::Operator, &claim.job))
+        } else {
+            role == Role::whole(Rank::Admin)
+        };
+        self.role = Some(role);
+        is_permitted
+    }
+
+    fn may(&self, role: &Role, rank: Rank, job: &JobName) -> bool {
+        role.rank >= rank && self.jobs.get(job).is_none_or(|job| role.covers(&job.spec))
+    }
+
+    fn may_edit(&self, Edit { before, after, progress }: &Edit) -> bool {
+        let Some(role) = &self.role else { return true };
+        if let Definition::Job(name, new) = &after.definition {
+            let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
+            let is_toggle = new.is_some() && new.as_ref().map(enabled) == before.job().map(enabled);
+            let rank = if is_toggle && progress.is_none() { Rank::Operator } else { Rank::Editor };
+            let specs = || before.job().into_iter().chain(new);
+            self.may(role, rank, name) && specs().all(|spec| role.covers(spec))
+        } else if let Definition::Pause(Scope::Job(job), _) = &after.definition {
+            self.may(role, Rank::Operator, job)
+        } else {
+            let is_pause = matches!(after.definition, Definition::Pause(..));
+            !role.is_narrow() && role.rank >= if is_pause { Rank::Operator } else { Rank::Admin }
+        }
+    }
+
+    /// Stages a part, or commits its transaction.
+    pub(super) fn part(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        part: &Part<(Edit, Timing)>,
+    ) -> bool {
+        let (mut parts, _) = self.staged.remove(&part.transaction).unwrap_or_default();
+        if parts.len() != part.number as usize {
+            return false;
+        }
+        if !part.is_last {
+            parts.push(part.edits.to_vec());
+            self.staged.insert(part.transaction, (parts, context.stamp));
+            return true;
+        }
+        let mut edits = parts.concat();
+        for (_, timing) in &mut edits {
+            timing.next = timing.next.map(|next| next.max(context.stamp));
+        }
+        edits.extend(part.edits.iter().cloned());
+        let (mut copy, mut steps) = (self.definitions(), Vec::new());
+        let mut trial = EntryContext { steps: &mut steps, ..*context };
+        let is_accepted = |(edit, timing): &(Edit, Timing)| {
+            copy.has(&edit.before.definition)
+                && copy.may_edit(edit)
+                && copy.edit(&mut trial, edit, *timing)
+        };
+        if !edits.iter().all(is_accepted) {
+            return false;
+        }
+        for (edit, timing) in &edits {
+            self.edit(context, edit, *timing);
+        }
+        let catch_up =
+            edits.iter().filter(|(it, _)| it.progress.as_ref().is_some_and(|it| it.catches_up));
+        for job in catch_up.filter_map(|(edit, _)| self.jobs.get(&edit.after.job()?.name)) {
+            if !self.rules.is_paused(&job.spec) {
+                let id = context.draw();
+                self.executions.wait(id, job, (Trigger::Manual, context.stamp), context.stamp);
+                context.steps.push(Step::Opened(id));
+            }
+        }
+        true
+    }
+
+    /// Applies a batch if a copy of the definitions accepts each of its edits.
+    pub(super) fn batch(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        edits: &[(Edit, Timing)],
+    ) -> bool {
+        let (mut copy, mut steps) = (self.definitions(), Vec::new());
+        let mut trial = EntryContext { steps: &mut steps, ..*context };
+        edits.iter().all(|(edit, _)| self.has(&edit.before.definition))
+            && edits.iter().all(|(edit, timing)| copy.edit(&mut trial, edit, *timing))
+            && edits.iter().all(|(edit, timing)| self.edit(context, edit, *timing))
+    }
+
+    /// Returns a model that has only the jobs and the settings, and the open executions.
+    fn definitions(&self) -> Self {
+        let (jobs, children, zone) = (self.jobs.clone(), self.children.clone(), self.zone.clone());
+        let (level, role, executions) =
+            (self.level, self.role.clone(), self.executions.only_open());
+        let mut copy = Self { jobs, children, zone, level, role, executions, ..Self::default() };
+        copy.rules.calendars.clone_from(&self.rules.calendars);
+        copy.rules.pauses.clone_from(&self.rules.pauses);
+        copy.rules.secrets.clone_from(&self.rules.secrets);
+        copy.access = self.access.clone();
+        copy.rules.misfire = self.rules.misfire;
+        for (label, Limit { max, .. }) in &self.rules.limits {
+            copy.rules.limits.insert(label.clone(), Limit { max: *max, runs: BTreeSet::new() });
+        }
+        copy
+    }
+
+    fn edit(&mut self, context: &mut EntryContext<'_>, edit: &Edit, timing: Timing) -> bool {
+        if let Some((from, to)) = edit.renames() {
+            return self.rename(context, from, to);
+        }
+        let command = Command::defining(&edit.after.definition, timing);
+        let counts = edit.after.job().zip(edit.progress.as_ref());
+        (edit.before.definition == edit.after.definition || self.carry_out(context, &command))
+            && counts.is_none_or(|(spec, progress)| self.count(&spec.name, progress.counts))
+    }
+
+    /// Renames a job that is in no workflow, and whose times do not depend on its name.
+    fn rename(&mut self, context: &mut EntryContext<'_>, from: &JobName, to: &JobName) -> bool {
+        if self.jobs.contains_key(to) || self.executions.open_named(to) > 0 {
+            return false;
+        }
+        let Some(mut job) = self.jobs.remove(from) else { return false };
+        self.executions.rename(&job, to);
+        let is_its = |scope: &Scope| matches!(scope, Scope::Job(job) if job == from);
+        for pause in self.rules.pauses.iter_mut().filter(|pause| is_its(&pause.scope)) {
+            pause.scope = Scope::Job(to.clone());
+        }
+        (Arc::make_mut(&mut job.spec).name, job.revision) = (to.clone(), Revision(context.index.0));
+        context.steps.extend([
+            Step::RuleEffect(RuleEffect::Renamed(from.clone(), to.clone())),
+            Step::Defined { job: from.clone(), revision: None },
+            Step::Defined { job: to.clone(), revision: Some(job.revision) },
+        ]);
+        self.jobs.insert(to.clone(), job);
+        true
+    }
+
+    /// Returns whether a job or setting is as a client saw it.
+    fn has(&mut self, seen: &Definition) -> bool {
+        match seen {
+            Definition::Job(name, spec) => self.jobs.get(name).map(|it| &it.spec) == spec.as_ref(),
+            Definition::Timezone(zone) => self.zone == *zone,
+            Definition::Misfire(misfire) => self.rules.misfire == *misfire,
+            Definition::Calendar(name, days) => self.rules.calendars.get(name) == days.as_ref(),
+            Definition::Limit(label, max) => self.rules.limits.get(label).map(|it| it.max) == *max,
+            Definition::Pause(scope, pause) => self.rules.open(scope).is_some() == pause.is_some(),
+            Definition::Secret(name, secret) => self.rules.secrets.get(name) == secret.as_ref(),
+            Definition::Role(name, role) => self.access.roles.get(name) == role.as_ref(),
+            // Simulated clients change these only one by one.
+            Definition::Notification(..) | Definition::Token(..) | Definition::Expelled(..) => {
+                false
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! What a plan loses or breaks besides its edits: [`losses`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::edits::Plan;
+use crate::id::JobName;
+use crate::jobs::access::Role;
+use crate::jobs::definitions::{Edit, Key, Kind};
+use crate::jobs::job::JobSpec;
+use crate::state::State;
+
+/// Returns warnings about the jobs that a plan renames or deletes. They name only settings that
+/// `reader` may read.
+pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
+    let creates = |edit: &Edit| edit.before.job().is_none() && edit.after.job().is_some();
+    let may_be_rename = plan.edits.iter().any(creates);
+    let (mut warnings, mut gone) = (Vec::new(), BTreeMap::new());
+    for edit in &plan.edits {
+        let (Some(old), key) = (edit.before.job(), edit.after.key()) else { continue };
+        if let Some(new) = edit.after.job().filter(|_| edit.renames().is_some()) {
+            warnings.extend(of_rename(plan, old, new, reader).map(|text| (key.clone(), text)));
+        } else if may_be_rename && has_run(&plan.before, &old.name) && edit.after.job().is_none() {
+            let text = format!(
+                "its execution history is deleted with it; if it only gets another name, write \
+                 renamed_from: {} in the new job",
+                old.name
+            );
+            warnings.push((key.clone(), text));
+        }
+        if plan.after.job(&old.name).is_none() {
+            gone.insert(old.name.as_str(), key);
+        }
+    }
+    for (kind, name, patterns) in patterns(&plan.after).filter(|_| !gone.is_empty()) {
+        let setting = match reader.reads(kind) {
+            true => format!("the {} {name}", noun(kind)),
+            false => format!("a {}", noun(kind)),
+        };
+        for (job, key) in patterns.iter().filter_map(|it| gone.get_key_value(it.as_str())) {
+            warnings.push((key.clone(), format!("{setting} names {job}, which is then no job")));
+        }
+    }
+    warnings
+}
+
+fn has_run(state: &State, job: &JobName) -> bool {
+    state.job(job).is_some_and(|job| job.last_success.or(job.last_error).is_some())
+}
+
+fn of_rename(
+    plan: &Plan,
+    old: &JobSpec,
+    new: &JobSpec,
+    reader: &Role,
+) -> impl Iterator<Item = String> {
+    let mut warnings = BTreeSet::new();
+    if State::times_depend_on_name(old, &new.name) {
+        warnings.insert("its schedule depends on its name, so it runs at other times".to_owned());
+    }
+    for (kind, name, patterns) in patterns(&plan.after).filter(|(kind, ..)| *kind != Kind::Secret) {
+        let has = |job: &JobName| {
+            patterns.iter().any(|pattern| crate::jobs::wildcard::matches(pattern, job.as_str()))
+        };
+        if has(&old.name) && !has(&new.name) {
+            warnings.insert(match reader.reads(kind) {
+                true => format!("the {} {name} does not match its new name", noun(kind)),
+                false => format!("a {} does not match its new name", noun(kind)),
+            });
+        }
+    }
+    warnings.into_iter()
+}
+
+/// Returns the settings that select jobs by name, each with its patterns.
+fn patterns(state: &State) -> impl Iterator<Item = (Kind, &String, &Vec<String>)> {
+    let rules = state.outlets().map(|(name, it)| (Kind::Notification, name, &it.rule.jobs));
+    let roles = state.access().roles.iter().map(|(name, it)| (Kind::Role, name, &it.jobs));
+    rules.chain(roles).chain(state.secrets().map(|(name, it)| (Kind::Secret, name, &it.jobs)))
+}
+
+fn noun(kind: Kind) -> &'static str {
+    if kind == Kind::Notification { "notification rule" } else { kind.as_str() }
+}
