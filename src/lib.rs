@@ -221,10 +221,9 @@ pub use cronclave_cli as cli;
 #[doc(hidden)]
 pub use cronclave_core::fuzzing;
 pub use cronclave_core::{
-    codec, collections, consensus, dispatch, driver, executors, history, id, membership, node,
-    quorum, schedule, state, time, values,
+    codec, collections, driver, executors, id, membership, node, quorum, schedule, time, values,
 };
 
-pub use self::released::jobs;
 #[cfg(feature = "server")]
 pub use self::released::shell;
+pub use self::released::{consensus, dispatch, history, jobs, state};

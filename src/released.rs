@@ -1,6 +1,42 @@
-//! The paths that released versions have had, for programs that use this crate as a library. No
+//! The paths and names that released versions have had, for programs that use this crate as a library. No
 //! crate of the workspace needs them. Methods under old names stay beside their types, in the
 //! module `released` of each crate.
+
+/// Declares a module that has all items of the one at `$path`, and some under their old names too.
+macro_rules! with_old_names {
+    ($name:ident = $($path:ident)::+ { $($new:ident as $old:ident),+ }) => {
+        #[doc = concat!("Everything in [`", stringify!($($path)::+), "`].")]
+        pub mod $name {
+            pub use $($path)::+::*;
+            #[doc(hidden)]
+            pub use $($path)::+::{$($new as $old),+};
+        }
+    };
+}
+
+with_old_names!(consensus = cronclave_core::consensus { DurablePosition as Footing, PeerLogState as Standing });
+
+/// From a due run in the log to a process on a node, and back to the history.
+pub mod dispatch {
+    pub use cronclave_core::dispatch::*;
+
+    with_old_names!(leader = cronclave_core::dispatch::leader { OutgoingMessage as Telling });
+}
+
+/// The execution history and the audit log.
+pub mod history {
+    pub use cronclave_core::history::*;
+
+    with_old_names!(audit_entry = cronclave_core::history::audit_entry { AuditEntry as Deed });
+}
+
+/// The replicated state.
+pub mod state {
+    pub use cronclave_core::state::*;
+
+    with_old_names!(outlet = cronclave_core::state::outlet { NotificationQueue as Outlet });
+    with_old_names!(run_counts = cronclave_core::state::run_counts { DailyCounts as Tally });
+}
 
 /// Jobs: what a job is, and everything that belongs to one.
 ///
@@ -10,6 +46,9 @@ pub mod jobs {
     pub use cronclave_core::jobs::*;
     pub use cronclave_core::state::State;
 
+    with_old_names!(definitions = cronclave_core::jobs::definitions { DefinitionKind as Kind });
+    with_old_names!(execution = cronclave_core::jobs::execution { ExecutionDetails as Course });
+
     /// Tokens and roles.
     pub mod access {
         pub use cronclave_core::jobs::access::*;
@@ -18,7 +57,7 @@ pub mod jobs {
 
     /// Entries of the audit log, now in [`history`](crate::history::audit_entry).
     pub mod audit {
-        pub use cronclave_core::history::audit_entry::*;
+        pub use crate::history::audit_entry::*;
     }
 
     /// Dependencies between jobs, now in [`state`](crate::state::workflows).
@@ -52,7 +91,7 @@ pub mod jobs {
 
     /// Jobs and executions.
     pub mod job {
-        pub use cronclave_core::jobs::execution::*;
+        pub use super::execution::*;
         pub use cronclave_core::jobs::job::*;
         pub use cronclave_core::jobs::run_status::*;
     }
@@ -94,9 +133,9 @@ pub mod jobs {
     /// Notification rules, now in [`notifications`], and their unsent notifications, now in
     /// [`state`](crate::state::outlet).
     pub mod notice {
+        pub use crate::state::outlet::*;
         pub use cronclave_core::jobs::notifications::*;
         pub use cronclave_core::state::notifications::RULES_MAX;
-        pub use cronclave_core::state::outlet::*;
     }
 
     /// Pauses, now in [`state`](crate::state::pauses), and their scopes, now in [`pause_scope`].
@@ -155,8 +194,8 @@ pub mod jobs {
     /// Numbers of ended executions, now in [`execution_totals`] and in
     /// [`state`](crate::state::run_counts).
     pub mod tally {
+        pub use crate::state::run_counts::*;
         pub use cronclave_core::jobs::execution_totals::*;
-        pub use cronclave_core::state::run_counts::*;
     }
 
     /// Maps of strings, now in [`collections`](crate::collections::string_map).

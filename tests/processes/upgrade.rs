@@ -27,11 +27,11 @@ struct Writer {
     /// Locked while a write is under way, so that none is when a server stops.
     resting: Arc<Mutex<usize>>,
     is_over: Arc<AtomicBool>,
-    thread: JoinHandle<Tally>,
+    thread: JoinHandle<DailyCounts>,
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct DailyCounts {
     written: usize,
     refused: Vec<String>,
 }
@@ -43,7 +43,7 @@ impl Writer {
         let is_over = Arc::new(AtomicBool::new(false));
         let (rests, ends) = (Arc::clone(&resting), Arc::clone(&is_over));
         let thread = std::thread::spawn(move || {
-            let (http, mut tally) = (Http::new(), Tally::default());
+            let (http, mut tally) = (Http::new(), DailyCounts::default());
             for number in 0.. {
                 if ends.load(Ordering::Acquire) {
                     break;
@@ -75,7 +75,7 @@ impl Writer {
         *self.resting.lock().expect("no thread panics with it") = server;
     }
 
-    fn stop(self) -> Tally {
+    fn stop(self) -> DailyCounts {
         self.is_over.store(true, Ordering::Release);
         self.thread.join().expect("the thread does not panic")
     }

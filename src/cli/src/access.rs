@@ -10,7 +10,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, rows, table, text, warn};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, rows, table, text, warn};
 use crate::complain;
 
 /// Longest answer that is read from the terminal, in bytes.
@@ -93,7 +93,7 @@ pub(crate) struct AuditArgs {
 }
 
 /// Runs a subcommand of `cronclave token`.
-pub(crate) fn token(command: &TokenCommand, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn token(command: &TokenCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
         TokenCommand::Create { name, role, expires_in } => {
             let who = asking.get(&["v1", "whoami"], &[])?;
@@ -125,7 +125,7 @@ pub(crate) fn token(command: &TokenCommand, asking: &Asking) -> Result<(), ExitE
 }
 
 /// Runs a subcommand of `cronclave role`.
-pub(crate) fn role(command: &RoleCommand, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn role(command: &RoleCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
         RoleCommand::Set { name, rank, jobs, labels, all_jobs } => {
             let mut body = json!({ "rank": rank });
@@ -166,7 +166,7 @@ pub(crate) fn role(command: &RoleCommand, asking: &Asking) -> Result<(), ExitErr
 }
 
 /// Lists the entries of the audit log.
-pub(crate) fn audit(args: &AuditArgs, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn audit(args: &AuditArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let count = args.count.to_string();
     let mut query = vec![("limit", count.as_str())];
     query.extend(args.job.as_deref().map(|job| ("job", job)));
@@ -180,7 +180,7 @@ pub(crate) fn audit(args: &AuditArgs, asking: &Asking) -> Result<(), ExitError> 
 }
 
 /// Revokes the certificate of an agent.
-pub(crate) fn expel(agent: &str, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn expel(agent: &str, asking: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "members", agent, "expel"];
     let answer = asking.change(&Method::POST, &path, None)?;
     if stays_connected(agent, asking)? {
@@ -198,7 +198,7 @@ pub(crate) fn expel(agent: &str, asking: &Asking) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn stays_connected(agent: &str, asking: &Asking) -> Result<bool, ExitError> {
+fn stays_connected(agent: &str, asking: &ClusterClient) -> Result<bool, ExitError> {
     for _ in 0..EXPEL_CHECKS {
         let members = rows(&asking.get(&["v1", "members"], &[])?, &["Name", "statusText"]);
         if !members.iter().any(|member| *member == [agent, "alive"]) {
@@ -210,7 +210,7 @@ fn stays_connected(agent: &str, asking: &Asking) -> Result<bool, ExitError> {
 }
 
 fn create(
-    asking: &Asking,
+    asking: &ClusterClient,
     name: &str,
     role: &str,
     expires_in: Option<&str>,
@@ -253,7 +253,7 @@ fn wants_admin() -> Result<bool, ExitError> {
 
 /// Creates a token with the role admin, prints it, and returns it. `other` is the name of the token
 /// that is created next, so it is not used here.
-fn create_admin(asking: &Asking, other: &str) -> Result<String, ExitError> {
+fn create_admin(asking: &ClusterClient, other: &str) -> Result<String, ExitError> {
     let tokens = asking.get(&["v1", "tokens"], &[])?;
     let is_taken = |name: &str| {
         let mut tokens = tokens.as_array().into_iter().flatten();
@@ -274,7 +274,7 @@ fn create_admin(asking: &Asking, other: &str) -> Result<String, ExitError> {
     Ok(token)
 }
 
-fn remove(asking: &Asking, path: [&str; 3], said: &str) -> Result<(), ExitError> {
+fn remove(asking: &ClusterClient, path: [&str; 3], said: &str) -> Result<(), ExitError> {
     let answer = asking.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
     warn(&answer);

@@ -10,7 +10,7 @@ use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
-use crate::cluster_client::{Asking, Format, plain, rows, table, text};
+use crate::cluster_client::{ClusterClient, Format, plain, rows, table, text};
 use crate::complain;
 use crate::terminal::printable;
 
@@ -18,7 +18,7 @@ use crate::terminal::printable;
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ActivityCommand {
     /// List the executions that run now, longest first
-    Running(Asking),
+    Running(ClusterClient),
     /// List the next scheduled times of all jobs that are neither disabled nor paused on their
     /// own
     Forecast(ForecastArgs),
@@ -28,12 +28,12 @@ pub(crate) enum ActivityCommand {
         #[arg(long, default_value_t = 7)]
         days: u32,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
     /// Print events as they happen: runs, changes of jobs, members and the leader
     Events(EventsArgs),
     /// Show the name and the role of the token in use
-    Whoami(Asking),
+    Whoami(ClusterClient),
 }
 
 /// The arguments of `cronclave forecast`.
@@ -50,7 +50,7 @@ pub(crate) struct ForecastArgs {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     count: u16,
     #[command(flatten)]
-    asking: Asking,
+    asking: ClusterClient,
 }
 
 /// The arguments of `cronclave events`.
@@ -63,7 +63,7 @@ pub(crate) struct EventsArgs {
     #[arg(long, value_name = "EVENT,...")]
     only: Option<String>,
     #[command(flatten)]
-    asking: Asking,
+    asking: ClusterClient,
 }
 
 /// Runs one of the commands.
@@ -85,7 +85,7 @@ pub(crate) fn run(command: &ActivityCommand) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn running(asking: &Asking) -> Result<(), ExitError> {
+fn running(asking: &ClusterClient) -> Result<(), ExitError> {
     let all = asking.get(&["v1", "busy"], &[])?;
     let rows = all.as_array().into_iter().flatten().map(|row| {
         let [job, id, node, started] =

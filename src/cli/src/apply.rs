@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use cronclave_core::jobs::definitions::Kind;
+use cronclave_core::jobs::definitions::DefinitionKind;
 use cronclave_formats::job_definition::bare;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
@@ -31,7 +31,7 @@ use serde_json::{Value, json};
 
 use self::files::Files;
 use self::plan_text::{list, number_of};
-use crate::cluster_client::{ANSWER_TIMEOUT, Answer, Asking, Format, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, Answer, ClusterClient, Format, text};
 use crate::job_definitions::{check_owner, is_same, store, stored};
 use crate::terminal::{Goal, Progress};
 use crate::{complain, say};
@@ -53,14 +53,14 @@ pub(crate) enum ApplyCommand {
         #[command(flatten)]
         args: ApplyArgs,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
     /// Write all jobs and settings to a folder, in the form that `apply` accepts
     Export {
         #[command(flatten)]
         args: export::ExportArgs,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
     /// Compare all jobs and settings with those at an earlier time
     Diff {
@@ -68,14 +68,14 @@ pub(crate) enum ApplyCommand {
         #[arg(long, value_name = "TIME")]
         at: String,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
     /// Take back a change of jobs and settings
     Undo {
         #[command(flatten)]
         args: UndoArgs,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
 }
 
@@ -152,17 +152,18 @@ pub(super) fn run(command: &ApplyCommand) -> Result<u8, ExitError> {
 }
 
 /// Runs `cronclave apply`, and returns the exit code.
-fn cluster(args: &ApplyArgs, asking: &Asking) -> Result<u8, ExitError> {
+fn cluster(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
     let files = Files::read(&[&args.paths[..], &args.filename].concat())?;
     // Without an owner, a folder of jobs must not delete the settings that were made by hand.
     let is_pruned = |section: &&str| args.owner.is_some() || files.has_section(section);
-    let pruned: Vec<&str> = Kind::LISTED.map(Kind::section).into_iter().filter(is_pruned).collect();
+    let pruned: Vec<&str> =
+        DefinitionKind::LISTED.map(DefinitionKind::section).into_iter().filter(is_pruned).collect();
     let applier = Applier { asking, saving: &args.saving, files: &files, noun: "entries" };
     applier.run(request(args, &files, &pruned)?)
 }
 
 /// Runs `cronclave job apply`, and returns the exit code.
-pub(super) fn jobs(args: &ApplyArgs, asking: &Asking) -> Result<u8, ExitError> {
+pub(super) fn jobs(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
     let files = Files::read(&[&args.paths[..], &args.filename].concat())?;
     if let Some(((section, _), place)) = files.entries.iter().find(|(key, _)| key.0 != "jobs") {
         return Err(ExitError::Environment(format!(
@@ -177,7 +178,7 @@ pub(super) fn jobs(args: &ApplyArgs, asking: &Asking) -> Result<u8, ExitError> {
 }
 
 /// Runs `cronclave undo`, and returns the exit code.
-fn undo(args: &UndoArgs, asking: &Asking) -> Result<u8, ExitError> {
+fn undo(args: &UndoArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
     let undo = match (&args.at, &args.change) {
         (Some(at), _) => json!({ "at": at }),
         (None, Some(change)) => json!({ "change": change }),
@@ -193,7 +194,7 @@ pub(super) fn rename(
     from: &str,
     to: &str,
     saving: &Saving,
-    asking: &Asking,
+    asking: &ClusterClient,
 ) -> Result<(), ExitError> {
     let applier = Applier { asking, saving, files: &Files::default(), noun: "entries" };
     applier.run(json!({ "rename": { from: to } })).map(drop)
@@ -211,7 +212,7 @@ pub(super) fn how_to_undo(answer: &Value) -> String {
 }
 
 /// Runs `cronclave diff`.
-fn diff(at: &str, asking: &Asking) -> Result<(), ExitError> {
+fn diff(at: &str, asking: &ClusterClient) -> Result<(), ExitError> {
     let diff =
         asking.call(&Method::GET, &["v1", "diff"], &[("at", at)], None, TIMEOUT)?.good()?.body;
     complain(&plan_text::remarks(&diff["warnings"], "warning"));
@@ -245,7 +246,7 @@ fn request(args: &ApplyArgs, files: &Files, pruned: &[&str]) -> Result<Value, Ex
 
 /// The steps from a request to a saved change.
 struct Applier<'a> {
-    asking: &'a Asking,
+    asking: &'a ClusterClient,
     saving: &'a Saving,
     files: &'a Files,
     /// The word for the things that are saved.

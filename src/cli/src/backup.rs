@@ -18,7 +18,7 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::apply;
-use crate::cluster_client::{Asking, plain, table, text};
+use crate::cluster_client::{ClusterClient, plain, table, text};
 use crate::job_definitions::warn;
 use crate::terminal::{Goal, Progress};
 
@@ -65,7 +65,7 @@ pub(crate) struct RestoreArgs {
 }
 
 /// Writes the backup. An existing file is replaced only by a complete backup.
-pub(crate) fn backup(args: &BackupArgs, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let history = if args.history { "true" } else { "false" };
     let query = [("history", history)];
     let path = ["v1", "backup"];
@@ -191,7 +191,7 @@ fn open_file(path: &Path) -> io::Result<File> {
 }
 
 /// Restores a backup, and prints the jobs that have changed or failed.
-pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let shown = args.file.display();
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
     // Finds a server that accepts the caller first, because a pipe can be read only once.
@@ -257,7 +257,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &Asking) -> Result<(), ExitErr
 }
 
 /// Returns whether the server can restore single jobs. Older ones ignore the parameter.
-fn knows_selection(asking: &Asking) -> Result<bool, ExitError> {
+fn knows_selection(asking: &ClusterClient) -> Result<bool, ExitError> {
     let api = asking.get(&["v1", "openapi.json"], &[])?;
     let parameters = api["paths"]["/v1/restore"]["post"]["parameters"].as_array();
     Ok(parameters.into_iter().flatten().any(|parameter| parameter["name"] == "job"))

@@ -9,12 +9,12 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, table, text};
 use crate::job_problems::{JobProblems, in_seconds};
 use crate::terminal::{Tone, paint};
 
 /// Lists all members.
-pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn members(asking: &ClusterClient) -> Result<(), ExitError> {
     let members = asking.get(&["v1", "members"], &[])?;
     asking.show(&members, || {
         let rows = members.as_array().into_iter().flatten().map(|member| {
@@ -35,7 +35,7 @@ pub(crate) fn members(asking: &Asking) -> Result<(), ExitError> {
 
 /// Shows the leader, missing servers, how many more servers can be lost, and all problems. With
 /// `is_check` it fails if the cluster has a problem; a job that fails is none.
-pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitError> {
     let (node, health) = state_and_health(asking)?;
     let raft = &node["raft"];
     let list = |field: &str| {
@@ -101,8 +101,8 @@ pub(crate) fn status(is_check: bool, asking: &Asking) -> Result<(), ExitError> {
 }
 
 /// Returns the answers of a server to `GET /v1` and `GET /health?verbose`.
-fn state_and_health(asking: &Asking) -> Result<(Value, Value), ExitError> {
-    let health = |asking: &Asking| asking.get(&["health"], &[("verbose", "true")]);
+fn state_and_health(asking: &ClusterClient) -> Result<(Value, Value), ExitError> {
+    let health = |asking: &ClusterClient| asking.get(&["health"], &[("verbose", "true")]);
     let node = asking.call(&Method::GET, &["v1"], &[], None, ANSWER_TIMEOUT)?;
     if node.body["code"] != "starting" {
         return Ok((node.good()?.body, health(asking)?));
@@ -114,7 +114,7 @@ fn state_and_health(asking: &Asking) -> Result<(Value, Value), ExitError> {
 
 /// Returns the voters that do not answer, from the list of members. For servers of older versions,
 /// which do not report them.
-fn gone(asking: &Asking, voters: &[String]) -> Result<Vec<String>, ExitError> {
+fn gone(asking: &ClusterClient, voters: &[String]) -> Result<Vec<String>, ExitError> {
     let members = asking.get(&["v1", "members"], &[])?;
     let gone = members.as_array().into_iter().flatten();
     let gone = gone.filter(|member| member["statusText"] != "alive");
@@ -175,7 +175,7 @@ pub(crate) struct PauseArgs {
 }
 
 /// Starts a pause.
-pub(crate) fn pause(args: &PauseArgs, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn pause(args: &PauseArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let mut query = args.scope.query();
     query.extend(args.reason.as_deref().map(|reason| ("reason", reason)));
     query.extend(args.duration.as_deref().map(|duration| ("for", duration)));
@@ -197,7 +197,7 @@ pub(crate) fn pause(args: &PauseArgs, asking: &Asking) -> Result<(), ExitError> 
 }
 
 /// Ends a pause.
-pub(crate) fn resume(scope: &Scope, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn resume(scope: &Scope, asking: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "unpause"];
     let answer = asking.call(&Method::POST, &path, &scope.query(), None, ANSWER_TIMEOUT)?;
     asking.show(&answer.good()?.body, || "the pause has ended\n".to_owned());
@@ -216,7 +216,7 @@ pub(crate) struct ScheduleArgs {
 }
 
 /// Explains a schedule and prints its next scheduled times.
-pub(crate) fn schedule(args: &ScheduleArgs, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn schedule(args: &ScheduleArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let schedule = match args.schedule.as_slice() {
         [schedule] => schedule,
         [word, schedule] if word == "explain" => schedule,

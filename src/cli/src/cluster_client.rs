@@ -26,7 +26,7 @@ const COLOURED: [&str; 3] = ["STATUS", "OUTCOME", "RESULT"];
 
 /// The flags for the servers to ask and for the output format.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Asking {
+pub(crate) struct ClusterClient {
     /// HTTP addresses of servers of the cluster, separated by commas; the first that is ready is
     /// asked (default: $CRONCLAVE_ADDR, or the server on this machine)
     #[arg(long, visible_alias = "http-addr", value_name = "URL,...", global = true)]
@@ -115,7 +115,7 @@ impl Unanswered {
     }
 }
 
-impl Asking {
+impl ClusterClient {
     /// The chosen output format.
     pub(super) fn is_stale(&self) -> bool {
         self.stale
@@ -201,10 +201,10 @@ impl Asking {
         self.send(method, path, query, body, within)
     }
 
-    /// Like [`Asking::call`], with a body that is already serialized.
+    /// Like [`ClusterClient::call`], with a body that is already serialized.
     ///
     /// # Errors
-    /// As [`Asking::call`].
+    /// As [`ClusterClient::call`].
     pub(super) fn send(
         &self,
         method: &Method,
@@ -218,10 +218,10 @@ impl Asking {
         self.send_streamed(method, path, query, again, within)
     }
 
-    /// Like [`Asking::call`], with a body that is created anew for each server that is tried.
+    /// Like [`ClusterClient::call`], with a body that is created anew for each server that is tried.
     ///
     /// # Errors
-    /// As [`Asking::call`], and if the body cannot be created.
+    /// As [`ClusterClient::call`], and if the body cannot be created.
     pub(super) fn send_streamed(
         &self,
         method: &Method,
@@ -301,7 +301,7 @@ impl Asking {
     /// Sends a request that changes something, and returns the body of the answer.
     ///
     /// # Errors
-    /// As [`Asking::get`].
+    /// As [`ClusterClient::get`].
     pub(super) fn change(
         &self,
         method: &Method,
@@ -314,7 +314,7 @@ impl Asking {
     /// Sends a GET request and returns the body.
     ///
     /// # Errors
-    /// As [`Asking::call`], and if the server rejects the request.
+    /// As [`ClusterClient::call`], and if the server rejects the request.
     pub(super) fn get(&self, path: &[&str], query: &[(&str, &str)]) -> Result<Value, ExitError> {
         Ok(self.call(&Method::GET, path, query, None, ANSWER_TIMEOUT)?.good()?.body)
     }

@@ -22,7 +22,7 @@ use self::files::{LIST_LEN_MAX, TEXT_LEN_MAX};
 use self::found::{Found, Machine};
 use self::kubernetes::Way;
 use self::plan::{Fate, Plan, Source};
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, Format, plain, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, Format, plain, table, text};
 use crate::job_definitions::{check_owner, store, stored};
 use crate::{complain, machine_timezone, say};
 
@@ -192,7 +192,7 @@ pub fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> 
 }
 
 /// Runs a subcommand of `cronclave import`.
-pub(crate) fn run(command: &ImportCommand, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
         ImportCommand::Dkron { from, shell, how } => {
             let (bytes, place) = match from.contains("://") {
@@ -289,7 +289,7 @@ fn place(file: &Path, tags: &[String]) -> String {
 }
 
 /// Ends the pauses of all imports.
-fn start(asking: &Asking) -> Result<(), ExitError> {
+fn start(asking: &ClusterClient) -> Result<(), ExitError> {
     let pauses = asking.get(&["v1", "pauses"], &[])?;
     let labels = pauses.as_array().into_iter().flatten().filter_map(|it| it["label"].as_str());
     let mut count = 0;
@@ -310,7 +310,7 @@ fn take(
     found: Vec<Found>,
     mut source: Source,
     how: &How,
-    asking: &Asking,
+    asking: &ClusterClient,
 ) -> Result<(), ExitError> {
     if let Some(owner) = &how.owner {
         check_owner(owner)?.clone_into(&mut source.owner);

@@ -11,7 +11,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use crate::apply;
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, rows, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, rows, table, text};
 use crate::terminal::{Goal, Progress, Tone, paint};
 
 mod edit;
@@ -145,7 +145,11 @@ pub(crate) enum JobCommand {
 }
 
 /// Runs a subcommand of `cronclave job`. A dry run may set the exit `code` without an error.
-pub(crate) fn run(command: &JobCommand, asking: &Asking, code: &mut u8) -> Result<(), ExitError> {
+pub(crate) fn run(
+    command: &JobCommand,
+    asking: &ClusterClient,
+    code: &mut u8,
+) -> Result<(), ExitError> {
     match command {
         JobCommand::List { query, label, status } => list(asking, query, label, status),
         JobCommand::Show { job } => {
@@ -201,7 +205,7 @@ pub(crate) fn run(command: &JobCommand, asking: &Asking, code: &mut u8) -> Resul
 }
 
 fn list(
-    asking: &Asking,
+    asking: &ClusterClient,
     query: &Option<String>,
     labels: &[String],
     status: &Option<String>,
@@ -255,7 +259,7 @@ fn settings(set: &[String]) -> Result<BTreeMap<&str, String>, ExitError> {
 }
 
 fn start(
-    asking: &Asking,
+    asking: &ClusterClient,
     job: &str,
     wait: Option<&str>,
     flags: [(&str, bool); 2],
@@ -297,7 +301,12 @@ fn start(
     }
 }
 
-fn history(asking: &Asking, job: &str, id: Option<&str>, count: u32) -> Result<(), ExitError> {
+fn history(
+    asking: &ClusterClient,
+    job: &str,
+    id: Option<&str>,
+    count: u32,
+) -> Result<(), ExitError> {
     let list = Value::Array(match id {
         Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
         None => executions::page(asking, job, 0, count as usize)?,
@@ -307,7 +316,12 @@ fn history(asking: &Asking, job: &str, id: Option<&str>, count: u32) -> Result<(
     Ok(())
 }
 
-fn cancel(asking: &Asking, job: &str, id: &str, reason: Option<&str>) -> Result<(), ExitError> {
+fn cancel(
+    asking: &ClusterClient,
+    job: &str,
+    id: &str,
+    reason: Option<&str>,
+) -> Result<(), ExitError> {
     let query = Vec::from_iter(reason.map(|reason| ("reason", reason)));
     let cancel = |id: &str| {
         let path = ["v1", "jobs", job, "executions", id, "cancel"];
@@ -337,7 +351,7 @@ fn cancel(asking: &Asking, job: &str, id: &str, reason: Option<&str>) -> Result<
     Ok(())
 }
 
-fn explain(asking: &Asking, job: &str, at: Option<&str>) -> Result<(), ExitError> {
+fn explain(asking: &ClusterClient, job: &str, at: Option<&str>) -> Result<(), ExitError> {
     let query = Vec::from_iter(at.map(|at| ("at", at)));
     let said = asking.get(&["v1", "jobs", job, "explain"], &query)?;
     asking.show(&said, || {

@@ -12,7 +12,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::cluster_client::{Asking, plain, text};
+use crate::cluster_client::{ClusterClient, plain, text};
 use crate::terminal::{Goal, Progress};
 
 /// Time limit for saving many jobs.
@@ -22,7 +22,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(600);
 const NAMED_MAX: usize = 5;
 
 /// Returns the jobs of a cluster by name, in the form that files have.
-pub(super) fn stored(asking: &Asking) -> Result<BTreeMap<String, Value>, ExitError> {
+pub(super) fn stored(asking: &ClusterClient) -> Result<BTreeMap<String, Value>, ExitError> {
     let jobs = asking.get(&["v1", "jobs"], &[])?;
     let jobs = jobs.as_array().into_iter().flatten();
     let named = jobs.filter_map(|job| Some((job["name"].as_str()?.to_owned(), bare(job.clone()))));
@@ -30,7 +30,7 @@ pub(super) fn stored(asking: &Asking) -> Result<BTreeMap<String, Value>, ExitErr
 }
 
 /// Returns the plugins that the nodes of a cluster have.
-pub(super) fn plugins(asking: &Asking) -> Result<Plugins, ExitError> {
+pub(super) fn plugins(asking: &ClusterClient) -> Result<Plugins, ExitError> {
     let members = asking.get(&["v1", "members"], &[])?;
     let members = members.as_array().into_iter().flatten();
     Ok(Plugins::of_tags(members.filter_map(|member| member["Tags"][TAG].as_str())))
@@ -68,7 +68,7 @@ pub(super) fn is_same(one: &Value, two: &Value) -> bool {
 ///
 /// # Errors
 /// If a job is rejected. The error has its name and the reason.
-pub(super) fn store(asking: &Asking, jobs: Vec<Value>) -> Result<Value, ExitError> {
+pub(super) fn store(asking: &ClusterClient, jobs: Vec<Value>) -> Result<Value, ExitError> {
     let answer = restore(asking, jobs, "strict", "saving")?;
     let fates = answer["jobs"].as_array().cloned().unwrap_or_default();
     warn(&fates);
@@ -83,12 +83,12 @@ pub(super) fn store(asking: &Asking, jobs: Vec<Value>) -> Result<Value, ExitErro
 }
 
 /// Returns what [`store`] would change as text: the jobs, their runs and their collisions.
-pub(super) fn preview(asking: &Asking, jobs: Vec<Value>) -> Result<String, ExitError> {
+pub(super) fn preview(asking: &ClusterClient, jobs: Vec<Value>) -> Result<String, ExitError> {
     restore(asking, jobs, "dry_run", "planning").map(|it| crate::apply::plan_of_restore(&it))
 }
 
 fn restore(
-    asking: &Asking,
+    asking: &ClusterClient,
     mut jobs: Vec<Value>,
     flag: &str,
     activity: &'static str,

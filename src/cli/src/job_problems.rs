@@ -7,7 +7,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::Value;
 
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, text};
 use crate::terminal::{Tone, paint};
 
 /// Maximum number of problems in the text for people.
@@ -24,7 +24,7 @@ pub(super) struct JobProblems {
 
 impl JobProblems {
     /// Asks a server. One of an older version, or one that has not joined yet, lists none.
-    pub(super) fn fetch(asking: &Asking) -> Result<Self, ExitError> {
+    pub(super) fn fetch(asking: &ClusterClient) -> Result<Self, ExitError> {
         let answer = asking.call(&Method::GET, &["v1", "problems"], &[], None, ANSWER_TIMEOUT)?;
         if answer.status.as_u16() == 404 || answer.body["code"] == "starting" {
             return Ok(Self::default());

@@ -141,7 +141,7 @@ enum Command {
         #[command(subcommand)]
         command: job::JobCommand,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     #[command(flatten)]
     Files(apply::ApplyCommand),
@@ -150,14 +150,14 @@ enum Command {
         #[command(flatten)]
         args: backup::BackupArgs,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Restore the jobs and settings of a backup, or the jobs of a saved list
     Restore {
         #[command(flatten)]
         args: backup::RestoreArgs,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Simulate what happens to the jobs of a backup when nodes fail
     #[command(disable_help_flag = true)]
@@ -167,7 +167,7 @@ enum Command {
         #[command(subcommand)]
         command: import::ImportCommand,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Show the leader, missing servers, how many more servers can be lost, and current problems
     Status {
@@ -175,75 +175,75 @@ enum Command {
         #[arg(long)]
         check: bool,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// List the members of the cluster
     Members {
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Revoke the certificate of an agent that is no longer trusted
     Expel {
         /// The name of the agent
         agent: String,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Pause the whole cluster, a job, or the jobs with a label: no new runs start
     Pause {
         #[command(flatten)]
         args: cluster::PauseArgs,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// End a pause
     Resume {
         #[command(flatten)]
         scope: cluster::Scope,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Create, list and revoke the tokens with which clients authenticate
     Token {
         #[command(subcommand)]
         command: access::TokenCommand,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Define what the holders of tokens are allowed to do
     Role {
         #[command(subcommand)]
         command: access::RoleCommand,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Set, list and delete the secrets that jobs use
     Secret {
         #[command(subcommand)]
         command: secret::SecretCommand,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Manage notifications about runs that fail, are missed or succeed again
     Notify {
         #[command(subcommand)]
         command: notify::NotifyCommand,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// List changes to the cluster: who made them, and when
     Audit {
         #[command(flatten)]
         args: access::AuditArgs,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Explain a schedule, and show its next scheduled times
     Schedule {
         #[command(flatten)]
         args: cluster::ScheduleArgs,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Print the JSON Schema of job files or of the configuration file, for editors
     Schema(schema::SchemaArgs),

@@ -5,7 +5,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Map, Value, json};
 
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, table, text, warn};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, table, text, warn};
 
 /// The subcommands of `cronclave notify`.
 #[derive(Clone, Debug, Subcommand)]
@@ -57,7 +57,7 @@ pub(crate) struct SetArgs {
 }
 
 /// Runs a subcommand of `cronclave notify`.
-pub(crate) fn run(command: &NotifyCommand, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn run(command: &NotifyCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     let path = |name: &str| ["v1", "notifications", name].map(str::to_owned);
     let call = |method: Method, path: &[String], body: Option<&Value>, said: String| {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();

@@ -39,7 +39,7 @@ pub(crate) enum RaftCommand {
         #[arg(value_name = "NAME")]
         to: Option<String>,
         #[command(flatten)]
-        asking: cluster_client::Asking,
+        asking: cluster_client::ClusterClient,
     },
     /// Show the last log entry and the Raft state of a stopped server, to compare servers
     Show(ShowArgs),
@@ -71,11 +71,11 @@ pub(crate) struct Server {
     #[arg(long, value_name = "HOST:PORT", hide_short_help = true)]
     rpc_addr: Option<String>,
     #[command(flatten)]
-    asking: cluster_client::Asking,
+    asking: cluster_client::ClusterClient,
 }
 
 impl Server {
-    fn asking(&self) -> cluster_client::Asking {
+    fn asking(&self) -> cluster_client::ClusterClient {
         match &self.rpc_addr {
             Some(addr) => self.asking.or_server(|known| http_addr(addr, known)),
             None => self.asking.clone(),
@@ -147,7 +147,7 @@ fn remove(args: &RemoveArgs) -> Result<(), ExitError> {
 }
 
 /// Lists the servers in the columns of Dkron.
-fn list_peers(asking: &cluster_client::Asking) -> Result<(), ExitError> {
+fn list_peers(asking: &cluster_client::ClusterClient) -> Result<(), ExitError> {
     let members = asking.get(&["v1", "members"], &[])?;
     let mut peers = members.as_array().cloned().unwrap_or_default();
     peers.retain(|member| member["raft"] != "none");
@@ -165,7 +165,7 @@ fn list_peers(asking: &cluster_client::Asking) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn transfer(to: Option<&str>, asking: &cluster_client::Asking) -> Result<(), ExitError> {
+fn transfer(to: Option<&str>, asking: &cluster_client::ClusterClient) -> Result<(), ExitError> {
     let query: Vec<_> = to.map(|to| ("to", to)).into_iter().collect();
     let path = ["v1", "leader"];
     let answer =

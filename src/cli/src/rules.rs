@@ -12,7 +12,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{Asking, rows, table, text};
+use crate::cluster_client::{ClusterClient, rows, table, text};
 
 /// Maximum length of a file with days, in bytes: a full calendar with a comment on each line.
 const FILE_LEN_MAX: u64 = 1 << 20;
@@ -25,19 +25,19 @@ pub(crate) enum RulesCommand {
         #[command(subcommand)]
         command: CalendarCommand,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
     /// Limit the number of simultaneous runs of the jobs with a label
     Limit {
         #[command(subcommand)]
         command: LimitCommand,
         #[command(flatten)]
-        asking: Asking,
+        asking: ClusterClient,
     },
     /// Show or change the policy for late runs, for jobs without one of their own
     Misfire(MisfireArgs),
     /// List the pauses that are in effect
-    Pauses(Asking),
+    Pauses(ClusterClient),
 }
 
 /// The subcommands of `cronclave calendar`.
@@ -103,7 +103,7 @@ pub(crate) struct MisfireArgs {
     #[arg(long)]
     reset: bool,
     #[command(flatten)]
-    asking: Asking,
+    asking: ClusterClient,
 }
 
 /// Runs one of the commands.
@@ -116,7 +116,7 @@ pub(crate) fn run(command: &RulesCommand) -> Result<(), ExitError> {
     }
 }
 
-fn calendar(command: &CalendarCommand, asking: &Asking) -> Result<(), ExitError> {
+fn calendar(command: &CalendarCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     let days_in =
         |days: &Value| -> Vec<String> { serde_json::from_value(days.clone()).unwrap_or_default() };
     match command {
@@ -142,7 +142,7 @@ fn calendar(command: &CalendarCommand, asking: &Asking) -> Result<(), ExitError>
 }
 
 /// Saves a calendar with `days` and the days of the arguments.
-fn save_days(asking: &Asking, args: &Days, mut days: Vec<String>) -> Result<(), ExitError> {
+fn save_days(asking: &ClusterClient, args: &Days, mut days: Vec<String>) -> Result<(), ExitError> {
     let file = args.file.as_deref().map(read).transpose()?.unwrap_or_default();
     let lines = file.split(['\n', '\r']).filter_map(|line| line.split('#').next());
     let given = args.days.iter().map(String::as_str).chain(lines.flat_map(|line| line.split(',')));
@@ -170,7 +170,7 @@ fn read(path: &Path) -> Result<String, ExitError> {
     Ok(String::from_utf8_lossy(&text_encoding::plain(&bytes)).into_owned())
 }
 
-fn limit(command: &LimitCommand, asking: &Asking) -> Result<(), ExitError> {
+fn limit(command: &LimitCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
         LimitCommand::List => {
             let all = asking.get(&["v1", "limits"], &[])?;
@@ -214,7 +214,7 @@ fn misfire(args: &MisfireArgs) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn pauses(asking: &Asking) -> Result<(), ExitError> {
+fn pauses(asking: &ClusterClient) -> Result<(), ExitError> {
     let all = asking.get(&["v1", "pauses"], &[])?;
     let rows = all.as_array().into_iter().flatten().map(|pause| {
         let named = |kind: &str| Some(format!("{kind} {}", pause[kind].as_str()?));

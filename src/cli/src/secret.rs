@@ -12,7 +12,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
 use crate::access::selection;
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, table, text};
 use crate::complain;
 use crate::terminal::{Goal, Progress};
 
@@ -50,7 +50,7 @@ pub(crate) enum SecretCommand {
 }
 
 /// Runs a subcommand of `cronclave secret`.
-pub(crate) fn run(command: &SecretCommand, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
         SecretCommand::Set { name, jobs, all_jobs } => {
             let value = read(name).map_err(|cause| {
@@ -89,7 +89,7 @@ pub(crate) fn run(command: &SecretCommand, asking: &Asking) -> Result<(), ExitEr
     Ok(())
 }
 
-fn rekey(asking: &Asking) -> Result<(), ExitError> {
+fn rekey(asking: &ClusterClient) -> Result<(), ExitError> {
     let progress = Progress::start("encrypting", Goal::Unknown);
     let result =
         asking.call(&Method::POST, &["v1", "rekey"], &[], None, REKEY_TIMEOUT)?.good()?.body;

@@ -10,7 +10,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, table, text};
 
 /// The path of the calls for the rules.
 const RULES: [&str; 3] = ["v1", "timezone", "rules"];
@@ -24,7 +24,7 @@ pub(crate) struct TimezoneArgs {
     #[arg(value_name = "ZONE")]
     zone: Option<String>,
     #[command(flatten)]
-    asking: Asking,
+    asking: ClusterClient,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -61,7 +61,7 @@ pub(crate) fn run(args: &TimezoneArgs) -> Result<(), ExitError> {
     }
 }
 
-fn default_zone(zone: Option<&str>, asking: &Asking) -> Result<(), ExitError> {
+fn default_zone(zone: Option<&str>, asking: &ClusterClient) -> Result<(), ExitError> {
     let body = zone.map(|zone| json!({ "timezone": zone }));
     let method = if body.is_some() { Method::PUT } else { Method::GET };
     let answer = asking.call(&method, &["v1", "timezone"], &[], body.as_ref(), ANSWER_TIMEOUT)?;
@@ -70,7 +70,7 @@ fn default_zone(zone: Option<&str>, asking: &Asking) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn rules(asking: &Asking) -> Result<(), ExitError> {
+fn rules(asking: &ClusterClient) -> Result<(), ExitError> {
     let rules = asking.get(&RULES, &[])?;
     let [version, source, since] = ["version", "source", "since"].map(|field| text(&rules, field));
     asking.show(&rules, || match rules["source"].is_null() {
@@ -80,7 +80,7 @@ fn rules(asking: &Asking) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn update_rules(args: &UpdateArgs, asking: &Asking) -> Result<(), ExitError> {
+fn update_rules(args: &UpdateArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let rules = match &args.folder {
         Some(folder) => zoneinfo::read(folder).map_err(ExitError::Environment)?,
         None => {

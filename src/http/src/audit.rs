@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_core::history::audit_entry::{Deed, Versions};
+use cronclave_core::history::audit_entry::{AuditEntry, Versions};
 use cronclave_core::history::query::{Select, Subject};
 use cronclave_core::history::store::DEEDS_PAGE_MAX;
 use cronclave_core::id::{ExecutionId, JobName};
@@ -20,7 +20,7 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::job_in_path::named;
 use super::query::invalid;
-use super::{Asked, mismatch};
+use super::{ApiCall, mismatch};
 
 /// Default number of entries in an answer.
 const LIMIT: u64 = 100;
@@ -32,12 +32,12 @@ const LOOK_MAX: u64 = 20_000;
 const VERSIONS_MAX: usize = 100;
 
 /// A change to a job, and the definition of the job after it.
-pub(super) type Version = (Arc<Deed>, Option<Arc<JobSpec>>);
+pub(super) type Version = (Arc<AuditEntry>, Option<Arc<JobSpec>>);
 
 /// An entry of the audit log: a change made by a client.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Deed")]
-pub(super) struct DeedView<'a> {
+pub(super) struct AuditEntryView<'a> {
     /// Id of the entry, for the parameter `before`.
     id: String,
     /// Time of the change.
@@ -65,23 +65,23 @@ pub(super) fn written(spec: &JobSpec) -> Value {
     bare(serde_json::to_value(JobView::of_spec(spec)).unwrap_or_default())
 }
 
-impl<'a> From<&'a Deed> for DeedView<'a> {
-    fn from(deed: &'a Deed) -> Self {
+impl<'a> From<&'a AuditEntry> for AuditEntryView<'a> {
+    fn from(entry: &'a AuditEntry) -> Self {
         Self {
-            id: deed.id.to_string(),
-            at: deed.at.to_string(),
-            by: &deed.by.name,
-            from: &deed.by.from,
-            act: deed.act.as_str(),
-            job: deed.job.as_ref().map(JobName::as_str),
-            note: &deed.note,
-            before: deed.before.as_deref().map(written),
+            id: entry.id.to_string(),
+            at: entry.at.to_string(),
+            by: &entry.by.name,
+            from: &entry.by.from,
+            act: entry.act.as_str(),
+            job: entry.job.as_ref().map(JobName::as_str),
+            note: &entry.note,
+            before: entry.before.as_deref().map(written),
             after: None,
         }
     }
 }
 
-impl Asked {
+impl ApiCall {
     /// Returns entries of the audit log before the entry `before`, newest first: those of `job`, or
     /// all.
     pub(super) async fn deeds(
@@ -89,7 +89,7 @@ impl Asked {
         job: Option<&JobName>,
         before: Option<ExecutionId>,
         limit: u64,
-    ) -> Result<Vec<Arc<Deed>>, ApiError> {
+    ) -> Result<Vec<Arc<AuditEntry>>, ApiError> {
         let of = if job.is_some() { Subject::Job } else { Subject::Anything };
         let job = job.cloned().unwrap_or_else(JobName::least);
         let select = Select::Deeds { of, before, limit };
@@ -107,17 +107,17 @@ impl Asked {
         now: Option<Arc<JobSpec>>,
     ) -> Result<Vec<Version>, ApiError> {
         let deeds = self.deeds(Some(job), None, DEEDS_PAGE_MAX).await?;
-        let changes = deeds.into_iter().filter(|deed| deed.is_version());
+        let changes = deeds.into_iter().filter(|entry| entry.is_version());
         let mut versions = Versions::new(now);
-        let changes = changes.take(VERSIONS_MAX).map(|deed| {
-            let after = versions.after(&deed);
-            (deed, after)
+        let changes = changes.take(VERSIONS_MAX).map(|entry| {
+            let after = versions.after(&entry);
+            (entry, after)
         });
         Ok(changes.collect())
     }
 
     /// Returns the entries that the call asks for with `job`, `by`, `before` and `limit`.
-    pub(super) async fn audit(&self, by_default: u64) -> Result<Vec<Arc<Deed>>, ApiError> {
+    pub(super) async fn audit(&self, by_default: u64) -> Result<Vec<Arc<AuditEntry>>, ApiError> {
         let params = &self.params;
         let job = params.value("job").map(|job| named(Ok(Path(job.to_owned())))).transpose()?;
         let by = params.value("by");
@@ -133,10 +133,10 @@ impl Asked {
             let step = if by.is_some() { DEEDS_PAGE_MAX } else { limit };
             let page = self.deeds(job.as_ref(), before, step).await?;
             looked += page.len() as u64;
-            before = page.last().map(|deed| deed.id);
+            before = page.last().map(|entry| entry.id);
             let is_last = (page.len() as u64) < step;
             let room = usize::try_from(limit).unwrap_or(usize::MAX) - found.len();
-            let wanted = page.into_iter().filter(|deed| by.is_none_or(|by| deed.by.name == by));
+            let wanted = page.into_iter().filter(|entry| by.is_none_or(|by| entry.by.name == by));
             found.extend(wanted.take(room));
             if is_last {
                 break;
@@ -147,24 +147,25 @@ impl Asked {
 }
 
 /// `GET /v1/audit`: the audit log.
-pub(super) async fn all(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn all(asked: ApiCall) -> Result<Response, ApiError> {
     let deeds = asked.audit(LIMIT).await?;
-    let views: Vec<DeedView<'_>> = deeds.iter().map(|deed| DeedView::from(&**deed)).collect();
+    let views: Vec<AuditEntryView<'_>> =
+        deeds.iter().map(|entry| AuditEntryView::from(&**entry)).collect();
     Ok(asked.answer_read(&views))
 }
 
 /// `GET /v1/jobs/:job/versions`: the changes to the definition of a job.
 pub(super) async fn versions(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let now = view.state.job(&name).map(|job| Arc::clone(&job.spec));
     let versions = asked.versions(&name, now).await?;
-    let views = versions.iter().map(|(deed, after)| {
+    let views = versions.iter().map(|(entry, after)| {
         let after = after.as_deref().map(written);
-        DeedView { after, ..DeedView::from(&**deed) }
+        AuditEntryView { after, ..AuditEntryView::from(&**entry) }
     });
     Ok(asked.answer_read(&views.collect::<Vec<_>>()))
 }

@@ -38,12 +38,12 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::audit::DeedView;
+use super::audit::AuditEntryView;
 use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::rules::{PauseView, days};
 use super::tokens::RoleView;
-use super::{ANSWER_TIMEOUT, Asked, Backend, NO_ANSWER};
+use super::{ANSWER_TIMEOUT, ApiCall, Backend, NO_ANSWER};
 
 /// Length of the pieces in which the file is sent, in bytes.
 const CHUNK_LEN: usize = 64 << 10;
@@ -139,7 +139,7 @@ enum Line<'a> {
     },
     Execution(Box<ExecutionView<'a>>),
     /// An entry of the audit log.
-    Change(Box<DeedView<'a>>),
+    Change(Box<AuditEntryView<'a>>),
     /// The reason why the file ends here, without its last line.
     Error(String),
     End(End),
@@ -171,8 +171,8 @@ impl<'a> Line<'a> {
 }
 
 /// `GET /v1/backup`: returns the file. `?history` adds ended executions and the audit log.
-pub(super) async fn backup(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn backup(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let name = format!("cronclave-{}.jsonl", view.applied.map_or(0, |index| index.0));
     let disposition = HeaderValue::from_str(&format!("attachment; filename={name}"));
     let (chunks, sent) = mpsc::channel(CHUNKS_MAX);
@@ -228,7 +228,7 @@ impl Writer {
     }
 }
 
-async fn write(asked: &Asked, view: &View, mut to: Writer) -> Result<(), Stop> {
+async fn write(asked: &ApiCall, view: &View, mut to: Writer) -> Result<(), Stop> {
     let Err(Stop::Failed(reason)) = write_all(asked, view, &mut to).await else { return Ok(()) };
     tracing::warn!("a backup is incomplete: {reason}");
     to.line(&Line::Error(reason.clone())).await?;
@@ -236,7 +236,7 @@ async fn write(asked: &Asked, view: &View, mut to: Writer) -> Result<(), Stop> {
     to.chunks.send(Err(io::Error::other(reason))).await.map_err(|_| Stop::Gone)
 }
 
-async fn write_all(asked: &Asked, view: &View, to: &mut Writer) -> Result<(), Stop> {
+async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), Stop> {
     let (state, role) = (&view.state, &asked.caller.role);
     let has_history = asked.params.flag("history");
     let is_admin = role.rank >= Rank::Admin && !role.is_narrow();
@@ -294,8 +294,8 @@ async fn write_all(asked: &Asked, view: &View, to: &mut Writer) -> Result<(), St
 }
 
 /// Writes the members that have not left the cluster.
-async fn write_nodes(asked: &Asked, to: &mut Writer) -> Result<(), Stop> {
-    let members = fetch_members(asked, Asked::deadline()).await;
+async fn write_nodes(asked: &ApiCall, to: &mut Writer) -> Result<(), Stop> {
+    let members = fetch_members(asked, ApiCall::deadline()).await;
     let members = members.map_err(|error| Stop::Failed(error.to_string()))?;
     for member in members.iter().filter(|member| member.status != MemberStatus::Left) {
         to.line(&Line::Node {
@@ -329,7 +329,7 @@ async fn write_access(view: &View, to: &mut Writer) -> Result<(), Stop> {
 
 /// Writes the ended executions of the jobs in `view`. Returns a text about missing ones.
 async fn write_executions(
-    asked: &Asked,
+    asked: &ApiCall,
     view: &View,
     to: &mut Writer,
 ) -> Result<Option<String>, Stop> {
@@ -345,7 +345,7 @@ async fn write_executions(
             }
         }
     }
-    let now = asked.view(Asked::deadline()).await;
+    let now = asked.view(ApiCall::deadline()).await;
     let now = now.map_err(|error| Stop::Failed(error.to_string()))?;
     let is_there =
         |name: &JobName, created| now.state.job(name).is_some_and(|job| job.created == created);
@@ -355,22 +355,22 @@ async fn write_executions(
 }
 
 /// Writes the audit log, newest entry first.
-async fn write_audit(asked: &Asked, to: &mut Writer) -> Result<(), Stop> {
+async fn write_audit(asked: &ApiCall, to: &mut Writer) -> Result<(), Stop> {
     let mut before: Option<ExecutionId> = None;
     loop {
         let select = Select::Deeds { of: Subject::Anything, before, limit: DEEDS_AT_ONCE };
         let deeds = page(asked, &JobName::least(), select).await?.deeds;
         let Some(last) = deeds.last() else { return Ok(()) };
         before = Some(last.id);
-        for deed in &deeds {
-            to.line(&Line::Change(Box::new((&**deed).into()))).await?;
+        for entry in &deeds {
+            to.line(&Line::Change(Box::new((&**entry).into()))).await?;
         }
     }
 }
 
 /// Reads a page of the history from this server, which has applied everything that the view shows.
 /// The caller has to enforce a role for some jobs only.
-async fn page(asked: &Asked, job: &JobName, select: Select) -> Result<Page, Stop> {
+async fn page(asked: &ApiCall, job: &JobName, select: Select) -> Result<Page, Stop> {
     let mut pause = PAUSE;
     let mut reason = String::new();
     for _ in 0..TRIES {

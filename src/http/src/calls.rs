@@ -514,13 +514,13 @@ fn of_audit() -> Vec<Call> {
         get("/v1/audit", audit::all, "List changes to the cluster, the newest first")
             .by(Rank::Admin)
             .asks(DEEDS)
-            .gives::<Vec<audit::DeedView<'static>>>(),
+            .gives::<Vec<audit::AuditEntryView<'static>>>(),
         get(
             "/v1/jobs/{job}/versions",
             audit::versions,
             "List the versions of a job, even of a deleted one",
         )
         .asks(&[STALE])
-        .gives::<Vec<audit::DeedView<'static>>>(),
+        .gives::<Vec<audit::AuditEntryView<'static>>>(),
     ]
 }

@@ -13,7 +13,7 @@ use cronclave_core::node::request::{Consistency, Reply, Request};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::error::ApiError;
-use super::{Asked, mismatch};
+use super::{ApiCall, mismatch};
 
 /// Default time for which a client waits.
 const WAIT_DEFAULT: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(30);
 /// Maximum time for which a client can wait.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(3_600);
 
-impl Asked {
+impl ApiCall {
     /// Reads the index of this server's state, for the header `X-Cronclave-Index`.
     pub(super) async fn look(&self) -> Result<(), ApiError> {
         let reply = self.ask(Self::deadline(), Request::Read(Consistency::Stale)).await?;

@@ -26,14 +26,14 @@ use tokio::time::Instant;
 use super::authorization::now;
 use super::error::ApiError;
 use super::query::invalid;
-use super::{Asked, mismatch, with_total};
+use super::{ApiCall, mismatch, with_total};
 
 /// The protocol version in the fields in which Dkron's clients expect that of Serf.
 const GOSSIP_PROTOCOL: u8 = 1;
 
 /// `GET /v1`: the state of this node.
-pub(super) async fn root(asked: Asked) -> Result<Response, ApiError> {
-    let until = Asked::deadline();
+pub(super) async fn root(asked: ApiCall) -> Result<Response, ApiError> {
+    let until = ApiCall::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
     let count =
@@ -82,8 +82,8 @@ pub(super) async fn root(asked: Asked) -> Result<Response, ApiError> {
 
 /// `GET /v1/members`: all members that this node knows. Its own entry has a warning if something is
 /// wrong with its cluster.
-pub(super) async fn members(asked: Asked) -> Result<Response, ApiError> {
-    let until = Asked::deadline();
+pub(super) async fn members(asked: ApiCall) -> Result<Response, ApiError> {
+    let until = ApiCall::deadline();
     let members = fetch_members(&asked, until).await?;
     let status = status(&asked, until).await?;
     let mut views: Vec<_> = members.iter().map(|it| MemberView::full(it, &status)).collect();
@@ -94,8 +94,8 @@ pub(super) async fn members(asked: Asked) -> Result<Response, ApiError> {
 }
 
 /// `GET /v1/leader`: the leader as a member, without `id` and `statusText`, as in Dkron.
-pub(super) async fn leader(asked: Asked) -> Result<Response, ApiError> {
-    let until = Asked::deadline();
+pub(super) async fn leader(asked: ApiCall) -> Result<Response, ApiError> {
+    let until = ApiCall::deadline();
     let status = status(&asked, until).await?;
     let Some(name) = status.leader.clone() else { return Err(no_leader(status)) };
     let members = fetch_members(&asked, until).await?;
@@ -109,8 +109,8 @@ pub(super) async fn leader(asked: Asked) -> Result<Response, ApiError> {
 }
 
 /// `GET /v1/isleader`: whether this node is the leader.
-pub(super) async fn is_leader(asked: Asked) -> Result<Response, ApiError> {
-    let status = status(&asked, Asked::deadline()).await?;
+pub(super) async fn is_leader(asked: ApiCall) -> Result<Response, ApiError> {
+    let status = status(&asked, ApiCall::deadline()).await?;
     Ok(if status.is_leader {
         asked.answer(StatusCode::OK, &"I am a leader")
     } else {
@@ -120,17 +120,23 @@ pub(super) async fn is_leader(asked: Asked) -> Result<Response, ApiError> {
 
 /// `POST /v1/members/:member/remove`: takes away the vote of a server that never comes back. A
 /// server that is alive is removed only with `?force`.
-pub(super) async fn remove(Path(member): Path<String>, asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn remove(
+    Path(member): Path<String>,
+    asked: ApiCall,
+) -> Result<Response, ApiError> {
     let request = Request::Remove { member, is_forced: asked.params.flag("force") };
-    let reply = asked.ask(Asked::deadline(), request).await?;
+    let reply = asked.ask(ApiCall::deadline(), request).await?;
     let Reply::Removed = reply else { return Err(mismatch(&reply)) };
     Ok(asked.answer(StatusCode::OK, &Done { status: "removed" }))
 }
 
 /// `POST /v1/members/:member/expel`: revokes the certificate of an agent.
-pub(super) async fn expel(Path(member): Path<String>, asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn expel(
+    Path(member): Path<String>,
+    asked: ApiCall,
+) -> Result<Response, ApiError> {
     let node = NodeName::new(&member).map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     match view.state.node(&node).map(|known| known.role) {
         None => return Err(ApiError::NotFound(format!("node {node} does not exist"))),
         Some(Role::Server) => {
@@ -142,7 +148,7 @@ pub(super) async fn expel(Path(member): Path<String>, asked: Asked) -> Result<Re
         Some(Role::Agent) => {}
     }
     let write = Write::Access(AccessChange::Expel { node, at: now() });
-    if let Applied::Rejected(reject) = asked.write(Asked::deadline(), write).await? {
+    if let Applied::Rejected(reject) = asked.write(ApiCall::deadline(), write).await? {
         return Err(ApiError::Conflict(reject.to_string()));
     }
     Ok(asked.answer(StatusCode::OK, &Done { status: "expelled" }))
@@ -163,9 +169,9 @@ pub(super) struct Heir {
 }
 
 /// `POST /v1/leader`: transfers leadership to the server `?to=`, or else to the most suitable one.
-pub(super) async fn hand_over(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn hand_over(asked: ApiCall) -> Result<Response, ApiError> {
     let request = Request::HandOver { to: asked.params.value("to").map(str::to_owned) };
-    let reply = asked.ask(Asked::deadline(), request).await?;
+    let reply = asked.ask(ApiCall::deadline(), request).await?;
     let Reply::HandsOver(heir) = reply else { return Err(mismatch(&reply)) };
     Ok(asked.answer(StatusCode::ACCEPTED, &Heir { leader: heir.to_string() }))
 }
@@ -191,13 +197,13 @@ pub(super) struct StatsView {
 
 /// `GET /v1/stats`: the number of executions that succeeded and failed on each of the last
 /// `?days=`.
-pub(super) async fn stats(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn stats(asked: ApiCall) -> Result<Response, ApiError> {
     let days = match asked.params.number("days")? {
         None => 30,
         Some(days @ 1..=365) => days,
         Some(days) => return Err(invalid("days", &days.to_string(), "a number from 1 to 365")),
     };
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let today = now().as_secs().div_euclid(86_400);
     let counted: BTreeMap<_, _> = view.state.tally().days().map(|day| (day.number, *day)).collect();
     let recent = (today + 1 - i64::try_from(days).unwrap_or(0)..=today)
@@ -211,8 +217,8 @@ pub(super) async fn stats(asked: Asked) -> Result<Response, ApiError> {
 }
 
 /// `POST /v1/leave`: hands over leadership, leaves the cluster and stops this node.
-pub(super) async fn leave(asked: Asked) -> Result<Response, ApiError> {
-    let reply = asked.ask(Asked::deadline(), Request::Leave).await?;
+pub(super) async fn leave(asked: ApiCall) -> Result<Response, ApiError> {
+    let reply = asked.ask(ApiCall::deadline(), Request::Leave).await?;
     let Reply::Left = reply else { return Err(mismatch(&reply)) };
     let answer = asked.answer(StatusCode::OK, &Done { status: "left" });
     let close = [(header::CONNECTION, HeaderValue::from_static("close"))];
@@ -220,22 +226,22 @@ pub(super) async fn leave(asked: Asked) -> Result<Response, ApiError> {
 }
 
 /// `GET /v1/timezone`: the default time zone of jobs.
-pub(super) async fn timezone(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn timezone(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let zone = Some(view.state.timezone()).filter(|zone| !zone.is_empty()).unwrap_or("UTC");
     Ok(asked.answer_read(&ZoneView { timezone: zone.to_owned() }))
 }
 
 /// `PUT /v1/timezone`: changes the default time zone. It applies to the jobs without their own at
 /// once.
-pub(super) async fn set_timezone(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn set_timezone(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let body = asked.payload(body).await?;
     let wanted: ZoneView =
         serde_json::from_slice(&body).map_err(|error| ApiError::Payload(error.to_string()))?;
     let known = check_zones(&asked, |zones| zones.get(&wanted.timezone).map(drop)).await;
     known.map_err(|error| ApiError::BadRequest(error.to_string()))?;
     let write = Write::SetTimezone(wanted.timezone.clone());
-    match asked.write(Asked::deadline(), write).await? {
+    match asked.write(ApiCall::deadline(), write).await? {
         Applied::SettingsChanged | Applied::Repeated => Ok(asked.answer(StatusCode::OK, &wanted)),
         Applied::Rejected(Reject::Forgotten) => Err(RequestError::Unknown.into()),
         applied @ (Applied::Founded(_)
@@ -262,11 +268,11 @@ pub(super) async fn set_timezone(asked: Asked, body: Body) -> Result<Response, A
 /// Runs a check of the names of time zones. If the built-in rules lack one, those of the cluster
 /// decide.
 pub(super) async fn check_zones<E>(
-    asked: &Asked,
+    asked: &ApiCall,
     check: impl Fn(&Zones) -> Result<(), E>,
 ) -> Result<(), E> {
     let Err(error) = check(Zones::built_in()) else { return Ok(()) };
-    asked.view(Asked::deadline()).await.map_or(Err(error), |view| check(view.state.zones()))
+    asked.view(ApiCall::deadline()).await.map_or(Err(error), |view| check(view.state.zones()))
 }
 
 /// The default time zone, for jobs without their own.
@@ -390,21 +396,24 @@ impl<'a> MemberView<'a> {
     }
 }
 
-pub(super) async fn status(asked: &Asked, until: Instant) -> Result<NodeStatus, ApiError> {
+pub(super) async fn status(asked: &ApiCall, until: Instant) -> Result<NodeStatus, ApiError> {
     let reply = asked.ask(until, Request::Status).await?;
     let Reply::Status(status) = reply else { return Err(mismatch(&reply)) };
     Ok(*status)
 }
 
-pub(super) async fn fetch_members(asked: &Asked, until: Instant) -> Result<Vec<Member>, ApiError> {
+pub(super) async fn fetch_members(
+    asked: &ApiCall,
+    until: Instant,
+) -> Result<Vec<Member>, ApiError> {
     let reply = asked.ask(until, Request::Members).await?;
     let Reply::Members(members) = reply else { return Err(mismatch(&reply)) };
     Ok(members)
 }
 
 /// Returns the plugins that the members have, including members that are down at the moment.
-pub(super) async fn fetch_plugins(asked: &Asked) -> Result<Plugins, ApiError> {
-    let members = fetch_members(asked, Asked::deadline()).await?;
+pub(super) async fn fetch_plugins(asked: &ApiCall) -> Result<Plugins, ApiError> {
+    let members = fetch_members(asked, ApiCall::deadline()).await?;
     let tags = members.iter().filter_map(|member| member.tags.get(plugins::TAG));
     Ok(Plugins::of_tags(tags.map(String::as_str)))
 }
@@ -412,7 +421,7 @@ pub(super) async fn fetch_plugins(asked: &Asked) -> Result<Plugins, ApiError> {
 /// Returns the replicated state as this server has it, which works without a leader. An agent has
 /// none.
 pub(super) async fn fetch_stale(
-    asked: &Asked,
+    asked: &ApiCall,
     until: Instant,
     status: &NodeStatus,
 ) -> Result<Option<Box<View>>, ApiError> {

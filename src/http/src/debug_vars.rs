@@ -6,7 +6,7 @@ use axum::response::Response;
 use procfs::process::Process;
 use serde_json::{Value, json};
 
-use super::Asked;
+use super::ApiCall;
 
 /// Flags whose values are shown. Those of others can be keys, passwords or addresses of webhooks.
 const PUBLIC_FLAGS: [&str; 9] = [
@@ -21,7 +21,7 @@ const PUBLIC_FLAGS: [&str; 9] = [
     "--tag",
 ];
 
-pub(super) async fn show(asked: Asked) -> Response {
+pub(super) async fn show(asked: ApiCall) -> Response {
     let mut vars = json!(*asked.api.config.counters);
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     vars["cmdline"] = json!(without_secrets(&words.collect::<Vec<_>>()));

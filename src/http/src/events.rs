@@ -17,7 +17,7 @@ use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::sync::broadcast::error::RecvError;
 
-use super::Asked;
+use super::ApiCall;
 use super::changes::{about, concerns};
 use super::error::ApiError;
 use super::open_calls::UNBUFFERED;
@@ -30,7 +30,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// event, if this server still has the events since then. Otherwise an event `gap` comes first.
 ///
 /// `?only=` selects events by name, and `?job=` by job.
-pub(super) async fn stream(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn stream(headers: HeaderMap, asked: ApiCall) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&asked.params)?;
     let open = asked.api.open.begin(true)?;
     let life = asked.api.config.life;
@@ -76,16 +76,21 @@ impl Wanted {
 
 /// Whether the caller is allowed to see an event. Events of a job require a role that includes the
 /// job.
-async fn is_for(asked: &Asked, event: &Event) -> bool {
+async fn is_for(asked: &ApiCall, event: &Event) -> bool {
     let Some(job) = about(event).filter(|_| asked.caller.role.is_narrow()) else { return true };
     let request = Request::Read(Consistency::Stale);
-    match asked.ask(Asked::deadline(), request).await {
+    match asked.ask(ApiCall::deadline(), request).await {
         Ok(Reply::View(view)) => view.state.job(job).is_some(),
         Ok(_) | Err(_) => false,
     }
 }
 
-async fn next(life: u64, listener: &mut Listener, wanted: &Wanted, asked: &Asked) -> Option<Sent> {
+async fn next(
+    life: u64,
+    listener: &mut Listener,
+    wanted: &Wanted,
+    asked: &ApiCall,
+) -> Option<Sent> {
     loop {
         let told = match listener.missed.pop_front() {
             Some(told) => told,

@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::named;
 use super::query::{self, Params, invalid};
-use super::{Asked, with_total};
+use super::{ApiCall, with_total};
 
 /// Maximum number of executions in one answer. `X-Total-Count` has the number of all.
 const ROWS_MAX: usize = 1_000;
@@ -30,14 +30,14 @@ pub(super) const SORTS: &[&str] = &["id", "due", "started_at", "finished_at", "a
 /// `GET /v1/jobs/:job/executions`: the executions of a job, newest first by default.
 pub(super) async fn list(
     path: Result<Path<String>, PathRejection>,
-    mut asked: Asked,
+    mut asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let select = part(&asked.params)?;
     asked.change(Some(&name)).await?;
     // Read first, so that the executions are at least as new as the reported index.
     asked.look().await?;
-    let page = asked.executions(Asked::deadline(), &name, select).await?;
+    let page = asked.executions(ApiCall::deadline(), &name, select).await?;
     // Long outputs take time to write, so this does not run on a thread that handles the node's
     // messages.
     let work = spawn_blocking(move || {
@@ -51,14 +51,14 @@ pub(super) async fn list(
 /// `GET /v1/jobs/:job/executions/:execution`: an execution with its whole output.
 pub(super) async fn one(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
     // An invalid id becomes the default id, which no execution has. So the answer is 404 as for any
     // unknown id.
     let id = execution.parse().unwrap_or_default();
-    let page = asked.executions(Asked::deadline(), &name, Select::One(id)).await?;
+    let page = asked.executions(ApiCall::deadline(), &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
     let row = page.rows.first().ok_or_else(missing)?;
     Ok(asked.answer_read(&ExecutionView::from(&**row)))
@@ -68,10 +68,10 @@ pub(super) async fn one(
 /// counters. The status of the job stays, and running executions continue. Returns the job.
 pub(super) async fn forget(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let applied = asked.write(until, Write::ForgetRuns(name.clone())).await?;
     if applied == Applied::Repeated
         && let Ok(view) = asked.view(until).await
@@ -87,12 +87,12 @@ pub(super) async fn forget(
 /// starting. The answer does not wait for its end.
 pub(super) async fn cancel(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
     let id: ExecutionId = execution.parse().unwrap_or_default();
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let page = asked.executions(until, &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
     let row = page.rows.first().ok_or_else(missing)?;
@@ -118,10 +118,10 @@ pub(super) async fn cancel(
 }
 
 /// `GET /v1/busy`: the running executions of the whole cluster, longest first.
-pub(super) async fn busy(mut asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     asked.change(None).await?;
     let begun = Instant::now();
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     // Dkron measures the list of running executions under this name.
     DKRON.time("agent_run", begun.elapsed());
     let mut rows: Vec<&Arc<Execution>> =

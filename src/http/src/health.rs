@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, no_leader, status};
 use super::error::ApiError;
-use super::{Asked, NO_ANSWER};
+use super::{ApiCall, NO_ANSWER};
 
 /// How long a check of liveness waits for the state of the node. Probes usually allow a second.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(250);
@@ -83,7 +83,7 @@ struct Part {
 /// `GET /health`: returns 200 while the process is alive. With `?ready` it returns 503 if no leader
 /// is known, if a read fails, and while the node is stopping, although it answers calls until its
 /// executions have ended. `?verbose` adds the state of each part.
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let mut health = Health {
         status: "healthy",
         leader: None,
@@ -93,7 +93,7 @@ pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
     };
     let (asks_ready, asks_parts) = (asked.params.flag("ready"), asked.params.flag("verbose"));
     if asks_ready || asks_parts {
-        let until = Asked::deadline();
+        let until = ApiCall::deadline();
         let status = status(&asked, until).await?;
         health.leader = status.server.then_some(status.is_leader);
         if asks_ready && status.is_stopping {
@@ -132,7 +132,11 @@ pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
 
 /// Reads as a client would. That fails, although a leader is known, while this server lacks log
 /// entries or the leader does not answer it.
-async fn try_reads(asked: &Asked, until: Instant, status: &NodeStatus) -> Result<(), RequestError> {
+async fn try_reads(
+    asked: &ApiCall,
+    until: Instant,
+    status: &NodeStatus,
+) -> Result<(), RequestError> {
     let [linearizable, _] = &asked.api.reads;
     let late = |_| RequestError::NoLeader(NO_ANSWER.to_owned());
     let view = timeout_at(until, linearizable.read(&asked.api.backend)).await.map_err(late)??;
@@ -152,7 +156,7 @@ async fn try_reads(asked: &Asked, until: Instant, status: &NodeStatus) -> Result
 
 /// Returns the problems that this server knows of.
 pub(super) async fn problems(
-    asked: &Asked,
+    asked: &ApiCall,
     until: Instant,
     status: &NodeStatus,
     members: &[Member],

@@ -26,7 +26,7 @@ use tokio::task::spawn_blocking;
 
 use super::error::ApiError;
 use super::query::{Order, Page, Params, invalid};
-use super::{Asked, X_NEXT, with_total};
+use super::{ApiCall, X_NEXT, with_total};
 
 /// A list with more jobs than this is serialized while it is sent.
 const WHOLE_MAX: usize = 2_000;
@@ -42,10 +42,10 @@ const PIECE: usize = 200;
 const PIECES_MAX: usize = 4;
 
 /// `GET /v1/jobs`: returns one page of the jobs that match the filters, sorted.
-pub(super) async fn list(mut asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn list(mut asked: ApiCall) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&asked.params)?;
     asked.change(None).await?;
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     if wanted.effort(&view.state) <= BRIEF_MAX {
         return Ok(answer(&asked, &wanted, &view.state));
     }
@@ -54,7 +54,7 @@ pub(super) async fn list(mut asked: Asked) -> Result<Response, ApiError> {
     Ok(work.await.expect("a list is only ever read"))
 }
 
-fn answer(asked: &Asked, wanted: &Wanted, state: &State) -> Response {
+fn answer(asked: &ApiCall, wanted: &Wanted, state: &State) -> Response {
     let (jobs, total, next) = match &wanted.cursor {
         Some(cursor) => {
             let (jobs, has_more) = wanted.follow(state, cursor);

@@ -31,10 +31,14 @@ use super::audit::written;
 use super::cluster::{check_zones, fetch_members, fetch_plugins};
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
-use super::{Asked, X_WARNING, job_warnings, older_nodes, runs};
+use super::{ApiCall, X_WARNING, job_warnings, older_nodes, runs};
 
 /// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
-pub(super) async fn create(method: Method, asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn create(
+    method: Method,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
     save(&method, asked, body, None).await
 }
 
@@ -42,7 +46,7 @@ pub(super) async fn create(method: Method, asked: Asked, body: Body) -> Result<R
 pub(super) async fn replace(
     path: Result<Path<String>, PathRejection>,
     method: Method,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let Path(text) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
@@ -53,12 +57,12 @@ pub(super) async fn replace(
 /// Saves the job in `body`. `named` is the name in the path.
 async fn save(
     method: &Method,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
     named: Option<&JobName>,
 ) -> Result<Response, ApiError> {
     let (body, of_text) = asked.payload_and_warnings(body).await?;
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let (spec, mut warnings) = parse(&body, named)?;
     warnings.extend(of_text);
     if method == Method::PATCH
@@ -73,12 +77,12 @@ async fn save(
 /// `GET /v1/jobs/:job`: a single job.
 pub(super) async fn one(
     path: Result<Path<String>, PathRejection>,
-    mut asked: Asked,
+    mut asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     asked.change(Some(&name)).await?;
     let begun = Instant::now();
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     DKRON.time("get_job", begun.elapsed());
     let job = find(&view.state, &name)?;
     Ok(asked.answer_read(&JobView::within(job, &view.state)))
@@ -87,10 +91,10 @@ pub(super) async fn one(
 /// `DELETE /v1/jobs/:job`: deletes a job and returns it.
 pub(super) async fn delete(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let write = match asked.params.flag("cascade") {
         true => Write::DeleteTree(name.clone()),
         false => Write::DeleteJob(name.clone()),
@@ -116,10 +120,10 @@ pub(super) async fn delete(
 /// `POST /v1/jobs/:job/toggle`: disables or enables a job and returns it.
 pub(super) async fn toggle(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let applied = asked.write(until, Write::ToggleJob(name.clone())).await?;
     let Applied::Toggled(job) = applied else { return Err(refused(&name, &applied)) };
     Ok(asked.answer(StatusCode::OK, &JobView::from(&*job)))
@@ -191,7 +195,7 @@ pub(super) struct Stored<'a> {
 
 /// Saves `spec`, runs the job if the call asks for it, and returns the saved job.
 async fn put(
-    asked: Asked,
+    asked: ApiCall,
     until: tokio::time::Instant,
     spec: JobSpec,
     mut warnings: Vec<String>,

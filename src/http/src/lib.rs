@@ -306,7 +306,7 @@ fn reads() -> [Arc<Reads>; 2] {
 }
 
 /// A call without its path and body: its parameters, its caller, and access to the node.
-struct Asked {
+struct ApiCall {
     api: Api,
     params: Params,
     /// Whether the body is YAML. Any other body is read as JSON, whatever its Content-Type.
@@ -320,7 +320,7 @@ struct Asked {
     parent: Option<String>,
 }
 
-impl FromRequestParts<Api> for Asked {
+impl FromRequestParts<Api> for ApiCall {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
@@ -339,7 +339,7 @@ impl FromRequestParts<Api> for Asked {
     }
 }
 
-impl Asked {
+impl ApiCall {
     /// Whether the caller is unknown although this server requires authentication.
     fn is_unauthenticated(&self) -> bool {
         self.api.config.auth.asks() && self.caller.from.is_none()

@@ -7,7 +7,7 @@ use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_telemetry::{Metrics, Sources};
 use tokio::task::spawn_blocking;
 
-use super::Asked;
+use super::ApiCall;
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
@@ -18,8 +18,8 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 /// The content type of Prometheus's own text format.
 const PLAIN: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
-    let until = Asked::deadline();
+pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response, ApiError> {
+    let until = ApiCall::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
     // A stale read, because metrics are needed most while there is no leader.

@@ -9,12 +9,12 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
-use cronclave_core::dispatch::leader::Telling;
+use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_core::schedule::format_go_duration;
 use cronclave_core::state::command::ClusterRule;
-use cronclave_core::state::outlet::Outlet;
+use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::values;
 use cronclave_notify as notify;
 use schemars::JsonSchema;
@@ -25,7 +25,7 @@ use super::cluster::Done;
 use super::error::ApiError;
 use super::rules::set;
 use super::tokens::{Gone, all_checked, checked, read};
-use super::{Asked, selection};
+use super::{ApiCall, selection};
 
 /// The default events of a rule.
 const USUAL: [Occasion; 4] =
@@ -98,7 +98,7 @@ pub(super) struct NotifyView<'a> {
 }
 
 impl<'a> NotifyView<'a> {
-    pub(super) fn new(name: &'a str, outlet: &'a Outlet) -> Self {
+    pub(super) fn new(name: &'a str, outlet: &'a NotificationQueue) -> Self {
         let rule = &outlet.rule;
         let deferred = outlet.deferred.values().map(|mail| &mail.trouble);
         let trouble = outlet.trouble.as_ref().or_else(|| deferred.min_by_key(|it| it.since));
@@ -120,8 +120,8 @@ impl<'a> NotifyView<'a> {
 }
 
 /// `GET /v1/notifications`: lists the rules.
-pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let rules = view.state.outlets().map(|(name, outlet)| NotifyView::new(name, outlet));
     Ok(asked.answer_read(&rules.collect::<Vec<_>>()))
 }
@@ -129,14 +129,14 @@ pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
 /// `PUT /v1/notifications/:name`: creates or changes a rule.
 pub(super) async fn put(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let body: NotifyBody = selection::read(&asked, body, &selection::LISTS).await?;
     let (has_events, has_gap) = (!body.on.is_empty(), body.gap.is_some());
     let rule = Arc::new(rule(body)?);
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let warning =
         view.state.outlet(&name).and_then(|it| loss(&it.rule, &rule, has_events, has_gap));
     set(&asked, ClusterRule::Notify { name: name.clone(), rule: Some(rule) }).await?;
@@ -173,7 +173,7 @@ fn loss(old: &Notify, new: &Notify, has_events: bool, has_gap: bool) -> Option<S
 /// `DELETE /v1/notifications/:name`: deletes a rule and its waiting notifications.
 pub(super) async fn delete(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let deleted = set(&asked, ClusterRule::Notify { name: name.clone(), rule: None }).await;
@@ -185,11 +185,11 @@ pub(super) async fn delete(
 /// this server. With `?unsaved` it uses the rule in the body.
 pub(super) async fn test(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let rule = if !asked.params.flag("unsaved") {
         let missing = || ApiError::NotFound(format!("notification rule {name:?} does not exist"));
         Arc::clone(&view.state.outlet(&name).ok_or_else(missing)?.rule)
@@ -214,7 +214,7 @@ pub(super) async fn test(
         reason: "this is a test, no job has failed".to_owned(),
         owner_email: String::new(),
     };
-    let telling = Telling::new(&view.state, &name, &rule, vec![Arc::new(notice)]);
+    let telling = OutgoingMessage::new(&view.state, &name, &rule, vec![Arc::new(notice)]);
     notifier.send(&telling).await.map_err(ApiError::Conflict)?;
     Ok(asked.answer(StatusCode::OK, &Done { status: "sent" }))
 }

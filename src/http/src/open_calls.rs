@@ -20,7 +20,7 @@ use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::Asked;
+use super::ApiCall;
 use super::authorization::now;
 use super::error::ApiError;
 
@@ -154,7 +154,7 @@ pub(super) async fn lost_access(auth: &HttpAuth, caller: &Caller) -> AuthError {
     }
 }
 
-impl Asked {
+impl ApiCall {
     /// Waits for `change`, but not longer than `patience`. Then it authenticates the caller again,
     /// because their role may have changed.
     ///

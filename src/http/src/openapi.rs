@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::error::ErrorBody;
 use super::routing::{Answering, on};
-use super::{Api, Asked};
+use super::{Api, ApiCall};
 
 /// The place of the schemas in the document.
 const SCHEMAS: &str = "/components/schemas";
@@ -327,7 +327,7 @@ impl Param {
 }
 
 /// `GET /v1/openapi.json`: the OpenAPI document.
-pub(super) async fn document(asked: Asked) -> Response {
+pub(super) async fn document(asked: ApiCall) -> Response {
     asked.answer(StatusCode::OK, &openapi((asked.api.calls)(), asked.api.config.version))
 }
 

@@ -31,7 +31,7 @@ use self::text::Decoder;
 use super::error::ApiError;
 use super::open_calls::{LAST_WORDS, UNBUFFERED};
 use super::query::{Params, invalid};
-use super::{Asked, X_WARNING};
+use super::{ApiCall, X_WARNING};
 
 /// Interval of comments on a quiet event stream, so that proxies keep it open.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -41,7 +41,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 pub(super) async fn output(
     path: Result<Path<(String, String)>, PathRejection>,
     headers: HeaderMap,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
@@ -82,8 +82,8 @@ fn position(params: &Params) -> Result<Position, ApiError> {
 }
 
 /// Returns the execution. A running one is found even if its job has been deleted.
-async fn find(asked: &Asked, job: &JobName, execution: &str) -> Result<Arc<Execution>, ApiError> {
-    let until: Instant = Asked::deadline();
+async fn find(asked: &ApiCall, job: &JobName, execution: &str) -> Result<Arc<Execution>, ApiError> {
+    let until: Instant = ApiCall::deadline();
     // An invalid id becomes the default id, which no execution has.
     let id: ExecutionId = execution.parse().unwrap_or_default();
     let view = asked.view(until).await?;

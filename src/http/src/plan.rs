@@ -31,7 +31,7 @@ use cronclave_core::dispatch::plan::{collisions, runs};
 use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::definitions::{Edit, Kind};
+use cronclave_core::jobs::definitions::{DefinitionKind, Edit};
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::node::request::{
     Consistency, MemberStatus, Reply, Request, RequestError, Transaction,
@@ -52,7 +52,7 @@ use self::request::{Context, Nodes};
 use super::cluster::{fetch_members, fetch_plugins};
 use super::error::ApiError;
 use super::query::invalid;
-use super::{Asked, job_warnings, read_body};
+use super::{ApiCall, job_warnings, read_body};
 
 /// Maximum length of a body, in bytes: enough for 100,000 jobs as `GET /v1/jobs` returns them.
 const BODY_LEN_MAX: usize = 128 << 20;
@@ -103,7 +103,7 @@ impl Slot {
 }
 
 /// `POST /v1/plan`: returns what an apply of the body would do.
-pub(super) async fn plan(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn plan(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let mut writer = Role::clone(&asked.caller.role);
     if let Some(name) = asked.params.value("as") {
         let wrong = || invalid("as", name, "viewer, operator, editor or admin");
@@ -117,7 +117,7 @@ pub(super) async fn plan(asked: Asked, body: Body) -> Result<Response, ApiError>
 }
 
 /// Returns the number of days for which the call wants runs compared.
-pub(super) fn days(asked: &Asked) -> Result<usize, ApiError> {
+pub(super) fn days(asked: &ApiCall) -> Result<usize, ApiError> {
     match asked.params.number("days")?.unwrap_or(DAYS) {
         days @ ..=DAYS_MAX => Ok(days),
         days => Err(invalid("days", &days.to_string(), &format!("0 to {DAYS_MAX}"))),
@@ -126,7 +126,7 @@ pub(super) fn days(asked: &Asked) -> Result<usize, ApiError> {
 
 /// Adds to a report the runs that its plan changes in the next `days`, and their collisions.
 pub(super) async fn with_runs(
-    asked: &Asked,
+    asked: &ApiCall,
     slot: &Slot,
     (mut plan, mut report): (Plan, Report),
     nodes: Nodes,
@@ -165,7 +165,7 @@ pub(super) async fn with_runs(
 }
 
 /// `POST /v1/apply`: saves and deletes the jobs and settings of the body, all of them or none.
-pub(super) async fn apply(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
     let how = (Role::clone(&asked.caller.role), Consistency::Linearizable);
     let (_, plan, mut report) = prepare(&asked, &slot, body, how).await?;
@@ -193,15 +193,15 @@ pub(super) async fn apply(asked: Asked, body: Body) -> Result<Response, ApiError
 }
 
 /// Returns the live nodes with their tags.
-pub(super) async fn live_nodes(asked: &Asked) -> Result<Nodes, ApiError> {
-    let members = fetch_members(asked, Asked::deadline()).await?;
+pub(super) async fn live_nodes(asked: &ApiCall) -> Result<Nodes, ApiError> {
+    let members = fetch_members(asked, ApiCall::deadline()).await?;
     let alive = members.into_iter().filter(|member| member.status == MemberStatus::Alive);
     Ok(alive.map(|member| (member.name, member.tags)).collect())
 }
 
 /// Reads the body and the cluster, and plans the changes.
 async fn prepare(
-    asked: &Asked,
+    asked: &ApiCall,
     slot: &Slot,
     body: Body,
     (writer, consistency): (Role, Consistency),
@@ -251,8 +251,8 @@ fn parse(bytes: &[u8], is_yaml: bool) -> Result<(PlanBody, Vec<String>), String>
 
 /// Returns the median duration of the last successful executions of each job, and the number of
 /// jobs whose history was not read. Each job has its present name, and that in the plan.
-async fn durations(asked: &Asked, jobs: Vec<(JobName, JobName)>) -> (Durations, usize) {
-    let (sort, order, until) = (Sort::Id, Order::Descending, Asked::deadline());
+async fn durations(asked: &ApiCall, jobs: Vec<(JobName, JobName)>) -> (Durations, usize) {
+    let (sort, order, until) = (Sort::Id, Order::Descending, ApiCall::deadline());
     let select = Select::Part { sort, order, skip: 0, limit: SAMPLE, output_len_max: 0 };
     let (mut usual, mut unread) = (Durations::new(), jobs.len());
     let read = |(job, planned): (JobName, JobName)| async move {
@@ -273,7 +273,7 @@ async fn durations(asked: &Asked, jobs: Vec<(JobName, JobName)>) -> (Durations, 
 }
 
 /// `GET /v1/export`: returns the jobs and settings that the caller may read, as a file has them.
-pub(super) async fn export(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
     let state = asked.whole_state(asked.params.consistency()).await?;
     let role = Role::clone(&asked.caller.role);
@@ -291,13 +291,13 @@ pub(super) async fn export(asked: Asked) -> Result<Response, ApiError> {
             let place = &mut file[kind.section()];
             match place.as_array_mut() {
                 Some(list) => list.push(entry),
-                None if Kind::LISTED.contains(&kind) => *place = json!([entry]),
+                None if DefinitionKind::LISTED.contains(&kind) => *place = json!([entry]),
                 None => *place = entry,
             }
         }
         let secrets: Vec<Value> =
             state.secrets().map(|(name, _)| json!({ "name": name })).collect();
-        if role.reads(Kind::Secret) && owner.is_none() && !secrets.is_empty() {
+        if role.reads(DefinitionKind::Secret) && owner.is_none() && !secrets.is_empty() {
             file["secrets"] = secrets.into();
         }
         super::json(layout, StatusCode::OK, &file)
@@ -317,7 +317,7 @@ pub(super) struct Diff {
 }
 
 /// `GET /v1/diff`: compares the present jobs and settings with those at the time `?at=`.
-pub(super) async fn diff(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn diff(asked: ApiCall) -> Result<Response, ApiError> {
     let since = Undo::At(asked.params.value("at").unwrap_or_default().to_owned());
     let (slot, layout) = (Slot::of(&READING).await?, asked.params.layout());
     let state = asked.whole_state(asked.params.consistency()).await?;

@@ -10,7 +10,7 @@ use cronclave_core::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::Asked;
+use super::ApiCall;
 use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
@@ -39,7 +39,7 @@ pub(super) struct Problems {
 
 /// Returns the problems of the cluster, and at most `max` of the jobs in `state`.
 pub(super) fn list(
-    asked: &Asked,
+    asked: &ApiCall,
     status: &NodeStatus,
     members: &[Member],
     state: Option<&State>,
@@ -124,9 +124,9 @@ impl From<JobProblem> for JobProblemView {
 }
 
 /// `GET /v1/problems`: lists the problems. It reads this server's state, so it needs no leader.
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let max = asked.params.number("limit")?.unwrap_or(LISTED_DEFAULT).min(LISTED_MAX);
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
     let view = fetch_stale(&asked, until, &status).await?;

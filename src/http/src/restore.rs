@@ -18,7 +18,7 @@ use cronclave_core::codec::backup::{File, ReadError, Reader};
 use cronclave_core::dispatch::plan::restore::Restore;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::Rank;
-use cronclave_core::jobs::definitions::{Edit, Key, Kind};
+use cronclave_core::jobs::definitions::{DefinitionKind, Edit, Key};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::node::request::{Consistency, RequestError, Transaction, Write};
 use cronclave_core::state::State;
@@ -37,7 +37,7 @@ use super::error::ApiError;
 use super::plan::{self, SAVING, Slot};
 use super::query::invalid;
 use super::transactions::ATTEMPTS;
-use super::{Api, Asked, DRAIN_LEN_MAX};
+use super::{Api, ApiCall, DRAIN_LEN_MAX};
 
 /// Time limit for the next piece of a file.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -110,7 +110,7 @@ struct JobResult {
 
 /// `POST /v1/restore`: restores a file, which is the form field `file` or the whole body. Invalid
 /// jobs are left out and named. With `?strict`, nothing is saved if there is one.
-pub(super) async fn restore(asked: Asked, call: Call) -> Result<Response, ApiError> {
+pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiError> {
     let file = file(&asked.api, call).await?;
     let (is_backup, is_dry) = (matches!(file, File::Backup(_)), asked.params.flag("dry_run"));
     let (selected, days) = (selected(&asked)?, plan::days(&asked)?);
@@ -162,7 +162,7 @@ pub(super) async fn restore(asked: Asked, call: Call) -> Result<Response, ApiErr
 }
 
 /// Returns the jobs that `?job=` names; none if the whole file is meant.
-fn selected(asked: &Asked) -> Result<Vec<JobName>, ApiError> {
+fn selected(asked: &ApiCall) -> Result<Vec<JobName>, ApiError> {
     // An empty or repeated parameter must not stand for the whole file, or for one of the jobs.
     let list = match asked.params.keys().filter(|key| *key == "job").count() {
         0 => return Ok(Vec::new()),
@@ -180,7 +180,7 @@ fn selected(asked: &Asked) -> Result<Vec<JobName>, ApiError> {
 /// Parses a file, or the `selected` jobs in it. Newer time zone rules are saved at once, because
 /// the jobs may need them.
 async fn read(
-    asked: &Asked,
+    asked: &ApiCall,
     slot: &Slot,
     file: File,
     selected: &[JobName],
@@ -226,9 +226,9 @@ async fn read(
         content.backup.select(&state, selected).map_err(ApiError::NotFound)?;
     }
     if let Some(rules) = rules.filter(|rules| state.zones().accepts(rules) && !report.dry_run) {
-        match asked.write(Asked::deadline(), Write::ZoneRules(rules)).await {
+        match asked.write(ApiCall::deadline(), Write::ZoneRules(rules)).await {
             Err(ApiError::Node(RequestError::Invalid(reason))) => {
-                let key = Key { kind: Kind::Timezone, name: "rules".to_owned() };
+                let key = Key { kind: DefinitionKind::Timezone, name: "rules".to_owned() };
                 content.unusable.push((key, reason));
             }
             other => drop(other?),
@@ -284,7 +284,7 @@ impl Report {
     /// Writes the result of each job and setting of the file.
     fn describe(&mut self, state: &State, content: &Content, restore: &Restore) {
         let Restore { plan, left_out, settings, .. } = restore;
-        let key = |job: &JobName| Key { kind: Kind::Job, name: job.to_string() };
+        let key = |job: &JobName| Key { kind: DefinitionKind::Job, name: job.to_string() };
         let edits: BTreeMap<&JobName, &Edit> =
             plan.edits.iter().filter_map(|edit| Some((&edit.after.job()?.name, edit))).collect();
         let jobs = content.backup.jobs.iter().filter(|(job, _)| !left_out.contains_key(&key(job)));
@@ -304,12 +304,12 @@ impl Report {
         });
         let invalid = content.invalid_jobs.iter().map(|it| JobResult::failed(&it.job, &it.reason));
         let (jobs, others): (Vec<_>, Vec<_>) =
-            left_out.iter().partition(|(key, _)| key.kind == Kind::Job);
+            left_out.iter().partition(|(key, _)| key.kind == DefinitionKind::Job);
         let refused = jobs.into_iter().map(|(key, reason)| JobResult::failed(&key.name, reason));
         self.jobs = saved.chain(invalid).chain(refused).collect();
         let unusable = content.unusable.iter().map(|(key, reason)| (key, reason));
         let set_again = unusable.chain(others).map(|(key, reason)| SetAgain {
-            setting: match key.kind == Kind::Notification {
+            setting: match key.kind == DefinitionKind::Notification {
                 true => format!("notification rule {}", key.name),
                 false => key.to_string(),
             },

@@ -26,7 +26,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::Asked;
+use super::ApiCall;
 use super::authorization::now;
 use super::error::ApiError;
 use super::job_in_path::named;
@@ -39,8 +39,8 @@ pub(super) const REASON_LEN_MAX: usize = 1_024;
 const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 /// Changes a rule.
-pub(super) async fn set(asked: &Asked, rule: ClusterRule) -> Result<(), ApiError> {
-    let applied = asked.write(Asked::deadline(), Write::Rule(rule)).await?;
+pub(super) async fn set(asked: &ApiCall, rule: ClusterRule) -> Result<(), ApiError> {
+    let applied = asked.write(ApiCall::deadline(), Write::Rule(rule)).await?;
     let Applied::Rejected(reject) = applied else { return Ok(()) };
     Err(if reject == Reject::Forgotten {
         RequestError::Unknown.into()
@@ -111,9 +111,9 @@ pub(super) struct CalendarSet {
 }
 
 /// `GET /v1/pause`: whether the cluster is paused, or the job or label that the query selects.
-pub(super) async fn paused(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn paused(asked: ApiCall) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let pause = view.state.pauses().get(&scope);
     let until = pause.and_then(|pause| pause.until).map(|end| end.to_string());
     Ok(asked.answer_read(&Paused { paused: pause.is_some(), until }))
@@ -122,7 +122,7 @@ pub(super) async fn paused(asked: Asked) -> Result<Response, ApiError> {
 /// `POST /v1/pause`: starts a pause. No new runs start, and while the whole cluster is paused, jobs
 /// cannot be changed without `?edits`. `?reason=` is saved with the skipped runs. With `?for=` or
 /// `?until=` the pause ends by itself.
-pub(super) async fn pause(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn pause(asked: ApiCall) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     let reason = asked.params.value("reason").unwrap_or_default();
     let reason = reason[..reason.floor_char_boundary(REASON_LEN_MAX)].to_owned();
@@ -134,14 +134,14 @@ pub(super) async fn pause(asked: Asked) -> Result<Response, ApiError> {
     set(&asked, ClusterRule::PauseUntil { scope: scope.clone(), reason, allows_edits, end })
         .await?;
     // The pause has begun, so a read that fails is no error: this server's clock gives the end.
-    let view = asked.view(Asked::deadline()).await.ok();
+    let view = asked.view(ApiCall::deadline()).await.ok();
     let stored = view.and_then(|view| view.state.pauses().get(&scope)?.until);
     let until = Some(stored.unwrap_or_else(|| end.time(now())).to_string());
     Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until }))
 }
 
 /// Returns the end of a pause from `?for=` or `?until=`, which is in the cluster's time zone.
-async fn pause_end(asked: &Asked) -> Result<Option<PauseEnd>, ApiError> {
+async fn pause_end(asked: &ApiCall) -> Result<Option<PauseEnd>, ApiError> {
     let (key, text) = match (asked.params.value("for"), asked.params.value("until")) {
         (None, None) => return Ok(None),
         (Some(text), None) => ("for", text),
@@ -150,7 +150,7 @@ async fn pause_end(asked: &Asked) -> Result<Option<PauseEnd>, ApiError> {
             return Err(ApiError::BadRequest("set either for or until, not both".to_owned()));
         }
     };
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     // A leader of an older version could not even read the request.
     if view.state.level() < Level::TIMED_PAUSES {
         let text = "nothing was paused: a pause can have an end once all servers run version 0.4 \
@@ -174,7 +174,7 @@ async fn pause_end(asked: &Asked) -> Result<Option<PauseEnd>, ApiError> {
 }
 
 /// `POST /v1/unpause`: ends a pause. Without a pause nothing changes.
-pub(super) async fn resume(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn resume(asked: ApiCall) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     match set(&asked, ClusterRule::Resume { scope }).await {
         Ok(()) | Err(ApiError::NotFound(_)) => {
@@ -217,8 +217,8 @@ impl<'a> From<&'a Pause> for PauseView<'a> {
 }
 
 /// `GET /v1/pauses`: lists all pauses. One without a job and a label is for the whole cluster.
-pub(super) async fn pauses(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn pauses(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let pauses: Vec<_> = view.state.pauses().open().map(PauseView::from).collect();
     Ok(asked.answer_read(&pauses))
 }
@@ -236,8 +236,8 @@ pub(super) struct LimitView<'a> {
 }
 
 /// `GET /v1/limits`: lists the limits for concurrent runs by label, and the number of current runs.
-pub(super) async fn limits(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn limits(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let limits = view.state.limits().iter();
     let limits: Vec<_> =
         limits.map(|(label, max, running)| LimitView { label, max, running }).collect();
@@ -254,7 +254,7 @@ pub(super) struct LimitBody {
 /// `PUT /v1/limits/:label`: sets a limit, with a body such as `{"max": 2}`.
 pub(super) async fn set_limit(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let label = label(&segment(path)?)?;
@@ -266,7 +266,7 @@ pub(super) async fn set_limit(
 /// `DELETE /v1/limits/:label`: removes a limit.
 pub(super) async fn drop_limit(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let label = label(&segment(path)?)?;
     let deleted = set(&asked, ClusterRule::Limit { label: label.clone(), max: None }).await;
@@ -279,8 +279,8 @@ pub(super) fn days(calendar: &Calendar) -> Vec<String> {
 }
 
 /// `GET /v1/calendars`: returns the days of each calendar by name.
-pub(super) async fn calendars(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn calendars(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let all = view.state.calendars().map(|(name, calendar)| (name.as_str(), days(calendar)));
     Ok(asked.answer_read(&all.collect::<BTreeMap<_, _>>()))
 }
@@ -294,7 +294,7 @@ pub(super) struct CalendarBody {
 /// `PUT /v1/calendars/:name`: sets the days on which the jobs with this calendar do not run.
 pub(super) async fn set_calendar(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = calendar_name(&segment(path)?)?;
@@ -308,7 +308,7 @@ pub(super) async fn set_calendar(
 /// `DELETE /v1/calendars/:name`: deletes a calendar, unless a job uses it.
 pub(super) async fn drop_calendar(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = calendar_name(&segment(path)?)?;
     let deleted = set(&asked, ClusterRule::Calendar { name: name.clone(), days: None }).await;
@@ -337,14 +337,14 @@ pub(super) fn calendar_name(text: &str) -> Result<String, ApiError> {
 }
 
 /// `GET /v1/misfire`: returns the default handling of late runs, for jobs without their own.
-pub(super) async fn misfire(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn misfire(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     Ok(asked.answer_read(&MisfireView::from(view.state.misfire())))
 }
 
 /// `PUT /v1/misfire`: changes the default handling of late runs. For fields that the body leaves
 /// out, the leader's configuration applies.
-pub(super) async fn set_misfire(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn set_misfire(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let body = asked.payload(body).await?;
     let misfire = parse_misfire(&body).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     check_misfire_keys(&read(&body)?)?;

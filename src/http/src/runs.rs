@@ -34,7 +34,7 @@ use super::changes::WAIT_MAX;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
 use super::open_calls::lost_access;
-use super::{Asked, mismatch};
+use super::{ApiCall, mismatch};
 
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
@@ -49,7 +49,7 @@ const X_RUN: &str = "x-cronclave-run";
 /// they do not.
 pub(super) async fn run(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
@@ -68,7 +68,7 @@ pub(super) async fn run(
     let _open = patience.map(|_| asked.api.runs.begin(false)).transpose()?;
     // Subscribed before the run is claimed, so that its end is not missed.
     let mut listener = asked.api.config.feed.listen(None);
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     // Read before the run is claimed, because nothing may fail after that.
     let view = asked.view(until).await?;
     let job = find(&view.state, &name)?;
@@ -109,7 +109,7 @@ pub(super) async fn run(
 
 /// Returns the settings in the body for this run only, if there are any. Other fields are ignored,
 /// because clients of Dkron may send any body.
-async fn settings(asked: &Asked, body: Body) -> Result<Option<Arc<StringMap>>, ApiError> {
+async fn settings(asked: &ApiCall, body: Body) -> Result<Option<Arc<StringMap>>, ApiError> {
     let body = asked.payload(body).await?;
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
@@ -126,12 +126,12 @@ async fn settings(asked: &Asked, body: Body) -> Result<Option<Arc<StringMap>>, A
 
 /// Returns the settings that an earlier execution had for its run only, if it had any.
 async fn settings_of(
-    asked: &Asked,
+    asked: &ApiCall,
     job: &JobName,
     execution: &str,
 ) -> Result<Option<Arc<StringMap>>, ApiError> {
     let select = Select::One(execution.parse().unwrap_or_default());
-    let page = asked.executions(Asked::deadline(), job, select).await?;
+    let page = asked.executions(ApiCall::deadline(), job, select).await?;
     let missing = || ApiError::NoExecution { job: job.to_string(), execution: execution.into() };
     Ok(page.rows.first().ok_or_else(missing)?.course.with.clone())
 }
@@ -153,7 +153,7 @@ fn stored(job: &JobSpec, settings: &StringMap, replaces: bool) -> Result<Arc<Str
 
 /// Starts a manual run. Returns its executions, or `None` if the result is no longer known.
 pub(super) async fn claim(
-    asked: &Asked,
+    asked: &ApiCall,
     until: Instant,
     name: &JobName,
     settings: Option<Arc<StringMap>>,
@@ -173,7 +173,12 @@ pub(super) async fn claim(
 }
 
 /// Returns the reason why a run was skipped, which is saved with its execution.
-async fn reason_of(asked: &Asked, until: Instant, job: &JobName, execution: ExecutionId) -> String {
+async fn reason_of(
+    asked: &ApiCall,
+    until: Instant,
+    job: &JobName,
+    execution: ExecutionId,
+) -> String {
     let page = asked.executions(until, job, Select::One(execution)).await;
     let row = page.ok().and_then(|page| page.rows.first().cloned());
     row.map_or_else(|| format!("see execution {execution}"), |row| row.reason.clone())
@@ -181,7 +186,7 @@ async fn reason_of(asked: &Asked, until: Instant, job: &JobName, execution: Exec
 
 /// Waits until all executions of the run that begins with `first` have ended.
 async fn wait_for_end(
-    asked: &Asked,
+    asked: &ApiCall,
     job: &JobName,
     first: ExecutionId,
     listener: &mut Listener,
@@ -200,7 +205,7 @@ async fn wait_for_end(
         }
         // This server has reported the end, so its own state includes it.
         let request = Request::Read(Consistency::Stale);
-        let reply = asked.ask(Asked::deadline(), request).await?;
+        let reply = asked.ask(ApiCall::deadline(), request).await?;
         let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
         if view.state.open().any(|row| row.group == first) {
             continue;
@@ -208,7 +213,7 @@ async fn wait_for_end(
         let (sort, order) = (Sort::Id, Order::Descending);
         let select =
             Select::Part { sort, order, skip: 0, limit: ROWS_MAX, output_len_max: u64::MAX };
-        let page = asked.executions(Asked::deadline(), job, select).await?;
+        let page = asked.executions(ApiCall::deadline(), job, select).await?;
         let rows = Vec::from_iter(page.rows.into_iter().rev().filter(|row| row.group == first));
         let group = view.state.job(job).and_then(|job| job.last_group).filter(|it| it.id == first);
         return Ok(Ended::new(first, &rows, group.map(|group| group.status())));
@@ -253,7 +258,7 @@ impl Ended {
 #[cfg(test)]
 mod tests {
     use cronclave_core::id::{LogIndex, Revision};
-    use cronclave_core::jobs::execution::{Course, Trigger};
+    use cronclave_core::jobs::execution::{ExecutionDetails, Trigger};
     use cronclave_core::time::Wall;
 
     use super::*;
@@ -280,7 +285,7 @@ mod tests {
             output: Arc::from(""),
             output_truncated: false,
             span: None,
-            course: Course::default(),
+            course: ExecutionDetails::default(),
         })
     }
 

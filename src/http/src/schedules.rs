@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 
-use super::Asked;
+use super::ApiCall;
 use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::job_in_path::{find, named};
@@ -71,11 +71,11 @@ pub(super) struct ExplainView<'a> {
 /// is the scheduled time for which the job is waiting, or else the next one.
 pub(super) async fn explain(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let at = time(&asked.params, "at")?;
-    let until = Asked::deadline();
+    let until = ApiCall::deadline();
     let select = Select::Part {
         sort: Sort::Due,
         order: Order::Descending,
@@ -135,14 +135,14 @@ pub(super) struct ForecastView {
 
 /// `GET /v1/forecast`: returns up to `?limit=` scheduled times from `?from=` (default: now) to
 /// `?to=` (default: one day later).
-pub(super) async fn forecast(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn forecast(asked: ApiCall) -> Result<Response, ApiError> {
     let from = time(&asked.params, "from")?.unwrap_or_else(now);
     let to = time(&asked.params, "to")?.unwrap_or(from + FORECAST);
     if to < from {
         return Err(ApiError::BadRequest(format!("to {to} is before from {from}")));
     }
     let limit = asked.params.number("limit")?.unwrap_or(DUE_DEFAULT).min(DUE_MAX);
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     // Many schedules may have to be evaluated, so this does not run on a thread that handles the
     // node's messages.
     let work = spawn_blocking(move || {
@@ -179,14 +179,14 @@ pub(super) struct ScheduleView {
 
 /// `GET /v1/schedule?schedule=&timezone=&job=`: explains a schedule without saving a job. The
 /// values for `~` and `H` depend on the name `job`.
-pub(super) async fn schedule(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn schedule(asked: ApiCall) -> Result<Response, ApiError> {
     let params = &asked.params;
     let job = params.value("job").unwrap_or("job");
     let job = JobName::new(job).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     let (text, zone) = (params.value("schedule"), params.value("timezone").unwrap_or_default());
     let text =
         text.ok_or_else(|| ApiError::BadRequest("the parameter schedule is missing".to_owned()))?;
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let schedule =
         Schedule::parse_in(text, zone, (view.state.zones(), view.state.timezone()), &job)
             .map_err(|error| ApiError::BadRequest(format!("can't parse job schedule: {error}")))?;

@@ -23,7 +23,7 @@ use super::authorization::now;
 use super::error::ApiError;
 use super::rules::set;
 use super::tokens::{Gone, all_checked};
-use super::{Asked, selection};
+use super::{ApiCall, selection};
 
 /// Maximum length of a secret, in bytes. The longest keys and certificates are shorter.
 const SECRET_LEN_MAX: usize = 64 << 10;
@@ -59,8 +59,8 @@ pub(super) struct SecretBody {
 }
 
 /// `GET /v1/secrets`: lists the secrets.
-pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let secrets = view.state.secrets().map(|(name, secret)| SecretView::new(name, secret));
     Ok(asked.answer_read(&secrets.collect::<Vec<_>>()))
 }
@@ -68,7 +68,7 @@ pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
 /// `PUT /v1/secrets/:name`: creates or changes a secret.
 pub(super) async fn put(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
@@ -98,7 +98,7 @@ pub(super) async fn put(
 /// `DELETE /v1/secrets/:name`: deletes a secret. Runs of jobs that use it fail from then on.
 pub(super) async fn delete(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
     let deleted = set(&asked, ClusterRule::Secret { name: name.clone(), secret: None }).await;
@@ -118,7 +118,7 @@ pub(super) struct Rekeyed {
 }
 
 /// `POST /v1/rekey`: encrypts all secrets with the key `encrypt` of this server.
-pub(super) async fn rekey(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn rekey(asked: ApiCall) -> Result<Response, ApiError> {
     let state = asked.whole_state(Consistency::Linearizable).await?;
     let names: Vec<&String> = state.secrets().map(|(name, _)| name).collect();
     // Below level 9 a write has no condition, so each secret is read just before it.

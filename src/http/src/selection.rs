@@ -8,7 +8,7 @@ use cronclave_core::values;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::Asked;
+use super::ApiCall;
 use super::error::ApiError;
 
 /// Both lists. Secrets have only the first.
@@ -16,7 +16,7 @@ pub(super) const LISTS: [&str; 2] = ["jobs", "labels"];
 
 /// Reads a body that can have these `lists`.
 pub(super) async fn read<T: DeserializeOwned>(
-    asked: &Asked,
+    asked: &ApiCall,
     body: Body,
     lists: &[&str],
 ) -> Result<T, ApiError> {

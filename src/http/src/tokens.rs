@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use super::authorization::now;
 use super::error::ApiError;
-use super::{Asked, HttpConfig, selection};
+use super::{ApiCall, HttpConfig, selection};
 
 /// Maximum length of the name of a token or role, and of a pattern or label of a role, in bytes.
 const NAME_LEN_MAX: usize = 128;
@@ -185,39 +185,39 @@ pub(super) struct Revoked {
 }
 
 /// `GET /v1/whoami`: returns the name and the role of the caller.
-pub(super) async fn whoami(asked: Asked) -> Response {
+pub(super) async fn whoami(asked: ApiCall) -> Response {
     let (name, role) = (asked.caller.name.clone(), asked.caller.role.to_string());
     let has_admin = has_admin(&asked).await.unwrap_or(true);
     asked.answer(StatusCode::OK, &Who { name, role, has_admin })
 }
 
 /// Whether anybody can administer the cluster over HTTP; `None` if this server cannot tell.
-async fn has_admin(asked: &Asked) -> Option<bool> {
+async fn has_admin(asked: &ApiCall) -> Option<bool> {
     let read = Request::Read(Consistency::Stale);
-    let Ok(Reply::View(view)) = asked.ask(Asked::deadline(), read).await else { return None };
+    let Ok(Reply::View(view)) = asked.ask(ApiCall::deadline(), read).await else { return None };
     let access = view.state.access();
     Some(!admins(access, now()).is_empty() || lets_admins_in(&asked.api.config, access))
 }
 
 /// Returns the warning for a caller who has just changed a token or a role, if there is one.
-async fn warning(asked: &Asked) -> Option<&'static str> {
+async fn warning(asked: &ApiCall) -> Option<&'static str> {
     // A linearizable read, because this server may not have applied the change yet.
-    let view = asked.view(Asked::deadline()).await.ok()?;
+    let view = asked.view(ApiCall::deadline()).await.ok()?;
     let access = view.state.access();
     let has_admin = !admins(access, now()).is_empty() || lets_admins_in(&asked.api.config, access);
     (!has_admin).then_some(NO_ADMIN)
 }
 
 /// `GET /v1/tokens`: lists the tokens.
-pub(super) async fn list(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let tokens = view.state.access().tokens.iter();
     let tokens: Vec<TokenView> = tokens.map(|(name, token)| TokenView::new(name, token)).collect();
     Ok(asked.answer_read(&tokens))
 }
 
 /// `POST /v1/tokens`: creates a token. Only this answer contains its secret.
-pub(super) async fn create(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let NewToken { name, role, expires_in } = read(&asked, body).await?;
     let name = checked("name", &name)?;
     let secret = draw_token();
@@ -241,7 +241,7 @@ pub(super) async fn create(asked: Asked, body: Body) -> Result<Response, ApiErro
 /// `DELETE /v1/tokens/:name`: revokes a token.
 pub(super) async fn revoke(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     change(&asked, AccessChange::Revoke { name: name.clone() }).await?;
@@ -250,8 +250,8 @@ pub(super) async fn revoke(
 }
 
 /// `GET /v1/roles`: lists the built-in roles and those of the cluster.
-pub(super) async fn roles(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn roles(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let common = Rank::ALL.map(|rank| RoleView::new(rank.as_str(), Role::whole(rank)));
     let own = view.state.access().roles.iter();
     let own = own.map(|(name, role)| RoleView::new(name, role.clone()));
@@ -262,7 +262,7 @@ pub(super) async fn roles(asked: Asked) -> Result<Response, ApiError> {
 /// `PUT /v1/roles/:name`: creates or changes a role.
 pub(super) async fn set_role(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
     body: Body,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
@@ -302,14 +302,14 @@ pub(super) fn role(rank: &str, jobs: Vec<String>, labels: Vec<String>) -> Result
 /// `DELETE /v1/roles/:name`: deletes a role.
 pub(super) async fn drop_role(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     change(&asked, AccessChange::DropRole { name: name.clone() }).await?;
     Ok(asked.answer(StatusCode::OK, &Gone { name }))
 }
 
-async fn change(asked: &Asked, change: AccessChange) -> Result<(), ApiError> {
+async fn change(asked: &ApiCall, change: AccessChange) -> Result<(), ApiError> {
     let missing = match &change {
         AccessChange::Grant { token, .. } => format!("role {:?} does not exist", token.role),
         AccessChange::Revoke { name } | AccessChange::Used { name, .. } => {
@@ -320,7 +320,7 @@ async fn change(asked: &Asked, change: AccessChange) -> Result<(), ApiError> {
         }
         AccessChange::Expel { node, .. } => format!("node {node} does not exist"),
     };
-    let applied = asked.write(Asked::deadline(), Write::Access(change)).await?;
+    let applied = asked.write(ApiCall::deadline(), Write::Access(change)).await?;
     let Applied::Rejected(reject) = applied else { return Ok(()) };
     Err(if reject == Reject::Forgotten {
         RequestError::Unknown.into()
@@ -331,7 +331,7 @@ async fn change(asked: &Asked, change: AccessChange) -> Result<(), ApiError> {
     })
 }
 
-pub(super) async fn read<T: DeserializeOwned>(asked: &Asked, body: Body) -> Result<T, ApiError> {
+pub(super) async fn read<T: DeserializeOwned>(asked: &ApiCall, body: Body) -> Result<T, ApiError> {
     selection::parse(&asked.payload(body).await?)
 }
 

@@ -9,7 +9,7 @@ use tokio::time::timeout_at;
 
 use super::authorization::author;
 use super::error::ApiError;
-use super::{Asked, NO_ANSWER, mismatch};
+use super::{ApiCall, NO_ANSWER, mismatch};
 
 /// How often a change is planned if others change the same jobs or settings in the meantime.
 pub(super) const ATTEMPTS: usize = 5;
@@ -17,7 +17,7 @@ pub(super) const ATTEMPTS: usize = 5;
 /// The id of a saved change if one log entry has made it, or the reason why nothing was saved.
 pub(super) type Saved = Result<Option<String>, Reject>;
 
-impl Asked {
+impl ApiCall {
     /// Returns the state with all jobs, whatever the role of the caller.
     pub(super) async fn whole_state(&self, consistency: Consistency) -> Result<State, ApiError> {
         let reads = &self.api.reads[usize::from(consistency == Consistency::Stale)];

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use super::authorization::now;
 use super::error::ApiError;
-use super::{Asked, BODY_TIMEOUT, read_body};
+use super::{ApiCall, BODY_TIMEOUT, read_body};
 
 /// Maximum size of a body: the files in Base64, and their names.
 const BODY_LEN_MAX: usize = 2 * ZONE_RULES_LEN_MAX;
@@ -79,8 +79,8 @@ impl From<&MovedRun> for MovedView {
 }
 
 /// `GET /v1/timezone/rules`: the release that is in effect, and its origin.
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
-    let view = asked.view(Asked::deadline()).await?;
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
     let zones = view.state.zones();
     let (source, since) = zones.origin().map(|(source, at)| (source, at.to_string())).unzip();
     Ok(asked.answer_read(&RulesView { version: zones.version(), source, since }))
@@ -88,14 +88,14 @@ pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
 
 /// `PUT /v1/timezone/rules`: replaces the rules, or with `?dry_run` only lists the runs that would
 /// move. An older release needs `?force`.
-pub(super) async fn update(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn update(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let body = timeout(BODY_TIMEOUT, read_body(body, BODY_LEN_MAX)).await;
     let body = body.map_err(|_| ApiError::BodyTimeout(BODY_TIMEOUT))??;
     let rules = spawn_blocking(move || read(&body)).await.expect("rules are only ever read")?;
     let replaces = if asked.params.flag("force") { Replaces::Any } else { Replaces::NotNewer };
     let source = "an update by a client".to_owned();
     let update = Arc::new(ZoneUpdate::new(Arc::new(rules), source, replaces));
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let (before, version) = (view.state.zones().version().to_owned(), update.rules.version());
     if view.state.level() < Level::ZONE_RULES {
         let text = "the time zone rules can be replaced once all servers run version 0.5 or later";
@@ -132,8 +132,8 @@ fn read(body: &[u8]) -> Result<ZoneRules, ApiError> {
     Ok(rules)
 }
 
-async fn save(asked: &Asked, update: &Arc<ZoneUpdate>) -> Result<(), ApiError> {
-    let applied = asked.write(Asked::deadline(), Write::ZoneRules(Arc::clone(update))).await?;
+async fn save(asked: &ApiCall, update: &Arc<ZoneUpdate>) -> Result<(), ApiError> {
+    let applied = asked.write(ApiCall::deadline(), Write::ZoneRules(Arc::clone(update))).await?;
     let Applied::Rejected(reject) = applied else { return Ok(()) };
     if reject == Reject::Forgotten {
         return Err(RequestError::Unknown.into());

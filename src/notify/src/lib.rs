@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::dispatch::leader::Telling;
+use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::executors::secret_refs;
 use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::id::{JobName, NodeName};
@@ -111,7 +111,7 @@ impl Notifier {
     }
 
     /// Sends a notification, and reports the result to the node.
-    pub fn tell(&self, telling: Telling) {
+    pub fn tell(&self, telling: OutgoingMessage) {
         let notifier = self.clone();
         self.parts.runtime.spawn(async move {
             let result = notifier.attempt(&telling).await;
@@ -128,14 +128,14 @@ impl Notifier {
     ///
     /// # Errors
     /// If it was not accepted for every recipient, with the reasons.
-    pub async fn send(&self, telling: &Telling) -> Result<(), String> {
+    pub async fn send(&self, telling: &OutgoingMessage) -> Result<(), String> {
         let DeliveryResult { sent, error, .. } = self.attempt(telling).await;
         let errors = sent.iter().flat_map(|message| &message.errors).map(ToString::to_string);
         let errors: Vec<String> = errors.chain((!error.is_empty()).then_some(error)).collect();
         if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
     }
 
-    async fn attempt(&self, telling: &Telling) -> DeliveryResult {
+    async fn attempt(&self, telling: &OutgoingMessage) -> DeliveryResult {
         let mut sent = Vec::new();
         let late = |_| Err(format!("no answer within {} s", TIMEOUT.as_secs()));
         let all = timeout(TIMEOUT, self.send_all(telling, &mut sent)).await.unwrap_or_else(late);
@@ -144,7 +144,11 @@ impl Notifier {
 
     /// Sends the messages of an attempt, and adds each one that does not fail to `sent`. Returns
     /// the first error.
-    async fn send_all(&self, telling: &Telling, sent: &mut Vec<SentMessage>) -> Result<(), String> {
+    async fn send_all(
+        &self,
+        telling: &OutgoingMessage,
+        sent: &mut Vec<SentMessage>,
+    ) -> Result<(), String> {
         let (settings, secrets) = self.settings(telling).await?;
         let to = telling.rule.settings.get("to");
         let are_secret = to.is_some_and(|to| secret_refs::names(to).next().is_some());
@@ -171,7 +175,7 @@ impl Notifier {
     /// Sends one message, and returns the recipients that did not get it.
     async fn send_one(
         &self,
-        telling: &Telling,
+        telling: &OutgoingMessage,
         settings: &BTreeMap<String, String>,
         secrets: &[String],
         notices: &[Arc<Notice>],
@@ -224,7 +228,7 @@ impl Notifier {
     /// Returns the settings of the rule with their secrets filled in, and these secrets.
     async fn settings(
         &self,
-        telling: &Telling,
+        telling: &OutgoingMessage,
     ) -> Result<(BTreeMap<String, String>, Vec<String>), String> {
         let names: Vec<&str> =
             telling.rule.settings.iter().flat_map(|(_, text)| secret_refs::names(text)).collect();

@@ -185,8 +185,8 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
             gap: Duration::ZERO,
         };
         let notices = vec![notice("backup", Occasion::Missed, "")];
-        let telling = Telling::new(&State::default(), "ops", &Arc::new(rule), notices);
-        Telling { upto: 9, secrets: secrets.clone(), ..telling }
+        let telling = OutgoingMessage::new(&State::default(), "ops", &Arc::new(rule), notices);
+        OutgoingMessage { upto: 9, secrets: secrets.clone(), ..telling }
     };
     notifier.tell(telling("/yes"));
     let Some(Input::Delivery(result)) = heard.recv().await else { panic!() };
@@ -199,7 +199,7 @@ async fn a_message_is_sent_with_its_secrets_and_the_node_hears_what_came_of_it()
     let empty = channel::Call { body: String::new(), ..hook(&url) };
     post::send(&post::client().unwrap(), &empty, "7", &[]).await.unwrap();
     assert_eq!(got.lock().unwrap()[2].1["content-length"], "0");
-    let missing = Telling { secrets: BTreeMap::new(), ..telling("/yes") };
+    let missing = OutgoingMessage { secrets: BTreeMap::new(), ..telling("/yes") };
     assert!(notifier.send(&missing).await.unwrap_err().contains("the secret token does not exist"));
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_core::dispatch::leader::Telling;
+use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::jobs::notifications::Notice;
 use cronclave_core::node::io::Input;
 use cronclave_core::state::delivery::{RecipientError, SentMessage};
@@ -34,7 +34,7 @@ pub(super) type Streaks = BTreeMap<Option<String>, u8>;
 impl Sim {
     /// A server sends a notification. This takes a moment, and some are rejected. A server that
     /// dies meanwhile does not learn the result.
-    pub(super) fn tell_outside(&mut self, (host, life): (usize, u64), telling: &Telling) {
+    pub(super) fn tell_outside(&mut self, (host, life): (usize, u64), telling: &OutgoingMessage) {
         let (result, takes) = if self.options.deferrals == 0 {
             (self.call_webhook(telling), self.draws.run.span(TELLING))
         } else {
@@ -43,7 +43,7 @@ impl Sim {
         self.after(takes, Event::Told { host, life, result: Box::new(result) });
     }
 
-    fn call_webhook(&mut self, telling: &Telling) -> Input {
+    fn call_webhook(&mut self, telling: &OutgoingMessage) -> Input {
         // Like all faults, refusals stop at the end of the plan.
         let is_taken = !self.draws.run.chance(DEAF_PPM) || self.now >= self.end;
         if is_taken {
@@ -55,7 +55,7 @@ impl Sim {
     }
 
     /// Sends the letters of an attempt. Each of them can fail by itself.
-    fn send_mail(&mut self, telling: &Telling) -> Input {
+    fn send_mail(&mut self, telling: &OutgoingMessage) -> Input {
         let streak = self.streaks.entry(telling.recipient.clone()).or_default();
         let has_faults = *streak < STREAK_MAX && self.now < self.end;
         *streak = if has_faults { *streak + 1 } else { 0 };

@@ -18,7 +18,7 @@ use super::TIMEOUT;
 use super::files::{EntryKey, File, Files, Place, key_of};
 use super::plan_text::list;
 use super::yaml_edit::edited;
-use crate::cluster_client::{Asking, plain};
+use crate::cluster_client::{ClusterClient, plain};
 use crate::complain;
 use crate::config_file::ending;
 use crate::job_definitions::check_owner;
@@ -41,7 +41,7 @@ pub(crate) struct ExportArgs {
 }
 
 /// Runs `cronclave export`.
-pub(crate) fn run(args: &ExportArgs, asking: &Asking) -> Result<(), ExitError> {
+pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitError> {
     let owner = args.owner.as_deref().map(check_owner).transpose()?;
     let query = Vec::from_iter(owner.map(|owner| ("owner", owner)));
     let all = asking.call(&Method::GET, &["v1", "export"], &query, None, TIMEOUT)?.good()?.body;

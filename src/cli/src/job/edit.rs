@@ -10,7 +10,7 @@ use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
 
-use crate::cluster_client::{ANSWER_TIMEOUT, Asking, plain, warn};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, warn};
 use crate::{config_file, say};
 
 /// Maximum length of the edited file, in bytes.
@@ -19,7 +19,7 @@ const FILE_LEN_MAX: u64 = 4 << 20;
 /// Opens the job as YAML in `$VISUAL`, `$EDITOR` or `vi`, and saves the result. If the server
 /// rejects it, the editor opens again with the reason above the text. Nothing is saved if the file
 /// is unchanged.
-pub(super) fn run(asking: &Asking, job: &str) -> Result<(), ExitError> {
+pub(super) fn run(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
     let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
     let mut text = yaml(&stored);
     loop {

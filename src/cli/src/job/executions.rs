@@ -4,7 +4,7 @@ use cronclave_core::id::ExecutionId;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
-use crate::cluster_client::{Asking, text};
+use crate::cluster_client::{ClusterClient, text};
 
 /// Prefix that makes the id of an execution the id of its run.
 pub(super) const RUN: &str = "run-";
@@ -14,7 +14,7 @@ pub(super) const PAGE_LEN: usize = 1_000;
 
 /// Returns executions of a job without their output, newest first.
 pub(super) fn page(
-    asking: &Asking,
+    asking: &ClusterClient,
     job: &str,
     skip: usize,
     count: usize,
@@ -26,12 +26,12 @@ pub(super) fn page(
 }
 
 /// Returns an execution with its output. For the id of a run that is the one in the id.
-pub(super) fn one(asking: &Asking, job: &str, id: &str) -> Result<Value, ExitError> {
+pub(super) fn one(asking: &ClusterClient, job: &str, id: &str) -> Result<Value, ExitError> {
     asking.get(&["v1", "jobs", job, "executions", id.strip_prefix(RUN).unwrap_or(id)], &[])
 }
 
 /// Returns the executions that an id stands for, oldest first.
-pub(super) fn named(asking: &Asking, job: &str, id: &str) -> Result<Vec<Value>, ExitError> {
+pub(super) fn named(asking: &ClusterClient, job: &str, id: &str) -> Result<Vec<Value>, ExitError> {
     let named = one(asking, job, id)?;
     if !id.starts_with(RUN) {
         return Ok(vec![named]);

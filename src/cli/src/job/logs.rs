@@ -12,7 +12,7 @@ use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
 use super::executions::{self, PAGE_LEN, RUN, is_active};
-use crate::cluster_client::{Asking, Format, plain, text};
+use crate::cluster_client::{ClusterClient, Format, plain, text};
 use crate::complain;
 
 /// Number of outputs that are followed at a time. Further ones are printed when these have ended.
@@ -43,7 +43,7 @@ pub(crate) struct LogsArgs {
 }
 
 /// Prints the output that the arguments select.
-pub(super) fn run(asking: &Asking, args: &LogsArgs) -> Result<(), ExitError> {
+pub(super) fn run(asking: &ClusterClient, args: &LogsArgs) -> Result<(), ExitError> {
     let follows = args.follow || args.next;
     let logs = Logs { asking, job: &args.job, follows, is_closed: AtomicBool::new(false) };
     let result = match args.execution.as_deref() {
@@ -57,7 +57,7 @@ pub(super) fn run(asking: &Asking, args: &LogsArgs) -> Result<(), ExitError> {
 }
 
 struct Logs<'a> {
-    asking: &'a Asking,
+    asking: &'a ClusterClient,
     job: &'a str,
     follows: bool,
     /// Whether the reader of standard output is gone.

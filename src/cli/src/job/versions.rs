@@ -7,11 +7,11 @@ use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
-use crate::cluster_client::{Asking, plain, table, text};
+use crate::cluster_client::{ClusterClient, plain, table, text};
 use crate::terminal::{Tone, paint};
 
 /// Returns the changes of a job, newest first. There is at least one.
-fn fetch(asking: &Asking, job: &str) -> Result<Vec<Value>, ExitError> {
+fn fetch(asking: &ClusterClient, job: &str) -> Result<Vec<Value>, ExitError> {
     let versions = asking.get(&["v1", "jobs", job, "versions"], &[])?;
     let none = || ExitError::Environment(format!("the audit log has no version of job {job:?}"));
     versions.as_array().filter(|list| !list.is_empty()).cloned().ok_or_else(none)
@@ -25,7 +25,7 @@ fn find<'a>(versions: &'a [Value], job: &str, id: &str) -> Result<&'a Value, Exi
 }
 
 /// Lists the versions of a job, or prints the definition of the one with this `id`.
-pub(super) fn show(asking: &Asking, job: &str, id: Option<&str>) -> Result<(), ExitError> {
+pub(super) fn show(asking: &ClusterClient, job: &str, id: Option<&str>) -> Result<(), ExitError> {
     let versions = fetch(asking, job)?;
     if let Some(id) = id {
         let deleted = || ExitError::Environment(format!("{id} is the deletion of job {job}"));
@@ -51,7 +51,7 @@ fn changed_fields(version: &Value) -> Option<String> {
 
 /// Prints the differences between two versions: by default the newest one and the one before.
 pub(super) fn diff(
-    asking: &Asking,
+    asking: &ClusterClient,
     job: &str,
     from: Option<&str>,
     to: Option<&str>,

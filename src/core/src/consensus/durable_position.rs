@@ -15,7 +15,7 @@ use crate::id::{LogIndex, Term};
 
 /// Durable position of a server's vote and log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Footing {
+pub struct DurablePosition {
     /// The term of the vote.
     pub term: Term,
     /// The last log entry.
@@ -33,7 +33,7 @@ pub struct Promise {
     pub upto: Option<(Term, LogIndex)>,
 }
 
-impl Footing {
+impl DurablePosition {
     /// Returns the position for this vote and this last entry.
     pub(crate) fn new(vote: Option<Vote>, last: Option<LogId>, was_cut: bool) -> Self {
         let term = vote.map_or(Term(0), |vote| Term(vote.leader_id.term));
@@ -67,16 +67,16 @@ impl Promise {
 mod tests {
     use super::*;
 
-    fn at(term: u64, last: (u64, u64)) -> Footing {
+    fn at(term: u64, last: (u64, u64)) -> DurablePosition {
         let last = Some((Term(last.0), LogIndex(last.1)));
-        Footing { term: Term(term), last, was_cut: false }
+        DurablePosition { term: Term(term), last, was_cut: false }
     }
 
     #[test]
     fn a_vote_never_goes_back() {
         let promise = at(3, (2, 9)).promise();
         assert!(at(2, (2, 90)).breaks(&promise));
-        assert!(Footing { was_cut: true, ..at(2, (2, 90)) }.breaks(&promise));
+        assert!(DurablePosition { was_cut: true, ..at(2, (2, 90)) }.breaks(&promise));
         assert!(!at(3, (2, 9)).breaks(&promise) && !at(4, (1, 1)).breaks(&promise));
     }
 
@@ -84,9 +84,9 @@ mod tests {
     fn an_entry_of_the_votes_own_term_stays_until_a_later_vote() {
         let promise = at(3, (3, 9)).promise();
         assert!(at(3, (3, 8)).breaks(&promise) && at(3, (2, 90)).breaks(&promise));
-        assert!(Footing { last: None, ..at(3, (3, 8)) }.breaks(&promise));
+        assert!(DurablePosition { last: None, ..at(3, (3, 8)) }.breaks(&promise));
         assert!(!at(3, (3, 9)).breaks(&promise) && !at(4, (2, 3)).breaks(&promise));
-        assert!(!Footing { was_cut: true, ..at(3, (3, 8)) }.breaks(&promise));
+        assert!(!DurablePosition { was_cut: true, ..at(3, (3, 8)) }.breaks(&promise));
     }
 
     #[test]

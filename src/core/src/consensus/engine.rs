@@ -15,7 +15,7 @@ use openraft::{ChangeMembers, Config, RaftMetrics, ReadPolicy};
 
 use super::channels::{lock, mpsc, watch};
 use super::config::{BootError, EngineConfig, MULTIPLIER_MAX};
-use super::durable_position::{Footing, Promise};
+use super::durable_position::{DurablePosition, Promise};
 use super::effect::{Change, ChangeError, Effect, Effects, NotLeader, ProposeError};
 use super::fast_election::Campaign;
 use super::incoming::Incoming;
@@ -476,7 +476,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Returns the term of the vote and the last entry that are durable, for the peers to remember.
-    pub fn footing(&self) -> Footing {
+    pub fn footing(&self) -> DurablePosition {
         self.store.footing()
     }
 

@@ -60,12 +60,12 @@ mod upkeep;
 
 pub use config::{BootError, EngineConfig, LogBounds, MULTIPLIER_MAX};
 pub use content::Content;
-pub use durable_position::{Footing, Promise};
+pub use durable_position::{DurablePosition, Promise};
 pub use effect::{Change, ChangeError, Effect, NotLeader, ProposeError, TransferError};
 pub use engine::Engine;
 pub use machine::Machine;
 pub use message::{Appended, Ballot, Lane, Message, RpcId, TransferRefused};
-pub use peer_log_state::{Reach, Settled, Standing, Trust, Voters, Waiting};
+pub use peer_log_state::{PeerLogState, Reach, Settled, Trust, Voters, Waiting};
 pub use peers::Inadmissible;
 pub use rescue::{Described, Position, RescueError, Survey, describe, rescue, survey};
 pub use snapshots::{Restore, SnapshotDone, SnapshotSource, SnapshotTask, TaskId};

@@ -12,7 +12,7 @@ use crate::quorum;
 
 /// State of a server's log, as it reports it to its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct PeerLogState {
     /// Whether the server knows that its log is complete.
     pub trust: Trust,
     /// The last membership in its log, committed or not.
@@ -80,7 +80,7 @@ pub enum Settled {
 #[derive(Debug, Default)]
 pub(crate) struct Doubts {
     /// Last report of each peer that has a session.
-    pub(super) peers: BTreeMap<NodeId, Standing>,
+    pub(super) peers: BTreeMap<NodeId, PeerLogState>,
     /// Content of the last heartbeat: its vote, the last entry that the leader believes this server
     /// to hold, and the last committed entry.
     pub(super) heartbeat: Option<(Vote, Option<LogId>, LogId)>,
@@ -117,8 +117,8 @@ pub(super) fn reach_of(last: Option<LogId>) -> Reach {
 /// in doubt, of which `me` is one. Returns what `me` has to wait for otherwise.
 pub(super) fn outlook(
     me: NodeId,
-    own: &Standing,
-    peers: &BTreeMap<NodeId, Standing>,
+    own: &PeerLogState,
+    peers: &BTreeMap<NodeId, PeerLogState>,
 ) -> Result<Reach, Waiting> {
     // The entries that this server has lost may include the last change of the voters.
     let known = peers.values().chain([own]).filter_map(|standing| standing.membership.as_ref());
@@ -161,12 +161,12 @@ pub(super) fn outlook(
 mod tests {
     use super::*;
 
-    fn standing(trust: Trust, voters: &[&[u64]]) -> Standing {
+    fn standing(trust: Trust, voters: &[&[u64]]) -> PeerLogState {
         let half = |ids: &&[u64]| ids.iter().map(|id| NodeId(*id)).collect();
         let halves: Vec<BTreeSet<NodeId>> = voters.iter().map(half).collect();
         let index = LogIndex(halves.iter().map(|half| half.len() as u64).sum());
         let membership = (!halves.is_empty()).then_some(Voters { term: Term(1), index, halves });
-        Standing { trust, membership, reach: Reach::Empty }
+        PeerLogState { trust, membership, reach: Reach::Empty }
     }
 
     fn look(own: &[&[u64]], peers: &[(u64, Trust, &[&[u64]])]) -> Result<Reach, Waiting> {
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn the_longest_log_without_doubt_is_the_least_that_a_leader_has_to_hold() {
-        let with = |trust, reach| Standing { reach, ..standing(trust, ABC) };
+        let with = |trust, reach| PeerLogState { reach, ..standing(trust, ABC) };
         let look = |b, c| {
             let peers = BTreeMap::from([(NodeId(2), b), (NodeId(3), c)]);
             outlook(NodeId(1), &standing(InDoubt, ABC), &peers)

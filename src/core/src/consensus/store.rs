@@ -25,7 +25,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, rt};
 
 use super::channels::{lock, oneshot};
-use super::durable_position::Footing;
+use super::durable_position::DurablePosition;
 use super::pack::{Opened, Pack};
 use super::runtime::Instant;
 use super::types::{Entry, LogId, Payload, Peer, TypeConfig, Vote, index_of, term_of};
@@ -62,7 +62,7 @@ struct Inner {
     sync: Sync,
     doubt: Option<Doubt>,
     /// Term of the vote and last entry that are durable.
-    footing: Footing,
+    footing: DurablePosition,
 }
 
 /// Limits of a log store.
@@ -131,7 +131,7 @@ struct Group {
     has_vote: bool,
     settles: bool,
     /// Term of the vote and last entry once this group is durable.
-    footing: Footing,
+    footing: DurablePosition,
 }
 
 /// Reason why the records on disk are not a valid log.
@@ -179,7 +179,10 @@ impl LogStore {
             next_write: 1,
             sync,
             doubt: recovered.doubt,
-            footing: Footing { was_cut: recovered.doubt.is_some(), ..Footing::default() },
+            footing: DurablePosition {
+                was_cut: recovered.doubt.is_some(),
+                ..DurablePosition::default()
+            },
         };
         let first = inner.first_index();
         for (index, term, body) in &recovered.entries {
@@ -303,7 +306,7 @@ impl LogStore {
     }
 
     /// Returns the term of the vote and the last entry that are durable.
-    pub(crate) fn footing(&self) -> Footing {
+    pub(crate) fn footing(&self) -> DurablePosition {
         lock(&self.inner).footing
     }
 
@@ -453,8 +456,8 @@ impl Inner {
     }
 
     /// Returns the term of the vote and the last entry, including those that are not durable yet.
-    fn stands(&self) -> Footing {
-        Footing::new(self.vote, self.last(), self.footing.was_cut)
+    fn stands(&self) -> DurablePosition {
+        DurablePosition::new(self.vote, self.last(), self.footing.was_cut)
     }
 
     fn draw_write(&mut self) -> WriteId {

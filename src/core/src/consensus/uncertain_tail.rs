@@ -25,7 +25,9 @@ use super::effect::Effect;
 use super::engine::Engine;
 use super::machine::Machine;
 use super::message::{Ballot, Message, TransferRefused};
-use super::peer_log_state::{Reach, Settled, Standing, Trust, Voters, Waiting, outlook, reach_of};
+use super::peer_log_state::{
+    PeerLogState, Reach, Settled, Trust, Voters, Waiting, outlook, reach_of,
+};
 use super::store::Known;
 use super::types::{LogId, Vote};
 use crate::id::NodeId;
@@ -34,14 +36,14 @@ use crate::planted::{Fault, is_planted};
 impl<M: Machine> Engine<M> {
     /// Returns the state of this server's log, which is sent to all peers at the start of a session
     /// and whenever it changes.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> PeerLogState {
         let trust = match self.store.doubt() {
             Some(_) => Trust::InDoubt,
             None => Trust::Sure,
         };
         let reach = if self.status.leader.is_some() { Reach::Growing } else { self.reach() };
         let Some(reading) = self.reading() else {
-            return Standing { trust, membership: None, reach };
+            return PeerLogState { trust, membership: None, reach };
         };
         let stored = &reading.membership_config;
         let membership = stored.log_id().as_ref().map(|id| Voters {
@@ -49,7 +51,7 @@ impl<M: Machine> Engine<M> {
             index: super::types::index_of(id),
             halves: stored.membership().get_joint_config().clone(),
         });
-        Standing { trust, membership, reach }
+        PeerLogState { trust, membership, reach }
     }
 
     fn reach(&self) -> Reach {
@@ -58,7 +60,7 @@ impl<M: Machine> Engine<M> {
 
     /// Stores a peer's report about its log. It is valid until the next report or the end of the
     /// session.
-    pub fn on_standing(&mut self, peer: NodeId, standing: Standing) {
+    pub fn on_standing(&mut self, peer: NodeId, standing: PeerLogState) {
         self.quiet_at = None;
         if self.net.session(peer).is_none() {
             return;

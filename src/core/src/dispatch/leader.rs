@@ -28,7 +28,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 pub(crate) use self::entry_size::in_entries;
-pub use self::tell::Telling;
+pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
 use super::launch::LaunchSpec;
 use super::message::{Order, Progress, Report};
@@ -130,7 +130,7 @@ pub struct Step {
     /// Executions that their nodes have to end, with the reasons.
     pub cancels: Vec<(NodeId, ExecutionId, String)>,
     /// Notifications to send. The delivery result of each has to be proposed.
-    pub tellings: Vec<Telling>,
+    pub tellings: Vec<OutgoingMessage>,
     /// When the next step is due, if nothing happens before.
     pub wake: Option<Mono>,
 }

@@ -1,4 +1,4 @@
-//! Entries of the audit log: a [`Deed`] for each change that a client made.
+//! Entries of the audit log: a [`AuditEntry`] for each change that a client made.
 //!
 //! An entry holds the definition that the job had before the change. So the entries of a job are
 //! also its old versions, and a deleted job can be restored. The definition after a change is the
@@ -39,7 +39,7 @@ pub(crate) const RENAMED_FROM: &str = "renamed from ";
 
 /// An entry of the audit log: a change that a client asked for and that was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deed {
+pub struct AuditEntry {
     /// The entry's id, from the same sequence as the ids of executions.
     pub id: ExecutionId,
     /// When the change was applied, by the cluster's clock.
@@ -60,7 +60,7 @@ pub struct Deed {
     pub setting: Option<Box<Item>>,
 }
 
-impl Deed {
+impl AuditEntry {
     /// Returns the job or setting as it was before the change, if the entry has it.
     pub fn item_before(&self) -> Option<Item> {
         match self.job.clone().filter(|_| self.is_version()) {
@@ -99,10 +99,10 @@ impl Versions {
         Self { next: now }
     }
 
-    /// Returns the job's definition after `deed`. The entries must be passed from the newest to the
+    /// Returns the job's definition after `entry`. The entries must be passed from the newest to the
     /// oldest.
-    pub fn after(&mut self, deed: &Deed) -> Option<Arc<JobSpec>> {
-        std::mem::replace(&mut self.next, deed.before.clone()).filter(|_| deed.act != Act::Delete)
+    pub fn after(&mut self, entry: &AuditEntry) -> Option<Arc<JobSpec>> {
+        std::mem::replace(&mut self.next, entry.before.clone()).filter(|_| entry.act != Act::Delete)
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::audit_entry::Deed;
+use crate::history::audit_entry::AuditEntry;
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
 
@@ -20,7 +20,7 @@ pub enum Change {
     /// Deletes all records of the job with exactly this name.
     Forget(JobName),
     /// Adds an entry to the audit log.
-    Did(Arc<Deed>),
+    Did(Arc<AuditEntry>),
     /// Moves all records of a job to its new name, which has none.
     Rename {
         /// The old name.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::history::audit_entry::Deed;
+use crate::history::audit_entry::AuditEntry;
 use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::Execution;
 use crate::time::Wall;
@@ -125,5 +125,5 @@ pub struct Page {
     /// The number of all executions of the job, including open ones.
     pub total: u64,
     /// The entries of the audit log, if the query asked for them.
-    pub deeds: Vec<Arc<Deed>>,
+    pub deeds: Vec<Arc<AuditEntry>>,
 }

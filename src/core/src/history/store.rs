@@ -113,7 +113,7 @@ impl Store {
         self.meta.bytes
     }
 
-    /// Returns the number of entries in the [audit log](crate::history::audit_entry::Deed).
+    /// Returns the number of entries in the [audit log](crate::history::audit_entry::AuditEntry).
     pub fn deeds(&self) -> u64 {
         self.meta.deeds
     }

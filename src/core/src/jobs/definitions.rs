@@ -58,7 +58,7 @@ pub struct PauseOptions {
 /// The variants of [`Definition`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the variants are explained in Definition")]
-pub enum Kind {
+pub enum DefinitionKind {
     Timezone,
     Misfire,
     Calendar,
@@ -72,7 +72,7 @@ pub enum Kind {
     Expelled,
 }
 
-impl Kind {
+impl DefinitionKind {
     /// The kinds of which a cluster has any number, each with a name and an owner.
     pub const LISTED: [Self; 6] =
         [Self::Calendar, Self::Limit, Self::Notification, Self::Role, Self::Job, Self::Pause];
@@ -110,7 +110,7 @@ impl Kind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Key {
     /// The kind.
-    pub kind: Kind,
+    pub kind: DefinitionKind,
     /// The name; empty for a setting that exists once. A pause is named `cluster`, `job NAME` or
     /// `label LABEL`.
     pub name: String,
@@ -126,19 +126,21 @@ impl Definition {
     /// Returns the kind and the name.
     pub fn key(&self) -> Key {
         let (kind, name) = match self {
-            Self::Timezone(_) => (Kind::Timezone, String::new()),
-            Self::Misfire(_) => (Kind::Misfire, String::new()),
-            Self::Calendar(name, _) => (Kind::Calendar, name.clone()),
-            Self::Limit(label, _) => (Kind::Limit, label.clone()),
-            Self::Notification(name, _) => (Kind::Notification, name.clone()),
-            Self::Role(name, _) => (Kind::Role, name.clone()),
-            Self::Job(name, _) => (Kind::Job, name.to_string()),
-            Self::Pause(Scope::Cluster, _) => (Kind::Pause, "cluster".to_owned()),
-            Self::Pause(Scope::Job(name), _) => (Kind::Pause, format!("job {name}")),
-            Self::Pause(Scope::Label(label), _) => (Kind::Pause, format!("label {label}")),
-            Self::Secret(name, _) => (Kind::Secret, name.clone()),
-            Self::Token(name, _) => (Kind::Token, name.clone()),
-            Self::Expelled(node, _) => (Kind::Expelled, node.to_string()),
+            Self::Timezone(_) => (DefinitionKind::Timezone, String::new()),
+            Self::Misfire(_) => (DefinitionKind::Misfire, String::new()),
+            Self::Calendar(name, _) => (DefinitionKind::Calendar, name.clone()),
+            Self::Limit(label, _) => (DefinitionKind::Limit, label.clone()),
+            Self::Notification(name, _) => (DefinitionKind::Notification, name.clone()),
+            Self::Role(name, _) => (DefinitionKind::Role, name.clone()),
+            Self::Job(name, _) => (DefinitionKind::Job, name.to_string()),
+            Self::Pause(Scope::Cluster, _) => (DefinitionKind::Pause, "cluster".to_owned()),
+            Self::Pause(Scope::Job(name), _) => (DefinitionKind::Pause, format!("job {name}")),
+            Self::Pause(Scope::Label(label), _) => {
+                (DefinitionKind::Pause, format!("label {label}"))
+            }
+            Self::Secret(name, _) => (DefinitionKind::Secret, name.clone()),
+            Self::Token(name, _) => (DefinitionKind::Token, name.clone()),
+            Self::Expelled(node, _) => (DefinitionKind::Expelled, node.to_string()),
         };
         Key { kind, name }
     }
@@ -226,7 +228,7 @@ impl Item {
             let mut rules = spec.rules().clone();
             owner.clone_into(&mut rules.managed_by);
             Arc::make_mut(spec).set_rules(rules);
-        } else if self.definition.exists() && Kind::LISTED.contains(&self.key().kind) {
+        } else if self.definition.exists() && DefinitionKind::LISTED.contains(&self.key().kind) {
             owner.clone_into(&mut self.owner);
         }
         self

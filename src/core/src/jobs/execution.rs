@@ -87,12 +87,12 @@ pub struct Execution {
     pub span: Option<Span>,
     /// Further details.
     #[serde(default, rename = "course@2")]
-    pub course: Course,
+    pub course: ExecutionDetails,
 }
 
 /// Cause of an execution, and what happened to it on its way.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Course {
+pub struct ExecutionDetails {
     /// The execution that led to this one: the attempt that failed or was lost, or the first
     /// execution of the parent run that ended last.
     pub after: Option<ExecutionId>,

@@ -12,7 +12,7 @@ use crate::codec::frame::Lane;
 use crate::codec::record::{Doubt, Record};
 use crate::consensus::{Settled, SnapshotDone, SnapshotTask, TaskId};
 use crate::dispatch::launch::LaunchSpec;
-use crate::dispatch::leader::Telling;
+use crate::dispatch::leader::OutgoingMessage;
 use crate::dispatch::output::{Answer, Question};
 use crate::history::change::Change;
 use crate::history::query::{Page, Query};
@@ -191,7 +191,7 @@ pub enum Input {
     Told {
         /// Name of the notification rule.
         rule: String,
-        /// The same value as in the [`Telling`].
+        /// The same value as in the [`OutgoingMessage`].
         upto: u64,
         /// The delivery error; empty if the message was delivered.
         refusal: String,
@@ -204,7 +204,7 @@ pub enum Input {
         /// How long running executions may continue before they are ended.
         drain: Duration,
     },
-    /// The result of an [`Output::Tell`] for each message and recipient: see [`Telling::result`].
+    /// The result of an [`Output::Tell`] for each message and recipient: see [`OutgoingMessage::result`].
     Delivery(Box<DeliveryResult>),
 }
 
@@ -302,7 +302,7 @@ pub enum Output {
     },
     /// Try once to send notifications, and answer with [`Input::Delivery`]. Without an answer, the
     /// message is sent again later.
-    Tell(Box<Telling>),
+    Tell(Box<OutgoingMessage>),
     /// Answer a client.
     Reply {
         /// The client's request.

@@ -23,8 +23,8 @@ const WAITING_AFTER: Duration = Duration::from_secs(10);
 pub fn find(state: &State, members: &[Member], now: Wall) -> Vec<JobProblem> {
     let alive = Alive::of(members);
     let mut names: BTreeSet<&JobName> = state.jobs_with_problems().collect();
-    let open = state.open().filter(|row| alive.problems_of(row).next().is_some());
-    names.extend(open.map(|row| &row.job));
+    let open = state.open().filter(|record| alive.problems_of(record).next().is_some());
+    names.extend(open.map(|record| &record.job));
     let jobs = state.jobs().filter(|job| {
         !job.late.spans.is_empty() || by_counters(job).iter().any(|(_, at)| at.is_some())
     });
@@ -52,9 +52,10 @@ fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem
     }
     // A disabled job cannot recover.
     problems.retain(|it| !it.is_old(now) || (it.recovered_at.is_none() && !job.spec.disabled));
-    for row in state.open_of(job) {
-        for kind in alive.problems_of(row) {
-            JobProblem::of(row, kind, row.started_at.unwrap_or(row.due)).add_to(&mut problems);
+    for record in state.open_of(job) {
+        for kind in alive.problems_of(record) {
+            JobProblem::of(record, kind, record.started_at.unwrap_or(record.due))
+                .add_to(&mut problems);
         }
     }
     if let Some(first) = job.late.first()
@@ -92,9 +93,10 @@ impl Alive {
     }
 
     /// Returns the problems of an open execution.
-    fn problems_of(&self, row: &Execution) -> impl Iterator<Item = Kind> + use<> {
-        let silent = row.node.as_ref().filter(|it| !self.0.is_empty() && !self.0.contains(&it.id));
-        Kind::all_of(row).chain(silent.map(|_| Kind::NodeSilent))
+    fn problems_of(&self, record: &Execution) -> impl Iterator<Item = Kind> + use<> {
+        let silent =
+            record.node.as_ref().filter(|it| !self.0.is_empty() && !self.0.contains(&it.id));
+        Kind::all_of(record).chain(silent.map(|_| Kind::NodeSilent))
     }
 }
 

@@ -15,7 +15,7 @@ use crate::state::command::{Command, Stamped};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::state::turn::Turn;
-use crate::state::write_dedup::{Answer, Seen};
+use crate::state::write_dedup::{Seen, StoredResult};
 use crate::state::{NodeRecord, State};
 
 /// The most nodes that the cluster admits: ten times the number of agents that one cluster is
@@ -36,13 +36,13 @@ impl State {
         self.staged.drop_abandoned(turn.stamp);
         let applied = match entry.id {
             None => self.carry_out_for(&mut turn, entry),
-            Some(id) => match self.carried.look(id) {
+            Some(id) => match self.dedup.look(id) {
                 Seen::Before(answer) => self.repeat(&entry.command, answer),
                 Seen::Forgotten => Applied::Rejected(Reject::Forgotten),
                 Seen::Never => {
                     let applied = self.carry_out_for(&mut turn, entry);
-                    if let Some(answer) = Answer::of(&applied, self.level) {
-                        self.carried.remember(id, index, answer);
+                    if let Some(answer) = StoredResult::of(&applied, self.level) {
+                        self.dedup.remember(id, index, answer);
                     }
                     applied
                 }
@@ -61,14 +61,14 @@ impl State {
             return;
         }
         for change in changes {
-            let Change::Put(row) = change else { continue };
-            self.totals.count(row);
-            let job = self.jobs.get_mut(&row.job);
-            if let Some(job) = job.filter(|job| job.created == row.job_created) {
+            let Change::Put(record) = change else { continue };
+            self.totals.count(record);
+            let job = self.jobs.get_mut(&record.job);
+            if let Some(job) = job.filter(|job| job.created == record.job_created) {
                 Arc::make_mut(job).totals.edit(|totals| {
-                    totals.count(row);
-                    if row.outcome == Outcome::Missed && self.level >= Level::LOST {
-                        totals.missed_at = row.finished_at.unwrap_or(row.claimed_at);
+                    totals.count(record);
+                    if record.outcome == Outcome::Missed && self.level >= Level::LOST {
+                        totals.missed_at = record.finished_at.unwrap_or(record.claimed_at);
                     }
                 });
             }
@@ -159,19 +159,21 @@ impl State {
 
     /// Returns the result of a write that was applied before. It has a job only if that still is as
     /// the write has left it: a client must not be shown the later change of another one.
-    fn repeat(&self, command: &Command, answer: Answer) -> Applied {
+    fn repeat(&self, command: &Command, answer: StoredResult) -> Applied {
         match answer {
-            Answer::Put { created } => {
+            StoredResult::Put { created } => {
                 let Command::PutJob { spec, .. } = command else { return Applied::Repeated };
                 let is_same =
                     |job: &&Arc<Job>| job.spec == *spec || is_planted(Fault::LaterValueAnswered);
                 let job = self.jobs.get(&spec.name).filter(is_same).cloned();
                 job.map_or(Applied::Repeated, |job| Applied::Put { job, created })
             }
-            Answer::Claimed(claims) => Applied::Claimed(claims),
-            Answer::Rejected(reject) => Applied::Rejected(reject),
-            Answer::Saved(index) => Applied::Saved(index),
-            Answer::Toggled | Answer::Deleted | Answer::Other => Applied::Repeated,
+            StoredResult::Claimed(claims) => Applied::Claimed(claims),
+            StoredResult::Rejected(reject) => Applied::Rejected(reject),
+            StoredResult::Saved(index) => Applied::Saved(index),
+            StoredResult::Toggled | StoredResult::Deleted | StoredResult::Other => {
+                Applied::Repeated
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! Creation of the audit log: a [`Deed`] for each change that a client made.
+//! Creation of the audit log: a [`AuditEntry`] for each change that a client made.
 //!
 //! The server that receives a write adds [the client](Author) to it. When the write is applied, the
 //! change becomes an entry of the audit log, with the definition that the job had before.
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::command_properties::{AuditedAs, ChangedJobs};
 use super::turn::Turn;
-use crate::history::audit_entry::{Act, Author, Deed, RENAMED_FROM};
+use crate::history::audit_entry::{Act, AuditEntry, Author, RENAMED_FROM};
 use crate::history::change::Change;
 use crate::id::JobName;
 use crate::jobs::definitions::{Definition, Edit, Item};
@@ -93,7 +93,7 @@ impl State {
             }
             (AuditedAs::Runs(_), _) => {}
             (AuditedAs::Cancelled(execution, reason), _) => {
-                let job = self.open.get(&execution).map(|row| row.job.clone());
+                let job = self.open.get(&execution).map(|record| record.job.clone());
                 note(Act::Cancel, job.as_ref(), format!("{execution}: {reason}"), None);
             }
             (AuditedAs::ZoneRules(update, moved), _) => {
@@ -153,7 +153,7 @@ impl Turn {
     ) {
         let (id, at, job) = (self.draw_id(), self.stamp, job.cloned());
         let (by, setting) = (Author { credential: None, ..by.clone() }, setting.map(Box::new));
-        let entry = Deed { id, at, by, act, job, note, before, setting };
+        let entry = AuditEntry { id, at, by, act, job, note, before, setting };
         self.changes.push(Change::Did(Arc::new(entry)));
     }
 }

@@ -60,12 +60,12 @@ impl State {
     fn move_open(&mut self, from: Wall, to: Wall) {
         let ids: Vec<ExecutionId> = self.open.keys().copied().collect();
         for id in ids {
-            if let Some(row) = self.open.get_mut(&id) {
-                let row = Arc::make_mut(row);
-                if row.attempt == 1 || !is_planted(Fault::RetryWaitsForTheOldClock) {
-                    row.not_before = moved(row.not_before, from, to);
+            if let Some(record) = self.open.get_mut(&id) {
+                let record = Arc::make_mut(record);
+                if record.attempt == 1 || !is_planted(Fault::RetryWaitsForTheOldClock) {
+                    record.not_before = moved(record.not_before, from, to);
                 }
-                row.started_at = row.started_at.map(|at| moved(at, from, to));
+                record.started_at = record.started_at.map(|at| moved(at, from, to));
             }
         }
     }

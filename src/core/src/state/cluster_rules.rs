@@ -101,9 +101,9 @@ impl State {
         }
         let has_label =
             |job: &JobName| self.jobs.get(job).is_some_and(|it| it.spec.has_label(label));
-        let has_node = self.open.values().filter(|row| row.outcome != Outcome::Waiting);
+        let has_node = self.open.values().filter(|record| record.outcome != Outcome::Waiting);
         let mut runs: Vec<ExecutionId> =
-            has_node.filter(|row| has_label(&row.job)).map(|row| row.group).collect();
+            has_node.filter(|record| has_label(&record.job)).map(|record| record.group).collect();
         runs.sort_unstable();
         runs.dedup();
         self.limits.set(label, max, runs);

@@ -41,13 +41,13 @@ use crate::state::executions_by_job::ByJob;
 use crate::state::joins::Join;
 use crate::state::level::Level;
 use crate::state::limits::Limits;
-use crate::state::outlet::Outlet;
+use crate::state::outlet::NotificationQueue;
 use crate::state::pauses::Pauses;
-use crate::state::run_counts::{Day, Tally};
+use crate::state::run_counts::{DailyCounts, Day};
 use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
 use crate::state::transactions::Staged;
-use crate::state::write_dedup::{Carried, ClientImage, Seen};
+use crate::state::write_dedup::{ClientImage, Seen, WriteDedup};
 use crate::time::Wall;
 
 /// The most lost executions that are remembered, so that the real result can replace `lost` if it
@@ -70,7 +70,7 @@ pub struct State {
     /// Lost executions as they were when they were given up, without reason and output. The outcome
     /// is [`Outcome::Running`] if the node has reported since that the process still runs.
     pub(super) lost: OrdMap<ExecutionId, Arc<Execution>>,
-    pub(super) carried: Carried,
+    pub(super) dedup: WriteDedup,
     pub(super) due: OrdSet<(Wall, JobName)>,
     pub(super) late: OrdSet<JobName>,
     pub(super) open_by_job: ByJob,
@@ -93,11 +93,11 @@ pub struct State {
     pub(super) queues: Queues,
     pub(super) assigned: OrdSet<ExecutionId>,
     pub(super) expecting: OrdSet<ExecutionId>,
-    pub(super) tally: Tally,
+    pub(super) tally: DailyCounts,
     pub(super) totals: Totals,
     pub(super) access: Arc<Access>,
     pub(super) secrets: OrdMap<String, Arc<Secret>>,
-    pub(super) outlets: OrdMap<String, Arc<Outlet>>,
+    pub(super) outlets: OrdMap<String, Arc<NotificationQueue>>,
     pub(super) problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
     /// The owners of the settings that have one.
     pub(super) owners: OrdMap<Key, String>,
@@ -129,7 +129,7 @@ struct Image {
     open: Vec<Arc<Execution>>,
     groups: Vec<Group>,
     lost: Vec<Arc<Execution>>,
-    carried: Vec<ClientImage>,
+    dedup: Vec<ClientImage>,
     #[serde(default, rename = "level@2")]
     level: Level,
     #[serde(default, rename = "raised_by@2")]
@@ -151,7 +151,7 @@ struct Image {
     #[serde(default, rename = "secrets@2")]
     secrets: Vec<(String, Arc<Secret>)>,
     #[serde(default, rename = "outlets@2")]
-    outlets: Vec<(String, Arc<Outlet>)>,
+    outlets: Vec<(String, Arc<NotificationQueue>)>,
     #[serde(default, rename = "totals@2")]
     totals: Totals,
     #[serde(default, rename = "problems@2")]
@@ -227,7 +227,7 @@ impl State {
     }
 
     /// Returns how many executions ended on each day.
-    pub fn tally(&self) -> &Tally {
+    pub fn tally(&self) -> &DailyCounts {
         &self.tally
     }
 
@@ -277,7 +277,7 @@ impl State {
 
     /// Returns whether this write was applied before. Applying it again then changes nothing.
     pub fn has_carried_out(&self, id: CommandId) -> bool {
-        matches!(self.carried.look(id), Seen::Before(_))
+        matches!(self.dedup.look(id), Seen::Before(_))
     }
 
     /// Returns the open executions, those that have not ended, in the order of their ids. It
@@ -309,8 +309,8 @@ impl State {
 
     /// Returns the node of an execution that is open or was given up as lost, if it has one.
     pub fn node_of(&self, id: ExecutionId) -> Option<NodeId> {
-        let row = self.open.get(&id).or_else(|| self.lost.get(&id))?;
-        row.node.as_ref().map(|target| target.id)
+        let record = self.open.get(&id).or_else(|| self.lost.get(&id))?;
+        record.node.as_ref().map(|target| target.id)
     }
 
     /// Returns the open executions of this job, oldest first, without those of a deleted job of the
@@ -318,7 +318,7 @@ impl State {
     pub fn open_of(&self, job: &Job) -> impl Iterator<Item = &Arc<Execution>> {
         let created = job.created;
         let rows = self.open_by_job.of(&job.spec.name).filter_map(|id| self.open.get(&id));
-        rows.filter(move |row| row.job_created == created)
+        rows.filter(move |record| record.job_created == created)
     }
 }
 
@@ -333,7 +333,7 @@ impl From<State> for Image {
             jobs: state.jobs.values().cloned().collect(),
             open: state.open.values().cloned().collect(),
             groups: state.groups.values().copied().collect(),
-            carried: state.carried.image(),
+            dedup: state.dedup.image(),
             timezone: state.timezone,
             lost: state.lost.values().cloned().collect(),
             level: state.level,
@@ -367,7 +367,7 @@ impl From<Image> for State {
             timezone: image.timezone,
             nodes: image.nodes.into_iter().collect(),
             groups: image.groups.into_iter().map(|group| (group.id, group)).collect(),
-            carried: Carried::restore(image.carried),
+            dedup: WriteDedup::restore(image.dedup),
             level: image.level,
             raised_by: image.raised_by,
             limits: image.limits,
@@ -392,11 +392,11 @@ impl From<Image> for State {
         state.met = image.met.into_iter().collect();
         state.joins = image.joins.into_iter().collect();
         state.newest_runs = image.newest_runs.into_iter().collect();
-        for row in image.open {
-            state.store_open(row);
+        for record in image.open {
+            state.store_open(record);
         }
-        for row in image.lost {
-            state.store_lost(row);
+        for record in image.lost {
+            state.store_lost(record);
         }
         state
     }
@@ -453,44 +453,44 @@ impl State {
     }
 
     /// Saves an open execution, and replaces the one with its id.
-    pub(super) fn store_open(&mut self, row: Arc<Execution>) {
-        self.open_by_job.insert(&row.job, row.id);
-        if row.outcome == Outcome::Waiting {
-            self.waiting.insert(row.id);
-            let job = self.jobs.get(&row.job);
-            self.queues.insert(&row, || Rule::new(job, &self.limits));
+    pub(super) fn store_open(&mut self, record: Arc<Execution>) {
+        self.open_by_job.insert(&record.job, record.id);
+        if record.outcome == Outcome::Waiting {
+            self.waiting.insert(record.id);
+            let job = self.jobs.get(&record.job);
+            self.queues.insert(&record, || Rule::new(job, &self.limits));
         } else {
-            self.assigned.insert(row.id);
-            if self.waiting.remove(&row.id).is_some() {
-                self.queues.remove(&row);
+            self.assigned.insert(record.id);
+            if self.waiting.remove(&record.id).is_some() {
+                self.queues.remove(&record);
             }
         }
-        if !row.course.expect.is_nothing() {
-            self.expecting.insert(row.id);
+        if !record.course.expect.is_nothing() {
+            self.expecting.insert(record.id);
         }
-        self.open.insert(row.id, row);
+        self.open.insert(record.id, record);
     }
 
     /// Removes an open execution and returns it.
     pub(super) fn remove_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        let row = self.open.remove(&id)?;
-        self.open_by_job.remove(&row.job, id);
-        if row.outcome == Outcome::Waiting {
+        let record = self.open.remove(&id)?;
+        self.open_by_job.remove(&record.job, id);
+        if record.outcome == Outcome::Waiting {
             self.waiting.remove(&id);
-            self.queues.remove(&row);
+            self.queues.remove(&record);
         } else {
             self.assigned.remove(&id);
         }
-        if !row.course.expect.is_nothing() {
+        if !record.course.expect.is_nothing() {
             self.expecting.remove(&id);
         }
-        Some(row)
+        Some(record)
     }
 
     /// Remembers an execution that ended as lost.
-    pub(super) fn store_lost(&mut self, row: Arc<Execution>) {
-        self.lost_by_job.insert(&row.job, row.id);
-        self.lost.insert(row.id, row);
+    pub(super) fn store_lost(&mut self, record: Arc<Execution>) {
+        self.lost_by_job.insert(&record.job, record.id);
+        self.lost.insert(record.id, record);
         if self.lost.len() > LOST_COUNT_MAX
             && let Some(oldest) = self.lost.get_min().map(|(id, _)| *id)
         {
@@ -500,9 +500,9 @@ impl State {
 
     /// Removes a remembered lost execution and returns it.
     pub(super) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        let row = self.lost.remove(&id)?;
-        self.lost_by_job.remove(&row.job, id);
-        Some(row)
+        let record = self.lost.remove(&id)?;
+        self.lost_by_job.remove(&record.job, id);
+        Some(record)
     }
 
     /// Removes all remembered lost executions of a job.

@@ -29,16 +29,16 @@ impl State {
         at: Wall,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let Some(row) = self.open.get_mut(&id) else {
+        let Some(record) = self.open.get_mut(&id) else {
             self.find_again(id, Outcome::Running);
             return Ok(Applied::Started);
         };
-        if row.outcome == Outcome::Claimed {
-            let row = Arc::make_mut(row);
-            row.outcome = Outcome::Running;
-            row.started_at = Some(at.max(row.not_before).min(turn.stamp));
-            let before = row.course.marks;
-            row.course.marks = before.and(row.course.expect.marks(row, turn.stamp));
+        if record.outcome == Outcome::Claimed {
+            let record = Arc::make_mut(record);
+            record.outcome = Outcome::Running;
+            record.started_at = Some(at.max(record.not_before).min(turn.stamp));
+            let before = record.course.marks;
+            record.course.marks = before.and(record.course.expect.marks(record, turn.stamp));
             self.notice_start(turn.stamp, before, id);
         }
         Ok(Applied::Started)
@@ -63,12 +63,12 @@ impl State {
         }
         turn.check_claimed(id)?;
         let mut retry = None;
-        if let Some(row) = self.remove_open(id) {
-            retry = self.close(turn, row, result);
+        if let Some(record) = self.remove_open(id) {
+            retry = self.close(turn, record, result);
         } else if result.outcome == Outcome::Lost {
             self.find_again(id, Outcome::Lost);
-        } else if let Some(row) = self.remove_lost(id) {
-            self.correct(turn, row, result);
+        } else if let Some(record) = self.remove_lost(id) {
+            self.correct(turn, record, result);
         }
         Ok(Applied::Finished { retry })
     }
@@ -78,33 +78,34 @@ impl State {
     pub(super) fn close(
         &mut self,
         turn: &mut Turn,
-        row: Arc<Execution>,
+        record: Arc<Execution>,
         result: &RunResult,
     ) -> Option<ExecutionId> {
-        let marks = row.course.marks;
-        let row = book(row, result, turn.stamp);
-        self.notice_marks(turn.stamp, marks, &row);
-        let job = self.jobs.get(&row.job).filter(|job| job.created == row.job_created).cloned();
+        let marks = record.course.marks;
+        let record = book(record, result, turn.stamp);
+        self.notice_marks(turn.stamp, marks, &record);
+        let job =
+            self.jobs.get(&record.job).filter(|job| job.created == record.job_created).cloned();
         let Some(job) = job else {
-            self.leave_group(&row);
+            self.leave_group(&record);
             return None;
         };
         let mut job = (*job).clone();
-        count(&mut job, row.outcome, turn.stamp);
+        count(&mut job, record.outcome, turn.stamp);
         // Servers of older versions, which apply the same log, do not count.
         if self.level >= Level::RULES {
-            self.tally.count(row.outcome, turn.stamp);
+            self.tally.count(record.outcome, turn.stamp);
         }
-        let again = row.attempt <= job.spec.retries && self.may_try_again(&job, &row);
-        let retry = again.then(|| self.open_retry(turn, &job, &row));
-        let ended = if retry.is_none() { self.leave_group(&row) } else { None };
-        if row.outcome == Outcome::Lost {
+        let again = record.attempt <= job.spec.retries && self.may_try_again(&job, &record);
+        let retry = again.then(|| self.open_retry(turn, &job, &record));
+        let ended = if retry.is_none() { self.leave_group(&record) } else { None };
+        if record.outcome == Outcome::Lost {
             let (reason, output) = (String::new(), Arc::from(""));
-            self.store_lost(Arc::new(Execution { reason, output, ..row.clone() }));
-        } else if row.outcome == Outcome::Succeeded && row.course.recovery.is_some() {
-            self.spare_others(&job, row.first_lost());
+            self.store_lost(Arc::new(Execution { reason, output, ..record.clone() }));
+        } else if record.outcome == Outcome::Succeeded && record.course.recovery.is_some() {
+            self.spare_others(&job, record.first_lost());
         }
-        self.end_in(turn, job, row, ended);
+        self.end_in(turn, job, record, ended);
         retry
     }
 
@@ -113,20 +114,20 @@ impl State {
         &mut self,
         turn: &mut Turn,
         mut job: Job,
-        row: Execution,
+        record: Execution,
         ended: Option<Group>,
     ) {
         if let Some(group) = ended {
             let before = std::mem::replace(&mut job.status, group.status());
             job.last_group = Some(group);
-            self.notice_end(turn.stamp, &job, before, &row);
+            self.notice_end(turn.stamp, &job, before, &record);
         }
-        let over = job.last_group.is_some_and(|group| group.id == row.group);
-        let ended = ended.map(|group| (row.clone(), group));
-        turn.put_row(row);
+        let over = job.last_group.is_some_and(|group| group.id == record.group);
+        let ended = ended.map(|group| (record.clone(), group));
+        turn.put_row(record);
         self.settle(turn, job, over);
-        if let Some((row, group)) = ended {
-            self.follow(turn, &row, group);
+        if let Some((record, group)) = ended {
+            self.follow(turn, &record, group);
         }
     }
 
@@ -142,10 +143,10 @@ impl State {
     }
 
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
-    pub(super) fn leave_group(&mut self, row: &Execution) -> Option<Group> {
-        let group = self.groups.get_mut(&row.group)?;
+    pub(super) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
+        let group = self.groups.get_mut(&record.group)?;
         group.open = group.open.saturating_sub(1);
-        let counts_as = if row.is_spare() { Outcome::Succeeded } else { row.outcome };
+        let counts_as = if record.is_spare() { Outcome::Succeeded } else { record.outcome };
         match counts_as {
             Outcome::Succeeded => group.succeeded = group.succeeded.saturating_add(1),
             Outcome::Failed | Outcome::Lost | Outcome::Cancelled => {
@@ -161,7 +162,7 @@ impl State {
         if group.open > 0 {
             return None;
         }
-        self.limits.free(row.group);
-        self.groups.remove(&row.group)
+        self.limits.free(record.group);
+        self.groups.remove(&record.group)
     }
 }

@@ -9,26 +9,26 @@ use crate::jobs::text_ends::{head, tail};
 use crate::time::Wall;
 
 /// Returns the execution with its result.
-pub(super) fn book(row: Arc<Execution>, result: &RunResult, stamp: Wall) -> Execution {
+pub(super) fn book(record: Arc<Execution>, result: &RunResult, stamp: Wall) -> Execution {
     let output = tail(&result.output, OUTPUT_LEN_MAX);
-    let mut row = Arc::unwrap_or_clone(row);
+    let mut record = Arc::unwrap_or_clone(record);
     // The node did not report a start before the end, so the execution had started by now at the
     // latest.
-    if result.outcome == Outcome::Succeeded && row.started_at.is_none() {
-        row.started_at = Some(stamp);
+    if result.outcome == Outcome::Succeeded && record.started_at.is_none() {
+        record.started_at = Some(stamp);
     }
-    row.finished_at = Some(stamp);
-    row.outcome = result.outcome;
-    row.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
-    if let (Outcome::Failed, Some(reason)) = (row.outcome, &row.course.cancelled) {
-        row.outcome = Outcome::Cancelled;
-        row.reason = head(reason, REASON_LEN_MAX).to_owned();
+    record.finished_at = Some(stamp);
+    record.outcome = result.outcome;
+    record.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
+    if let (Outcome::Failed, Some(reason)) = (record.outcome, &record.course.cancelled) {
+        record.outcome = Outcome::Cancelled;
+        record.reason = head(reason, REASON_LEN_MAX).to_owned();
     }
-    row.course.marks = row.course.marks.and(row.course.expect.marks(&row, stamp));
-    row.exit_code = result.exit_code;
-    row.output = Arc::from(output);
-    row.output_truncated = result.output_truncated || output.len() < result.output.len();
-    row
+    record.course.marks = record.course.marks.and(record.course.expect.marks(&record, stamp));
+    record.exit_code = result.exit_code;
+    record.output = Arc::from(output);
+    record.output_truncated = result.output_truncated || output.len() < result.output.len();
+    record
 }
 
 pub(super) fn count(job: &mut Job, outcome: Outcome, stamp: Wall) {

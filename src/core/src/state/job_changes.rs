@@ -85,11 +85,11 @@ impl State {
             turn.edits.push(Edit::new(pause, ended));
         }
         let job = self.remove_job(name)?;
-        let waits = |row: &&Arc<Execution>| row.outcome == Outcome::Waiting;
+        let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();
-        for row in waiting {
-            self.remove_open(row.id);
-            self.leave_group(&row);
+        for record in waiting {
+            self.remove_open(record.id);
+            self.leave_group(&record);
         }
         self.forget_ended(turn, name);
         Some(job)

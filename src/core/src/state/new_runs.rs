@@ -32,8 +32,8 @@ impl State {
             let plain = Claim { plan: plan(targets.clone()), ..claim.clone() };
             let rows = self.claim(turn, &plain)?;
             for id in rows.ids() {
-                if let Some(row) = self.open.get_mut(&id) {
-                    Arc::make_mut(row).course.with = Some(Arc::clone(settings));
+                if let Some(record) = self.open.get_mut(&id) {
+                    Arc::make_mut(record).course.with = Some(Arc::clone(settings));
                 }
             }
             return Ok(rows);
@@ -73,8 +73,8 @@ impl State {
             Plan::Force(targets) => {
                 let rows = self.open_all(turn, &job, claim, targets);
                 for id in rows.ids() {
-                    if let Some(row) = self.open.get_mut(&id) {
-                        Arc::make_mut(row).course.is_forced = true;
+                    if let Some(record) = self.open.get_mut(&id) {
+                        Arc::make_mut(record).course.is_forced = true;
                     }
                 }
                 rows
@@ -107,12 +107,12 @@ impl State {
         let ids: Vec<ExecutionId> = targets.iter().map(|_| turn.draw_id()).collect();
         let first = ids[0];
         for (id, target) in ids.into_iter().zip(targets) {
-            let mut row = turn.new_row(job, id, claim.trigger, claim.due);
-            row.group = first;
-            row.node = Some(target.clone());
-            row.outcome = Outcome::Claimed;
-            row.finished_at = None;
-            self.store_open(Arc::new(row));
+            let mut record = turn.new_row(job, id, claim.trigger, claim.due);
+            record.group = first;
+            record.node = Some(target.clone());
+            record.outcome = Outcome::Claimed;
+            record.finished_at = None;
+            self.store_open(Arc::new(record));
         }
         self.groups.insert(first, Group { id: first, open: count, succeeded: 0, failed: 0 });
         self.limits.take(&job.spec, first);
@@ -123,9 +123,9 @@ impl State {
 /// Adds a record for a scheduled time at which the job does not run.
 fn not_run(turn: &mut Turn, job: &Job, claim: &Claim, outcome: Outcome, reason: &str) -> Rows {
     let first = turn.draw_id();
-    let mut row = turn.new_row(job, first, claim.trigger, claim.due);
-    row.outcome = outcome;
-    row.reason = head(reason, REASON_LEN_MAX).to_owned();
-    turn.put_row(row);
+    let mut record = turn.new_row(job, first, claim.trigger, claim.due);
+    record.outcome = outcome;
+    record.reason = head(reason, REASON_LEN_MAX).to_owned();
+    turn.put_row(record);
     Rows { first, count: 1, fate: Fate::Ends }
 }

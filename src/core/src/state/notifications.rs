@@ -1,6 +1,6 @@
 //! Creation of notifications about runs.
 //!
-//! The log entry that ends a run, or marks it as late, adds a [`Notice`] to the [`Outlet`] of each
+//! The log entry that ends a run, or marks it as late, adds a [`Notice`] to the [`NotificationQueue`] of each
 //! rule that matches. The notification stays there until the leader has sent it, so none is lost
 //! when a leader dies. If one was being sent at that moment, it is sent again with the same id.
 
@@ -16,7 +16,7 @@ use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::delivery::{DeliveryResult, shortened};
-use crate::state::outlet::Outlet;
+use crate::state::outlet::NotificationQueue;
 use crate::time::Wall;
 
 /// The most notification rules in a cluster.
@@ -24,12 +24,12 @@ pub const RULES_MAX: usize = 1_000;
 
 impl State {
     /// Returns the notification rules with their unsent notifications, sorted by name.
-    pub fn outlets(&self) -> impl Iterator<Item = (&String, &Arc<Outlet>)> {
+    pub fn outlets(&self) -> impl Iterator<Item = (&String, &Arc<NotificationQueue>)> {
         self.outlets.iter()
     }
 
     /// Returns the rule with this name, with its unsent notifications.
-    pub fn outlet(&self, name: &str) -> Option<&Arc<Outlet>> {
+    pub fn outlet(&self, name: &str) -> Option<&Arc<NotificationQueue>> {
         self.outlets.get(name)
     }
 
@@ -57,7 +57,7 @@ impl State {
         if self.outlets.len() >= RULES_MAX {
             return Err(Reject::TooManyRules(self.outlets.len() as u64));
         }
-        self.outlets.insert(name.to_owned(), Arc::new(Outlet::new(rule)));
+        self.outlets.insert(name.to_owned(), Arc::new(NotificationQueue::new(rule)));
         Ok(())
     }
 
@@ -98,7 +98,7 @@ impl State {
         if self.outlets.is_empty() {
             return;
         }
-        let wanted = |outlet: &Outlet| {
+        let wanted = |outlet: &NotificationQueue| {
             let rule = &outlet.rule;
             let occasion = occasions.iter().copied().find(|occasion| rule.on.contains(occasion))?;
             rule.covers(spec).then_some(occasion)

@@ -1,4 +1,4 @@
-//! Unsent notifications of a rule, and the state of their delivery: [`Outlet`].
+//! Unsent notifications of a rule, and the state of their delivery: [`NotificationQueue`].
 //!
 //! **Invariants**
 //! - Notifications leave an outlet because they were sent, because there were too many, or because
@@ -44,7 +44,7 @@ pub(super) const DEFERRED_PER_RECIPIENT_MAX: usize = 1_000;
 /// A notification rule with its unsent notifications and the state of their delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Image", into = "Image")]
-pub struct Outlet {
+pub struct NotificationQueue {
     /// The rule.
     pub rule: Arc<Notify>,
     /// The unsent notifications, oldest first.
@@ -131,7 +131,7 @@ struct Image {
     drop_reason: String,
 }
 
-impl From<Image> for Outlet {
+impl From<Image> for NotificationQueue {
     fn from(image: Image) -> Self {
         let Image { rule, begin, told, dropped, last, trouble, dropped_at, .. } = image;
         let Image { waiting, deferred, drop_reason, .. } = image;
@@ -151,10 +151,11 @@ impl From<Image> for Outlet {
     }
 }
 
-impl From<Outlet> for Image {
-    fn from(outlet: Outlet) -> Self {
-        let Outlet { rule, begin, told, dropped, last, trouble, dropped_at, .. } = outlet;
-        let Outlet { waiting, deferred, drop_reason, .. } = outlet;
+impl From<NotificationQueue> for Image {
+    fn from(outlet: NotificationQueue) -> Self {
+        let NotificationQueue { rule, begin, told, dropped, last, trouble, dropped_at, .. } =
+            outlet;
+        let NotificationQueue { waiting, deferred, drop_reason, .. } = outlet;
         let waiting = waiting.into_iter().collect();
         Self {
             rule,
@@ -171,7 +172,7 @@ impl From<Outlet> for Image {
     }
 }
 
-impl Outlet {
+impl NotificationQueue {
     pub(super) fn new(rule: &Arc<Notify>) -> Self {
         Self {
             rule: Arc::clone(rule),

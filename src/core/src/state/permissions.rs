@@ -12,7 +12,7 @@ use super::command::ClusterRule;
 use crate::history::audit_entry::Author;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::{Credential, Rank, Role};
-use crate::jobs::definitions::{Definition, Edit, Item, Kind};
+use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item};
 use crate::jobs::job::JobSpec;
 use crate::jobs::pause_scope::Scope;
 use crate::state::State;
@@ -111,18 +111,19 @@ impl<'a> Action<'a> {
 
 impl Role {
     /// Returns whether this role may read settings of a kind.
-    pub fn reads(&self, kind: Kind) -> bool {
+    pub fn reads(&self, kind: DefinitionKind) -> bool {
         match kind {
-            Kind::Notification | Kind::Role | Kind::Token | Kind::Expelled => {
-                self.rank == Rank::Admin
-            }
-            Kind::Secret => self.rank >= Rank::Editor,
-            Kind::Timezone
-            | Kind::Misfire
-            | Kind::Calendar
-            | Kind::Limit
-            | Kind::Job
-            | Kind::Pause => true,
+            DefinitionKind::Notification
+            | DefinitionKind::Role
+            | DefinitionKind::Token
+            | DefinitionKind::Expelled => self.rank == Rank::Admin,
+            DefinitionKind::Secret => self.rank >= Rank::Editor,
+            DefinitionKind::Timezone
+            | DefinitionKind::Misfire
+            | DefinitionKind::Calendar
+            | DefinitionKind::Limit
+            | DefinitionKind::Job
+            | DefinitionKind::Pause => true,
         }
     }
 }

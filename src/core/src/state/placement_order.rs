@@ -57,9 +57,9 @@ impl<'a> NextToPlace<'a> {
             if let Some(next) = queue.next() {
                 self.firsts.insert(next, (labels, queue));
             }
-            if let Some(row) = self.state.open_execution(id) {
+            if let Some(record) = self.state.open_execution(id) {
                 self.labels = labels;
-                return Some(row);
+                return Some(record);
             }
         }
         None

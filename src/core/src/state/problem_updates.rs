@@ -28,33 +28,33 @@ impl State {
         }
         for change in changes {
             match change {
-                Change::Put(row) => self.record_end(now, row),
+                Change::Put(record) => self.record_end(now, record),
                 Change::Forget(job) => drop(self.problems.remove(job)),
                 Change::Did(_) | Change::Rename { .. } => {}
             }
         }
     }
 
-    fn record_end(&mut self, now: Wall, row: &Execution) {
-        let before = self.problems_of(&row.job);
-        if before.is_empty() && Kind::all_of(row).next().is_none() {
+    fn record_end(&mut self, now: Wall, record: &Execution) {
+        let before = self.problems_of(&record.job);
+        if before.is_empty() && Kind::all_of(record).next().is_none() {
             return;
         }
-        let job = self.jobs.get(&row.job).filter(|job| job.created == row.job_created);
+        let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created);
         let Some(job) = job else { return };
         let mut problems = before.to_vec();
         problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
-        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, row)) {
+        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, record)) {
             problem.recovered_at.get_or_insert(now);
         }
-        for kind in Kind::all_of(row) {
-            JobProblem::of(row, kind, now).add_to(&mut problems);
+        for kind in Kind::all_of(record) {
+            JobProblem::of(record, kind, now).add_to(&mut problems);
         }
         if problems.is_empty() {
-            self.problems.remove(&row.job);
+            self.problems.remove(&record.job);
         } else if problems != before {
             problems.shrink_to_fit();
-            self.problems.insert(row.job.clone(), Arc::new(problems));
+            self.problems.insert(record.job.clone(), Arc::new(problems));
         }
     }
 }

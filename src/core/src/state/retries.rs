@@ -26,18 +26,18 @@ use crate::state::turn::Turn;
 impl State {
     /// Returns whether an execution with this result may be retried. Before [`Level::LOST`],
     /// servers did not retry lost executions, and did retry those that got no node.
-    pub(super) fn may_try_again(&self, job: &Job, row: &Execution) -> bool {
+    pub(super) fn may_try_again(&self, job: &Job, record: &Execution) -> bool {
         if self.level < Level::LOST {
-            return row.outcome == Outcome::Failed;
+            return record.outcome == Outcome::Failed;
         }
         let never_lost =
             job.spec.rules().retry.never_lost && !is_planted(Fault::LostRunAlwaysRetried);
-        match row.outcome {
-            Outcome::Failed => row.node.is_some() && !row.is_spare(),
-            Outcome::Cancelled if is_planted(Fault::CancelledRunRetried) => row.node.is_some(),
+        match record.outcome {
+            Outcome::Failed => record.node.is_some() && !record.is_spare(),
+            Outcome::Cancelled if is_planted(Fault::CancelledRunRetried) => record.node.is_some(),
             Outcome::Lost => {
-                let is_final = never_lost || row.course.cancelled.is_some();
-                !is_final && !row.is_spare()
+                let is_final = never_lost || record.course.cancelled.is_some();
+                !is_final && !record.is_spare()
             }
             Outcome::Claimed
             | Outcome::Running
@@ -59,82 +59,83 @@ impl State {
         before: &Execution,
     ) -> ExecutionId {
         let id = turn.draw_id();
-        let mut row = turn.new_row(job, id, Trigger::Retry, before.due);
-        row.group = before.group;
-        row.claimed_at = before.claimed_at;
-        row.course.has_own_number = before.course.has_own_number;
-        row.attempt = before.attempt.saturating_add(1);
-        row.not_before = turn.stamp + job.spec.rules().retry.pause_after(before.attempt, before.id);
-        row.finished_at = None;
-        row.course.after = Some(before.id);
-        row.course.with.clone_from(&before.course.with);
-        row.course.lineage.clone_from(&before.course.lineage);
+        let mut record = turn.new_row(job, id, Trigger::Retry, before.due);
+        record.group = before.group;
+        record.claimed_at = before.claimed_at;
+        record.course.has_own_number = before.course.has_own_number;
+        record.attempt = before.attempt.saturating_add(1);
+        record.not_before =
+            turn.stamp + job.spec.rules().retry.pause_after(before.attempt, before.id);
+        record.finished_at = None;
+        record.course.after = Some(before.id);
+        record.course.with.clone_from(&before.course.with);
+        record.course.lineage.clone_from(&before.course.lineage);
         let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES
             && job.spec.tags.iter().any(|(_, value)| value.contains(':'))
             && !is_planted(Fault::RetryTiedToItsNode);
         if on == RetryOn::Same && !is_lost && may_move {
-            row.course.prefers = before.node.as_ref().map(|node| node.id);
-            row.outcome = Outcome::Waiting;
+            record.course.prefers = before.node.as_ref().map(|node| node.id);
+            record.outcome = Outcome::Waiting;
         } else if on == RetryOn::Same && !is_lost {
-            row.node = before.node.clone();
-            row.outcome = Outcome::Claimed;
+            record.node = before.node.clone();
+            record.outcome = Outcome::Claimed;
         } else {
             let is_other = on == RetryOn::Other;
-            row.course.avoids = before.node.as_ref().filter(|_| is_other).map(|node| node.id);
-            row.outcome = Outcome::Waiting;
+            record.course.avoids = before.node.as_ref().filter(|_| is_other).map(|node| node.id);
+            record.outcome = Outcome::Waiting;
         }
         if is_lost || before.course.recovery.is_some() {
             let node = before.node.clone().filter(|_| is_lost && on == RetryOn::Same);
             let recovery = Recovery { first: before.first_lost(), node, has_succeeded: false };
-            row.course.recovery = Some(Box::new(recovery));
+            record.course.recovery = Some(Box::new(recovery));
         }
-        self.store_open(Arc::new(row));
+        self.store_open(Arc::new(record));
         id
     }
 
-    /// Returns the attempt before `row`, if it was given up as lost and has no real result yet.
-    pub fn lost_before(&self, row: &Execution) -> Option<&Arc<Execution>> {
-        let before = row.course.after.filter(|_| row.trigger == Trigger::Retry)?;
+    /// Returns the attempt before `record`, if it was given up as lost and has no real result yet.
+    pub fn lost_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
+        let before = record.course.after.filter(|_| record.trigger == Trigger::Retry)?;
         self.lost.get(&before)
     }
 
-    /// Returns the lost attempt before `row`, if its node has reported since that it still runs.
-    pub fn found_before(&self, row: &Execution) -> Option<&Arc<Execution>> {
-        self.lost_before(row).filter(|before| before.outcome == Outcome::Running)
+    /// Returns the lost attempt before `record`, if its node has reported since that it still runs.
+    pub fn found_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
+        self.lost_before(record).filter(|before| before.outcome == Outcome::Running)
     }
 
     /// Notes that an execution that was given up as lost still runs, or is lost again.
     pub(super) fn find_again(&mut self, id: ExecutionId, outcome: Outcome) {
-        let differs = |row: &Arc<Execution>| row.outcome != outcome;
+        let differs = |record: &Arc<Execution>| record.outcome != outcome;
         if self.level >= Level::LOST
             && self.lost.get(&id).is_some_and(differs)
-            && let Some(row) = self.lost.get_mut(&id)
+            && let Some(record) = self.lost.get_mut(&id)
         {
-            Arc::make_mut(row).outcome = outcome;
+            Arc::make_mut(record).outcome = outcome;
         }
     }
 
     /// Replaces `lost` by the real result. It creates no retry: either there is one already, or the
     /// run was given up long ago.
-    pub(super) fn correct(&mut self, turn: &mut Turn, row: Arc<Execution>, result: &RunResult) {
-        let lost_at = row.finished_at.unwrap_or(turn.stamp);
-        let row = book(row, result, turn.stamp);
-        let Some(job) = self.jobs.get(&row.job).cloned() else { return };
+    pub(super) fn correct(&mut self, turn: &mut Turn, record: Arc<Execution>, result: &RunResult) {
+        let lost_at = record.finished_at.unwrap_or(turn.stamp);
+        let record = book(record, result, turn.stamp);
+        let Some(job) = self.jobs.get(&record.job).cloned() else { return };
         let mut job = (*job).clone();
         if !is_planted(Fault::FoundAgainStaysAnError) {
             job.error_count = job.error_count.saturating_sub(1);
         }
-        count(&mut job, row.outcome, turn.stamp);
+        count(&mut job, record.outcome, turn.stamp);
         if self.level >= Level::RULES {
-            self.tally.correct(lost_at, row.outcome, turn.stamp);
+            self.tally.correct(lost_at, record.outcome, turn.stamp);
         }
         if is_planted(Fault::TotalThatFalls) {
             self.totals.lost = self.totals.lost.saturating_sub(1);
         }
-        let first = row.first_lost();
+        let first = record.first_lost();
         let later = self.open_of(&job).find(|other| other.first_lost() == first).map(|it| it.id);
-        let is_success = row.outcome == Outcome::Succeeded && !row.is_spare();
+        let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
         if is_success {
             self.spare_others(&job, first);
         }
@@ -142,14 +143,14 @@ impl State {
             let later = self.open.get(&later).cloned();
             let waits = later.filter(|it| is_success && it.outcome == Outcome::Waiting);
             let ended = waits.and_then(|later| {
-                let reason = format!("attempt {} has succeeded after all", row.id);
+                let reason = format!("attempt {} has succeeded after all", record.id);
                 self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
             });
-            return self.end_in(turn, job, row, ended);
+            return self.end_in(turn, job, record, ended);
         }
-        let last = job.last_group.as_mut().filter(|group| group.id == row.group);
+        let last = job.last_group.as_mut().filter(|group| group.id == record.group);
         let over = last.is_some();
-        if is_success && let Some(group) = last.or_else(|| self.groups.get_mut(&row.group)) {
+        if is_success && let Some(group) = last.or_else(|| self.groups.get_mut(&record.group)) {
             group.failed = group.failed.saturating_sub(1);
             group.succeeded = group.succeeded.saturating_add(1);
         }
@@ -158,38 +159,39 @@ impl State {
             job.status = group.status();
         }
         if job.status != before {
-            self.notice_end(turn.stamp, &job, before, &row);
+            self.notice_end(turn.stamp, &job, before, &record);
         }
         let last = job.last_group;
         let succeeds = over && before != JobStatus::Success && job.status == JobStatus::Success;
-        turn.put_row(row.clone());
+        turn.put_row(record.clone());
         self.settle(turn, job, over);
         if let (true, Some(group)) = (succeeds, last) {
-            self.follow_late(turn, &row, group);
+            self.follow_late(turn, &record, group);
         }
     }
 
     /// Notes that one of the attempts since `first` has succeeded, so the run does not depend on
     /// the others any more.
     pub(super) fn spare_others(&mut self, job: &Job, first: ExecutionId) {
-        let is_one = |row: &&Arc<Execution>| row.first_lost() == first;
+        let is_one = |record: &&Arc<Execution>| record.first_lost() == first;
         let lost = self.lost_by_job.of(&job.spec.name).filter_map(|id| self.lost.get(&id));
-        let lost: Vec<ExecutionId> = lost.filter(is_one).map(|row| row.id).collect();
-        let open: Vec<ExecutionId> = self.open_of(job).filter(is_one).map(|row| row.id).collect();
+        let lost: Vec<ExecutionId> = lost.filter(is_one).map(|record| record.id).collect();
+        let open: Vec<ExecutionId> =
+            self.open_of(job).filter(is_one).map(|record| record.id).collect();
         for id in lost {
-            if let Some(row) = self.lost.get_mut(&id) {
-                spare(Arc::make_mut(row), first);
+            if let Some(record) = self.lost.get_mut(&id) {
+                spare(Arc::make_mut(record), first);
             }
         }
         for id in open {
-            if let Some(row) = self.open.get_mut(&id) {
-                spare(Arc::make_mut(row), first);
+            if let Some(record) = self.open.get_mut(&id) {
+                spare(Arc::make_mut(record), first);
             }
         }
     }
 }
 
-fn spare(row: &mut Execution, first: ExecutionId) {
+fn spare(record: &mut Execution, first: ExecutionId) {
     let recovery = Recovery { first, node: None, has_succeeded: true };
-    row.course.recovery = Some(Box::new(recovery));
+    record.course.recovery = Some(Box::new(recovery));
 }

@@ -1,4 +1,4 @@
-//! Numbers of executions that ended on each day: [`Tally`].
+//! Numbers of executions that ended on each day: [`DailyCounts`].
 //!
 //! Days are in UTC, by the cluster's clock. The numbers are kept when records of the history or
 //! jobs are deleted.
@@ -18,7 +18,7 @@ const DAY: i64 = 86_400;
 
 /// The numbers of executions that ended on each day.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally(OrdMap<i64, Day>);
+pub struct DailyCounts(OrdMap<i64, Day>);
 
 /// The numbers of executions that ended on one day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,7 +38,7 @@ impl Day {
     }
 }
 
-impl Tally {
+impl DailyCounts {
     /// Returns the days on which an execution ended, oldest first.
     pub fn days(&self) -> impl Iterator<Item = &Day> {
         self.0.values()
@@ -80,14 +80,14 @@ fn number(at: Wall) -> i64 {
     at.as_secs().div_euclid(DAY)
 }
 
-impl From<Vec<Day>> for Tally {
+impl From<Vec<Day>> for DailyCounts {
     fn from(days: Vec<Day>) -> Self {
         Self(days.into_iter().map(|day| (day.number, day)).collect())
     }
 }
 
-impl From<Tally> for Vec<Day> {
-    fn from(tally: Tally) -> Self {
+impl From<DailyCounts> for Vec<Day> {
+    fn from(tally: DailyCounts) -> Self {
         tally.0.values().copied().collect()
     }
 }
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn ends_are_counted_by_day_and_the_oldest_days_go() {
-        let mut tally = Tally::default();
+        let mut tally = DailyCounts::default();
         let at = |day: i64| Wall::from_secs(day * DAY + 5);
         tally.count(Outcome::Succeeded, at(1));
         tally.count(Outcome::Lost, at(1));

@@ -60,28 +60,28 @@ impl Kind {
     }
 
     /// Returns the problems that the record of an execution shows.
-    pub(crate) fn all_of(row: &Execution) -> impl Iterator<Item = Self> + use<> {
+    pub(crate) fn all_of(record: &Execution) -> impl Iterator<Item = Self> + use<> {
         // A run that never started is reported as missed, or was not meant to run.
-        let counts = row.started_at.is_some() || row.outcome.is_open();
+        let counts = record.started_at.is_some() || record.outcome.is_open();
         let kinds = [
-            (Self::Failed, row.outcome == Outcome::Failed && !row.is_spare()),
-            (Self::Lost, row.outcome == Outcome::Lost && !row.is_spare()),
-            (Self::Missed, row.outcome == Outcome::Missed),
-            (Self::Late, counts && row.course.marks.is_late),
-            (Self::Overdue, counts && row.course.marks.is_overdue),
+            (Self::Failed, record.outcome == Outcome::Failed && !record.is_spare()),
+            (Self::Lost, record.outcome == Outcome::Lost && !record.is_spare()),
+            (Self::Missed, record.outcome == Outcome::Missed),
+            (Self::Late, counts && record.course.marks.is_late),
+            (Self::Overdue, counts && record.course.marks.is_overdue),
         ];
         kinds.into_iter().filter_map(|(kind, is_there)| is_there.then_some(kind))
     }
 
     /// Returns whether an ended execution without this problem shows that `job` has recovered.
-    pub(super) fn is_ended_by(self, job: &Job, row: &Execution) -> bool {
+    pub(super) fn is_ended_by(self, job: &Job, record: &Execution) -> bool {
         match self {
             Self::Failed | Self::Lost => {
-                let is_last = job.last_group.is_some_and(|group| group.id == row.group);
+                let is_last = job.last_group.is_some_and(|group| group.id == record.group);
                 is_last && job.status == JobStatus::Success
             }
             Self::Missed | Self::Late | Self::Overdue | Self::Waiting | Self::NodeSilent => {
-                matches!(row.outcome, Outcome::Succeeded | Outcome::Failed)
+                matches!(record.outcome, Outcome::Succeeded | Outcome::Failed)
             }
         }
     }
@@ -133,16 +133,16 @@ impl JobProblem {
     }
 
     /// Returns the problem of one execution.
-    pub(crate) fn of(row: &Execution, kind: Kind, at: Wall) -> Self {
-        let line = Some(last_line(&row.output)).filter(|line| *line != row.reason);
+    pub(crate) fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
+        let line = Some(last_line(&record.output)).filter(|line| *line != record.reason);
         Self {
-            count: row.span.map_or(1, |span| span.count),
-            execution: Some(row.id),
-            node: row.node.as_ref().map(|node| node.name.clone()),
-            exit_code: row.exit_code,
-            reason: head(&reason(row, kind), TEXT_LEN_MAX).to_owned(),
+            count: record.span.map_or(1, |span| span.count),
+            execution: Some(record.id),
+            node: record.node.as_ref().map(|node| node.name.clone()),
+            exit_code: record.exit_code,
+            reason: head(&reason(record, kind), TEXT_LEN_MAX).to_owned(),
             last_line: head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
-            ..Self::new(&row.job, kind, at)
+            ..Self::new(&record.job, kind, at)
         }
     }
 
@@ -165,8 +165,8 @@ impl JobProblem {
     }
 }
 
-fn reason(row: &Execution, kind: Kind) -> String {
-    let expect = row.course.expect;
+fn reason(record: &Execution, kind: Kind) -> String {
+    let expect = record.course.expect;
     let within = |what: &str, option: &str, limit: Option<Duration>| {
         limit.map(|limit| format!("to {what} within {} ({option})", format_go_duration(limit)))
     };
@@ -177,7 +177,7 @@ fn reason(row: &Execution, kind: Kind) -> String {
             within("end", "expect_end_by", expect.end_within),
         ],
         Kind::Failed | Kind::Lost | Kind::Missed | Kind::Waiting | Kind::NodeSilent => {
-            return row.reason.clone();
+            return record.reason.clone();
         }
     };
     format!("it is expected {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" and "))

@@ -64,8 +64,8 @@ impl Rule {
 }
 
 impl Place {
-    fn of(row: &Execution) -> Self {
-        Self { run: row.group, id: row.id, is_retry: row.attempt > 1 }
+    fn of(record: &Execution) -> Self {
+        Self { run: record.group, id: record.id, is_retry: record.attempt > 1 }
     }
 }
 
@@ -80,19 +80,19 @@ impl Waiting {
 
 impl Queues {
     /// Adds a waiting execution. `rule` is that of its job.
-    pub(super) fn insert(&mut self, row: &Execution, rule: impl FnOnce() -> Rule) {
+    pub(super) fn insert(&mut self, record: &Execution, rule: impl FnOnce() -> Rule) {
         let new = || Waiting { rule: rule(), runs: OrdSet::new() };
-        let mut waiting = self.jobs.remove(&row.job).unwrap_or_else(new);
-        self.change(&mut waiting, OrdSet::insert, Place::of(row));
-        self.jobs.insert(row.job.clone(), waiting);
+        let mut waiting = self.jobs.remove(&record.job).unwrap_or_else(new);
+        self.change(&mut waiting, OrdSet::insert, Place::of(record));
+        self.jobs.insert(record.job.clone(), waiting);
     }
 
     /// Removes an execution that does not wait any more.
-    pub(super) fn remove(&mut self, row: &Execution) {
-        let Some(mut waiting) = self.jobs.remove(&row.job) else { return };
-        self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(row));
+    pub(super) fn remove(&mut self, record: &Execution) {
+        let Some(mut waiting) = self.jobs.remove(&record.job) else { return };
+        self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(record));
         if !waiting.runs.is_empty() {
-            self.jobs.insert(row.job.clone(), waiting);
+            self.jobs.insert(record.job.clone(), waiting);
         }
     }
 

@@ -33,10 +33,10 @@ impl State {
         // Late runs of a job run one after the other, so the others do not count while one runs.
         let late = self.late_from(&least).take(most).filter(|job| !self.runs_late(job));
         let late = late.filter_map(|job| job.late.first().filter(|at| !is_paused(job, *at)));
-        let ready = |row: &Arc<Execution>| {
-            let at = row.not_before.max(row.due);
-            let job = self.jobs.get(&row.job).filter(|job| job.created == row.job_created)?;
-            (at <= now && self.kept_back(job, row).is_none()).then_some(at)
+        let ready = |record: &Arc<Execution>| {
+            let at = record.not_before.max(record.due);
+            let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created)?;
+            (at <= now && self.kept_back(job, record).is_none()).then_some(at)
         };
         let waiting = self.waiting().take(most).filter_map(ready);
         due.into_iter().chain(late).chain(waiting).min()

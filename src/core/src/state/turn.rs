@@ -7,7 +7,7 @@ use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName, LogIndex, Revision};
 use crate::jobs::access::Role;
 use crate::jobs::definitions::Edit;
-use crate::jobs::execution::{Course, Execution, Outcome, Trigger};
+use crate::jobs::execution::{Execution, ExecutionDetails, Outcome, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::late_times::Span;
 use crate::jobs::lineage::{Lineage, Origins};
@@ -74,37 +74,37 @@ impl Turn {
         if id.claim < self.index { Ok(()) } else { Err(Reject::ExecutionNotFound) }
     }
 
-    pub(super) fn put_row(&mut self, mut row: Execution) {
-        if let Some(lineage) = &mut row.course.lineage {
+    pub(super) fn put_row(&mut self, mut record: Execution) {
+        if let Some(lineage) = &mut record.course.lineage {
             *lineage = Arc::new(Lineage { time: lineage.time, origins: Origins::new() });
         }
-        self.changes.push(Change::Put(Arc::new(row)));
+        self.changes.push(Change::Put(Arc::new(record)));
     }
 
     /// Adds one record for scheduled times at which the job did not run.
     pub(super) fn pass(&mut self, job: &Job, span: Span, outcome: Outcome, reason: &str) -> Rows {
         let first = self.draw_id();
-        let mut row = self.new_row(job, first, Trigger::Schedule, span.first);
-        row.outcome = outcome;
-        row.reason = head(reason, REASON_LEN_MAX).to_owned();
+        let mut record = self.new_row(job, first, Trigger::Schedule, span.first);
+        record.outcome = outcome;
+        record.reason = head(reason, REASON_LEN_MAX).to_owned();
         if span.count > 1 {
             let Span { first, last, count } = span;
             let reason = format!("{} {count} times from {first} to {last}: ", outcome.as_str());
-            row.reason.insert_str(0, &reason);
-            row.span = Some(span);
+            record.reason.insert_str(0, &reason);
+            record.span = Some(span);
         }
-        self.put_row(row);
+        self.put_row(record);
         Rows { first, count: 1, fate: Fate::Ends }
     }
 
     /// Adds a record for a job that does not run after its parents, and returns its id.
     pub(super) fn pass_child(&mut self, job: &Job, cause: Cause, reason: &str) -> ExecutionId {
         let id = self.draw_id();
-        let mut row = self.new_row(job, id, Trigger::Parent, self.stamp);
-        row.outcome = Outcome::Skipped;
-        row.reason = head(reason, REASON_LEN_MAX).to_owned();
-        (row.course.after, row.course.lineage) = (cause.after, cause.lineage);
-        self.put_row(row);
+        let mut record = self.new_row(job, id, Trigger::Parent, self.stamp);
+        record.outcome = Outcome::Skipped;
+        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
+        self.put_row(record);
         id
     }
 
@@ -137,10 +137,10 @@ impl Turn {
             output: Arc::from(""),
             output_truncated: false,
             span: None,
-            course: Course {
+            course: ExecutionDetails {
                 expect: job.spec.rules().expect,
                 has_own_number: self.level >= Level::EACH_RUN,
-                ..Course::default()
+                ..ExecutionDetails::default()
             },
         }
     }

@@ -53,7 +53,7 @@ impl State {
         if let Some(pause) = self.pauses.of(&job.spec) {
             return Verdict::Skipped(pause.explain());
         }
-        let under_way = |state: &Self| state.open_of(job).next().map(|row| row.id);
+        let under_way = |state: &Self| state.open_of(job).next().map(|record| record.id);
         match (job.spec.concurrency, under_way(self)) {
             (Concurrency::Allow, _) | (_, None) => {}
             (Concurrency::Forbid, Some(first)) => {
@@ -86,29 +86,29 @@ impl State {
         cause: Cause,
     ) -> Rows {
         let id = turn.draw_id();
-        let mut row = turn.new_row(job, id, trigger, due);
-        (row.course.after, row.course.lineage) = (cause.after, cause.lineage);
+        let mut record = turn.new_row(job, id, trigger, due);
+        (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
         let open = self.open_by_job.len_of(&job.spec.name);
         if open >= OPEN_PER_JOB_MAX {
-            row.outcome = Outcome::Skipped;
-            row.reason = format!("{open} executions of the job are still open");
-            turn.put_row(row);
+            record.outcome = Outcome::Skipped;
+            record.reason = format!("{open} executions of the job are still open");
+            turn.put_row(record);
             return Rows { first: id, count: 1, fate: Fate::Ends };
         }
-        row.outcome = Outcome::Waiting;
-        row.finished_at = None;
-        self.store_open(Arc::new(row));
+        record.outcome = Outcome::Waiting;
+        record.finished_at = None;
+        self.store_open(Arc::new(record));
         self.groups.insert(id, Group { id, open: 1, succeeded: 0, failed: 0 });
         Rows { first: id, count: 1, fate: Fate::Waits }
     }
 
     /// Returns why an execution without a node may not start yet, or `None` if it may.
-    pub fn kept_back(&self, job: &Job, row: &Execution) -> Option<String> {
+    pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
         // A pause does not stop retries of a run that has begun.
-        if let (1, Some(pause)) = (row.attempt, self.pauses.of(&job.spec)) {
+        if let (1, Some(pause)) = (record.attempt, self.pauses.of(&job.spec)) {
             return Some(pause.explain());
         }
-        if let Some(before) = self.found_before(row) {
+        if let Some(before) = self.found_before(record) {
             let node = before.node.as_ref().map_or("its node", |node| node.name.as_str());
             return Some(format!("execution {} still runs on {node}", before.id));
         }
@@ -116,14 +116,14 @@ impl State {
             // Attempts of the same run do not hold each other back, and an earlier run comes before
             // a later one.
             let comes_first = |other: &&Arc<Execution>| {
-                other.group < row.group
-                    || (other.group > row.group && other.outcome != Outcome::Waiting)
+                other.group < record.group
+                    || (other.group > record.group && other.outcome != Outcome::Waiting)
             };
             let name = &job.spec.name;
             let first = match self.queues.of(name) {
                 // No execution of the job has a node.
                 Some((count, first)) if count == self.open_by_job.len_of(name) => {
-                    Some(first).filter(|first| *first < row.group)
+                    Some(first).filter(|first| *first < record.group)
                 }
                 Some(_) | None => self.open_of(job).find(comes_first).map(|other| other.id),
             };
@@ -132,7 +132,7 @@ impl State {
                 return Some(format!("concurrency {how}: execution {first} is still open"));
             }
         }
-        let reached = self.limits.reached(&job.spec, row.group)?;
+        let reached = self.limits.reached(&job.spec, record.group)?;
         let (label, max) = (reached.label, reached.max);
         let runs = if max == 1 { "run" } else { "runs" };
         Some(format!("the limit of {max} {runs} with the label {label} is reached"))
@@ -149,36 +149,38 @@ impl State {
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
     /// changes.
     fn place(&mut self, turn: &mut Turn, placement: &Placement) {
-        let waits = |row: &&Arc<Execution>| row.outcome == Outcome::Waiting;
-        let Some(row) = self.open.get(&placement.execution).filter(waits).cloned() else { return };
-        let is_its = |job: &&Arc<Job>| job.created == row.job_created;
-        let Some(job) = self.jobs.get(&row.job).filter(is_its).cloned() else { return };
-        let Some((first, others)) = placement.targets.split_first() else {
-            return self.give_up(turn, row, &placement.reason);
+        let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
+        let Some(record) = self.open.get(&placement.execution).filter(waits).cloned() else {
+            return;
         };
-        if self.kept_back(&job, &row).is_some() {
+        let is_its = |job: &&Arc<Job>| job.created == record.job_created;
+        let Some(job) = self.jobs.get(&record.job).filter(is_its).cloned() else { return };
+        let Some((first, others)) = placement.targets.split_first() else {
+            return self.give_up(turn, record, &placement.reason);
+        };
+        if self.kept_back(&job, &record).is_some() {
             return;
         }
-        self.limits.take(&job.spec, row.group);
-        let mut row = Arc::unwrap_or_clone(row);
-        row.outcome = Outcome::Claimed;
-        row.not_before = row.not_before.max(turn.stamp);
+        self.limits.take(&job.spec, record.group);
+        let mut record = Arc::unwrap_or_clone(record);
+        record.outcome = Outcome::Claimed;
+        record.not_before = record.not_before.max(turn.stamp);
         for target in others {
             let id = turn.draw_id();
             let node = Some(target.clone());
-            self.store_open(Arc::new(Execution { id, node, ..row.clone() }));
+            self.store_open(Arc::new(Execution { id, node, ..record.clone() }));
         }
-        row.node = Some(first.clone());
-        if let Some(group) = self.groups.get_mut(&row.group) {
+        record.node = Some(first.clone());
+        if let Some(group) = self.groups.get_mut(&record.group) {
             let added = u32::try_from(others.len()).unwrap_or(u32::MAX);
             group.open = group.open.saturating_add(added);
         }
-        self.store_open(Arc::new(row));
+        self.store_open(Arc::new(record));
     }
 
     /// Ends an execution that got no node in time. A first attempt is missed; a retry has failed.
-    fn give_up(&mut self, turn: &mut Turn, row: Arc<Execution>, reason: &str) {
-        if row.attempt > 1 {
+    fn give_up(&mut self, turn: &mut Turn, record: Arc<Execution>, reason: &str) {
+        if record.attempt > 1 {
             let result = RunResult {
                 outcome: Outcome::Failed,
                 reason: reason.to_owned(),
@@ -186,30 +188,31 @@ impl State {
                 output: String::new(),
                 output_truncated: false,
             };
-            self.remove_open(row.id);
-            self.close(turn, row, &result);
+            self.remove_open(record.id);
+            self.close(turn, record, &result);
             return;
         }
-        self.end_waiting(turn, &row, Outcome::Missed, reason);
-        self.follow_unstarted(turn, &row, Ending::Missed);
+        self.end_waiting(turn, &record, Outcome::Missed, reason);
+        self.follow_unstarted(turn, &record, Ending::Missed);
     }
 
     /// Ends an execution that never had a node. Returns its run if that has ended with it.
     pub(super) fn end_waiting(
         &mut self,
         turn: &mut Turn,
-        row: &Execution,
+        record: &Execution,
         outcome: Outcome,
         reason: &str,
     ) -> Option<Group> {
-        self.remove_open(row.id);
-        let mut row = row.clone();
-        row.outcome = outcome;
-        row.finished_at = Some(turn.stamp);
-        reason.clone_into(&mut row.reason);
-        row.course.marks = row.course.marks.and(row.course.expect.marks(&row, turn.stamp));
-        let ended = self.leave_group(&row);
-        turn.put_row(row);
+        self.remove_open(record.id);
+        let mut record = record.clone();
+        record.outcome = outcome;
+        record.finished_at = Some(turn.stamp);
+        reason.clone_into(&mut record.reason);
+        record.course.marks =
+            record.course.marks.and(record.course.expect.marks(&record, turn.stamp));
+        let ended = self.leave_group(&record);
+        turn.put_row(record);
         ended
     }
 
@@ -221,41 +224,41 @@ impl State {
         reason: &str,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let row = self.open.get(&id).cloned().ok_or(Reject::Ended)?;
-        self.cancel_row(turn, &row, reason);
+        let record = self.open.get(&id).cloned().ok_or(Reject::Ended)?;
+        self.cancel_row(turn, &record, reason);
         Ok(Applied::Cancelled)
     }
 
     /// Cancels an execution. If it has a node, it may have started, so it ends only when its node
     /// reports the end.
-    fn cancel_row(&mut self, turn: &mut Turn, row: &Arc<Execution>, reason: &str) {
-        if row.outcome == Outcome::Waiting {
-            if row.attempt > 1 {
-                let mut row = (**row).clone();
-                row.course.cancelled = Some(reason.to_owned());
-                return self.give_up(turn, Arc::new(row), reason);
+    fn cancel_row(&mut self, turn: &mut Turn, record: &Arc<Execution>, reason: &str) {
+        if record.outcome == Outcome::Waiting {
+            if record.attempt > 1 {
+                let mut record = (**record).clone();
+                record.course.cancelled = Some(reason.to_owned());
+                return self.give_up(turn, Arc::new(record), reason);
             }
-            self.end_waiting(turn, row, Outcome::Cancelled, reason);
-            self.follow_unstarted(turn, row, Ending::Cancelled);
+            self.end_waiting(turn, record, Outcome::Cancelled, reason);
+            self.follow_unstarted(turn, record, Ending::Cancelled);
             if self.level >= Level::EACH_RUN
-                && let Some(job) = self.jobs.get_mut(&row.job)
+                && let Some(job) = self.jobs.get_mut(&record.job)
             {
                 count(Arc::make_mut(job), Outcome::Cancelled, turn.stamp);
                 self.tally.count(Outcome::Cancelled, turn.stamp);
             }
             return;
         }
-        if row.course.cancelled.is_none()
-            && let Some(row) = self.open.get_mut(&row.id)
+        if record.course.cancelled.is_none()
+            && let Some(record) = self.open.get_mut(&record.id)
         {
-            Arc::make_mut(row).course.cancelled = Some(reason.to_owned());
+            Arc::make_mut(record).course.cancelled = Some(reason.to_owned());
         }
     }
 
     fn cancel_all(&mut self, turn: &mut Turn, job: &Job, reason: &str) {
         let rows: Vec<Arc<Execution>> = self.open_of(job).cloned().collect();
-        for row in rows {
-            self.cancel_row(turn, &row, reason);
+        for record in rows {
+            self.cancel_row(turn, &record, reason);
         }
     }
 
@@ -264,18 +267,18 @@ impl State {
     pub(super) fn mark_all(&mut self, turn: &Turn, marked: &[(ExecutionId, Marks)]) -> Applied {
         let mut changed = Vec::new();
         for (id, _) in marked {
-            let Some(row) = self.open.get_mut(id) else { continue };
-            let before = row.course.marks;
-            let after = before.and(row.course.expect.marks(row, turn.stamp));
+            let Some(record) = self.open.get_mut(id) else { continue };
+            let before = record.course.marks;
+            let after = before.and(record.course.expect.marks(record, turn.stamp));
             if after != before {
-                Arc::make_mut(row).course.marks = after;
-                changed.push((before, Arc::clone(row)));
+                Arc::make_mut(record).course.marks = after;
+                changed.push((before, Arc::clone(record)));
             }
         }
-        for (before, row) in &changed {
-            self.notice_marks(turn.stamp, *before, row);
+        for (before, record) in &changed {
+            self.notice_marks(turn.stamp, *before, record);
         }
-        let changed = changed.into_iter().map(|(_, row)| row).collect();
+        let changed = changed.into_iter().map(|(_, record)| record).collect();
         Applied::Marked(changed)
     }
 }

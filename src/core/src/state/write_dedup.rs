@@ -26,7 +26,7 @@ const CLIENT_COUNT_MAX: usize = 256;
 
 /// The results of the last writes, by client.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Carried(OrdMap<NodeId, Client>);
+pub(super) struct WriteDedup(OrdMap<NodeId, Client>);
 
 #[derive(Clone, Debug, PartialEq)]
 struct Client {
@@ -35,12 +35,12 @@ struct Client {
     used: LogIndex,
     /// All writes up to this number that are not in `done` are forgotten.
     forgotten: u64,
-    done: OrdMap<u64, Answer>,
+    done: OrdMap<u64, StoredResult>,
 }
 
 /// The result of a write in a short form. The full result is rebuilt from the jobs as they are now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum StoredResult {
     Put { created: bool },
     Toggled,
     Deleted,
@@ -53,7 +53,7 @@ pub(super) enum Answer {
 /// What is known about a write.
 pub(super) enum Seen {
     Never,
-    Before(Answer),
+    Before(StoredResult),
     Forgotten,
 }
 
@@ -64,10 +64,10 @@ pub(super) struct ClientImage {
     boot: Boot,
     used: LogIndex,
     forgotten: u64,
-    done: Vec<(u64, Answer)>,
+    done: Vec<(u64, StoredResult)>,
 }
 
-impl Answer {
+impl StoredResult {
     /// Returns the short form of a result. `None` if the write was not carried out because it was
     /// applied before, or is too old to know.
     pub(super) fn of(applied: &Applied, level: Level) -> Option<Self> {
@@ -95,7 +95,7 @@ impl Answer {
     }
 }
 
-impl Carried {
+impl WriteDedup {
     pub(super) fn look(&self, id: CommandId) -> Seen {
         let Some(client) = self.0.get(&id.node) else { return Seen::Never };
         if id.boot > client.boot {
@@ -111,9 +111,9 @@ impl Carried {
         }
     }
 
-    /// Keeps the result of a write. To be called only if [`Carried::look`] returned
+    /// Keeps the result of a write. To be called only if [`WriteDedup::look`] returned
     /// [`Seen::Never`].
-    pub(super) fn remember(&mut self, id: CommandId, index: LogIndex, answer: Answer) {
+    pub(super) fn remember(&mut self, id: CommandId, index: LogIndex, answer: StoredResult) {
         let fresh = || Client { boot: id.boot, used: index, forgotten: 0, done: OrdMap::new() };
         let client = self.0.entry(id.node).or_insert_with(fresh);
         if client.boot != id.boot {
@@ -164,35 +164,35 @@ mod tests {
 
     #[test]
     fn below_the_window_a_write_is_refused_and_not_repeated() {
-        let mut carried = Carried::default();
+        let mut dedup = WriteDedup::default();
         let window = WINDOW as u64;
         for seq in 1..=window + 1 {
-            carried.remember(id(1, 1, seq), LogIndex(seq), Answer::Other);
+            dedup.remember(id(1, 1, seq), LogIndex(seq), StoredResult::Other);
         }
-        assert!(matches!(carried.look(id(1, 1, 1)), Seen::Forgotten));
-        assert!(matches!(carried.look(id(1, 1, 2)), Seen::Before(Answer::Other)));
-        assert!(matches!(carried.look(id(1, 1, window + 2)), Seen::Never));
-        assert_eq!(carried.0.get(&NodeId(1)).unwrap().done.len(), WINDOW);
+        assert!(matches!(dedup.look(id(1, 1, 1)), Seen::Forgotten));
+        assert!(matches!(dedup.look(id(1, 1, 2)), Seen::Before(StoredResult::Other)));
+        assert!(matches!(dedup.look(id(1, 1, window + 2)), Seen::Never));
+        assert_eq!(dedup.0.get(&NodeId(1)).unwrap().done.len(), WINDOW);
     }
 
     #[test]
     fn a_new_boot_starts_numbering_anew_and_ends_the_one_before() {
-        let mut carried = Carried::default();
-        carried.remember(id(1, 1, 9), LogIndex(1), Answer::Other);
-        assert!(matches!(carried.look(id(1, 2, 9)), Seen::Never));
-        carried.remember(id(1, 2, 1), LogIndex(2), Answer::Other);
-        assert!(matches!(carried.look(id(1, 2, 9)), Seen::Never));
-        assert!(matches!(carried.look(id(1, 1, 9)), Seen::Forgotten));
+        let mut dedup = WriteDedup::default();
+        dedup.remember(id(1, 1, 9), LogIndex(1), StoredResult::Other);
+        assert!(matches!(dedup.look(id(1, 2, 9)), Seen::Never));
+        dedup.remember(id(1, 2, 1), LogIndex(2), StoredResult::Other);
+        assert!(matches!(dedup.look(id(1, 2, 9)), Seen::Never));
+        assert!(matches!(dedup.look(id(1, 1, 9)), Seen::Forgotten));
     }
 
     #[test]
     fn the_client_that_was_silent_longest_goes_first() {
-        let mut carried = Carried::default();
+        let mut dedup = WriteDedup::default();
         for node in 0..=CLIENT_COUNT_MAX as u64 {
-            carried.remember(id(node, 1, 1), LogIndex(node), Answer::Other);
+            dedup.remember(id(node, 1, 1), LogIndex(node), StoredResult::Other);
         }
-        assert_eq!(carried.0.len(), CLIENT_COUNT_MAX);
-        assert!(matches!(carried.look(id(0, 1, 1)), Seen::Never));
-        assert!(matches!(carried.look(id(1, 1, 1)), Seen::Before(_)));
+        assert_eq!(dedup.0.len(), CLIENT_COUNT_MAX);
+        assert!(matches!(dedup.look(id(0, 1, 1)), Seen::Never));
+        assert!(matches!(dedup.look(id(1, 1, 1)), Seen::Before(_)));
     }
 }

@@ -45,7 +45,7 @@ fn put(claim: u64) -> (LogIndex, Change) {
         output: Arc::from("text"),
         output_truncated: false,
         span: None,
-        course: cronclave_core::jobs::execution::Course::default(),
+        course: cronclave_core::jobs::execution::ExecutionDetails::default(),
     };
     (LogIndex(claim), Change::Put(Arc::new(row)))
 }

@@ -16,7 +16,7 @@ use cronclave_core::jobs::exit_status;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 use tokio::time::{Instant, sleep};
 
-use super::super::{Asked, mismatch};
+use super::super::{ApiCall, mismatch};
 
 /// Time limit for a node that does not answer. Then the answer to the reader is aborted.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ enum Source {
 
 /// A reader for one output. See the [module](self).
 pub(super) struct Reader {
-    asked: Asked,
+    asked: ApiCall,
     row: Arc<Execution>,
     scope: Scope,
     at: Position,
@@ -90,7 +90,7 @@ impl Reader {
     /// # Errors
     /// If the execution runs and its node does not answer.
     pub(super) async fn open(
-        asked: Asked,
+        asked: ApiCall,
         row: Arc<Execution>,
         at: Position,
         scope: Scope,
@@ -152,7 +152,7 @@ impl Reader {
     async fn ask(&self, node: NodeId, patience: Patience) -> Result<Answer, RequestError> {
         let question = Question { execution: self.row.id, from: self.at, patience };
         let request = Request::Output { node, question };
-        let reply = self.asked.ask(Asked::deadline(), request).await?;
+        let reply = self.asked.ask(ApiCall::deadline(), request).await?;
         let Reply::Output(answer) = reply else {
             return Err(RequestError::OutputUnavailable(mismatch(&reply).to_string()));
         };
@@ -293,7 +293,7 @@ impl Reader {
     /// Reads the execution again. Returns false if that cannot succeed any more: the execution was
     /// deleted with its job, or this server is stopping.
     async fn refresh(&mut self) -> bool {
-        let until = Asked::deadline();
+        let until = ApiCall::deadline();
         let read = Request::Read(Consistency::Stale);
         let view = match self.asked.ask(until, read).await {
             Ok(Reply::View(view)) => view,

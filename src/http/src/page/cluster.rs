@@ -6,7 +6,7 @@ use cronclave_core::node::request::{Member, RaftRole};
 use cronclave_net::url::escape;
 
 use super::{Frame, Look, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Tags that each node sets itself. They are left out of the list of tags, and some have columns of
@@ -75,7 +75,7 @@ impl Shown {
     }
 }
 
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let members = look.members.iter().map(|member| Shown::new(&look, member));

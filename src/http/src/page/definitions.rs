@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::error::ApiError;
 use crate::tokens::read;
-use crate::{Asked, selection};
+use crate::{ApiCall, selection};
 
 /// Maximum number of jobs in one bulk edit, so that they fit into the body of one call.
 const JOBS_MAX: usize = 1_000;
@@ -24,20 +24,20 @@ pub(super) fn of(job: &Job) -> Value {
 }
 
 /// `POST /editor/jobs`: returns the definitions of those jobs in a list of names that exist.
-pub(super) async fn list(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn list(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let names: Vec<String> = read(&asked, body).await?;
     if names.len() > JOBS_MAX {
         let count = names.len();
         let text = format!("{count} jobs are selected: edit at most {JOBS_MAX} at a time");
         return Err(ApiError::BadRequest(text));
     }
-    let view = asked.view(Asked::deadline()).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
     let jobs = names.iter().filter_map(|name| view.state.job(&JobName::new(name).ok()?));
     Ok(asked.answer(StatusCode::OK, &jobs.map(|job| of(job)).collect::<Vec<_>>()))
 }
 
 /// `POST /editor/convert`: returns a definition, which may be incomplete, as JSON and as YAML.
-pub(super) async fn convert(asked: Asked, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn convert(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let (body, warnings) = asked.payload_and_warnings(body).await?;
     let mut job: Value = selection::parse(&body)?;
     if !job.is_object() {

@@ -9,7 +9,7 @@ use cronclave_core::jobs::job::Job;
 
 use super::formatting::{link, standing};
 use super::{Frame, Look, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Maximum number of jobs in the graph.
@@ -51,7 +51,7 @@ struct Line {
     run_on: &'static str,
 }
 
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let is_in_one =

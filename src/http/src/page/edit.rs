@@ -11,7 +11,7 @@ use cronclave_core::jobs::job::Job;
 
 use super::formatting::link;
 use super::{Frame, Look, definitions, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::cluster::fetch_plugins;
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
@@ -106,14 +106,14 @@ fn editor(look: &Look, plugins: &Plugins, job: Option<&Job>) -> Result<Response,
     })
 }
 
-pub(super) async fn new(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn new(asked: ApiCall) -> Result<Response, ApiError> {
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);
     editor(&look, &plugins, None)
 }
 
 pub(super) async fn change(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let (look, plugins) = (Look::at(&asked).await?, fetch_plugins(&asked).await?);

@@ -15,25 +15,25 @@ use cronclave_core::time::Wall;
 
 use super::formatting::Duration;
 use crate::authorization::now;
-use crate::{ANSWER_TIMEOUT, Asked};
+use crate::{ANSWER_TIMEOUT, ApiCall};
 
 /// Number of executions from which the usual duration of a job is calculated.
 pub(super) const SAMPLE: u64 = 50;
 
-async fn read(asked: &Asked, job: JobName, select: Select) -> Page {
+async fn read(asked: &ApiCall, job: JobName, select: Select) -> Page {
     // A page makes many reads. With a disk that hangs, their timeouts must not add up.
     if now().saturating_since(asked.begun) > 2 * ANSWER_TIMEOUT {
         return Page::default();
     }
     let request = Request::Executions { job, select, consistency: Consistency::Stale };
-    match asked.ask(Asked::deadline(), request).await {
+    match asked.ask(ApiCall::deadline(), request).await {
         Ok(Reply::Executions(page)) => *page,
         Ok(_) | Err(_) => Page::default(),
     }
 }
 
 /// Returns the newest executions of a job, without their output.
-pub(super) async fn newest(asked: &Asked, job: &JobName, limit: u64) -> Vec<Arc<Execution>> {
+pub(super) async fn newest(asked: &ApiCall, job: &JobName, limit: u64) -> Vec<Arc<Execution>> {
     let (sort, order) = (Sort::Id, Order::Descending);
     let select = Select::Part { sort, order, skip: 0, limit, output_len_max: 0 };
     read(asked, job.clone(), select).await.rows
@@ -41,7 +41,7 @@ pub(super) async fn newest(asked: &Asked, job: &JobName, limit: u64) -> Vec<Arc<
 
 /// Returns the newest executions of a job. It reads more of them until `is_enough` holds.
 pub(super) async fn newest_until(
-    asked: &Asked,
+    asked: &ApiCall,
     job: &JobName,
     is_enough: impl Fn(&[Arc<Execution>]) -> bool,
 ) -> Vec<Arc<Execution>> {
@@ -56,7 +56,7 @@ pub(super) async fn newest_until(
 
 /// Reads executions of all jobs, and leaves out those of jobs outside of the caller's role.
 async fn of_all_jobs(
-    asked: &Asked,
+    asked: &ApiCall,
     state: &State,
     limit: u64,
     select: impl Fn(u64) -> Select,
@@ -72,20 +72,20 @@ async fn of_all_jobs(
 }
 
 /// Returns the ended executions that ran at any time from `from` to `to`.
-pub(super) async fn during(asked: &Asked, state: &State, from: Wall, to: Wall) -> Page {
+pub(super) async fn during(asked: &ApiCall, state: &State, from: Wall, to: Wall) -> Page {
     let period = Period { from, to, has_later_ends: true };
     of_all_jobs(asked, state, PAGE_ROWS_MAX, |limit| Select::During { period, limit }).await
 }
 
 /// Returns the number of executions that ended from `from` to `to`.
-pub(super) async fn ended(asked: &Asked, state: &State, from: Wall, to: Wall) -> u64 {
+pub(super) async fn ended(asked: &ApiCall, state: &State, from: Wall, to: Wall) -> u64 {
     let period = Period { from, to, has_later_ends: false };
     of_all_jobs(asked, state, 0, |limit| Select::During { period, limit }).await.total
 }
 
 /// Returns the executions that ended last on a node.
 pub(super) async fn on_node(
-    asked: &Asked,
+    asked: &ApiCall,
     state: &State,
     node: NodeId,
     limit: u64,

@@ -25,7 +25,7 @@ use super::{Frame, Look, page};
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
 use crate::schedules::time;
-use crate::{Asked, job_warnings};
+use crate::{ApiCall, job_warnings};
 
 /// Maximum number of executions in the bar chart.
 const STRIP_LEN: usize = 60;
@@ -133,7 +133,7 @@ fn settings(config: &StringMap) -> Vec<(String, String)> {
 
 pub(super) async fn show(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let look = Look::at(&asked).await?;

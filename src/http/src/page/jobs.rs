@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 
 use super::formatting::{Moment, address, lasted, link, number};
 use super::{Frame, Look, aside, history, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 use crate::job_list::{Condition, Narrow, Wanted};
 use crate::query::{Params, invalid};
@@ -123,7 +123,7 @@ struct Row {
 }
 
 impl Row {
-    async fn new(asked: &Asked, look: &Look, job: &Job) -> Self {
+    async fn new(asked: &ApiCall, look: &Look, job: &Job) -> Self {
         let spec = &job.spec;
         let is_enough = |rows: &[Arc<Execution>]| history::runs(rows).len() > MARKS;
         let rows = history::newest_until(asked, &spec.name, is_enough).await;
@@ -213,7 +213,7 @@ fn counts(state: &State) -> [u64; STATES.len()] {
     counts
 }
 
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let params = &asked.params;
     let start = params.number("_start")?.unwrap_or(0);
     let mut wanted = Wanted::read(params)?;

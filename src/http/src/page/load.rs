@@ -7,7 +7,7 @@ use cronclave_core::time::Wall;
 
 use super::formatting::number;
 use super::{Look, aside, history, scheduled};
-use crate::Asked;
+use crate::ApiCall;
 
 /// Consecutive periods with their numbers of runs.
 pub(super) struct Load {
@@ -31,7 +31,7 @@ pub(super) struct Counted {
 
 impl Load {
     /// Counts the runs between each two neighbours in `bounds`.
-    pub(super) async fn of(asked: &Asked, look: &Look, bounds: &[Wall]) -> Self {
+    pub(super) async fn of(asked: &ApiCall, look: &Look, bounds: &[Wall]) -> Self {
         let (view, owned, now) = (Arc::clone(&look.view), bounds.to_vec(), look.now);
         let (future, is_estimated) =
             aside(move || scheduled::counts(&view.state, &owned, now)).await;

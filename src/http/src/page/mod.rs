@@ -62,7 +62,7 @@ use self::login::Login;
 use super::error::ApiError;
 use super::problems::{self, Problems};
 use super::routing::{get, post};
-use super::{Api, Asked, cluster as calls, mismatch};
+use super::{Api, ApiCall, cluster as calls, mismatch};
 
 /// The Content-Security-Policy: only resources of this server, and no inline scripts.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
@@ -174,21 +174,21 @@ struct Look {
 
 impl Look {
     /// Reads the state: linearizable if possible, else the state of this server.
-    async fn at(asked: &Asked) -> Result<Self, ApiError> {
+    async fn at(asked: &ApiCall) -> Result<Self, ApiError> {
         Self::with_problems(asked, 0).await
     }
 
     /// Reads the state, and lists up to `max` problems of jobs.
-    async fn with_problems(asked: &Asked, max: usize) -> Result<Self, ApiError> {
-        let mut status = calls::status(asked, Asked::deadline()).await?;
-        let members = calls::fetch_members(asked, Asked::deadline()).await?;
+    async fn with_problems(asked: &ApiCall, max: usize) -> Result<Self, ApiError> {
+        let mut status = calls::status(asked, ApiCall::deadline()).await?;
+        let members = calls::fetch_members(asked, ApiCall::deadline()).await?;
         let view = if status.leader.is_some()
-            && let Ok(view) = asked.view(Asked::deadline()).await
+            && let Ok(view) = asked.view(ApiCall::deadline()).await
         {
             view
         } else {
             let request = Request::Read(Consistency::Stale);
-            let reply = asked.ask(Asked::deadline(), request).await?;
+            let reply = asked.ask(ApiCall::deadline(), request).await?;
             let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
             // The leader that the status names does not answer.
             status.leader = None;

@@ -9,7 +9,7 @@ use cronclave_core::time::Wall;
 use super::load::{Counted, Load};
 use super::local_time::{self, Zone};
 use super::{Frame, Look, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Number of shades for days with runs.
@@ -38,7 +38,7 @@ struct Day {
     calendars: String,
 }
 
-pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response, ApiError> {
     let day = local_time::day(&asked.params)?;
     let look = Look::at(&asked).await?;
     let zone = Zone::of(&headers, &look.view.state);

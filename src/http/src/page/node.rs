@@ -17,7 +17,7 @@ use cronclave_process::machine_usage::Usage;
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
 use super::{Frame, Look, aside, history, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Maximum number of rows in each list.
@@ -108,7 +108,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
 
 pub(super) async fn show(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let look = Look::at(&asked).await?;
@@ -119,7 +119,7 @@ pub(super) async fn show(
         member.ok_or_else(|| ApiError::NotFound(format!("node {name:?} is not in the cluster")))?;
     let rows = history::on_node(&asked, &look.view.state, member.id, ROWS as u64).await;
     let request = Request::Output { node: member.id, question: machine_usage::QUESTION };
-    let usage = match asked.ask(Asked::deadline(), request).await {
+    let usage = match asked.ask(ApiCall::deadline(), request).await {
         Ok(Reply::Output(answer)) => Usage::read(&answer),
         Ok(_) | Err(_) => None,
     };

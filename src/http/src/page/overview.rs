@@ -15,7 +15,7 @@ use super::formatting::{Duration, Moment, Run, counted, link};
 use super::history::{self, Usual};
 use super::job_problem::Trouble;
 use super::{Frame, Look, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Maximum number of running executions that are shown, longest first.
@@ -69,7 +69,7 @@ struct Due {
     is_paused: bool,
 }
 
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let is_long = asked.params.flag("problems");
     let look = Look::with_problems(&asked, if is_long { PROBLEMS_MAX } else { PROBLEMS }).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));

@@ -16,7 +16,7 @@ use cronclave_core::time::Wall;
 use super::formatting::{Moment, Pager, Run, address, counted, link};
 use super::local_time::{HOUR, Zone};
 use super::{Frame, Look, aside, history, page, scheduled};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 
 /// Number of rows of each list on a page.
@@ -78,7 +78,7 @@ impl Due {
 
 /// Returns the executions of a period by their start, and how many more there are.
 async fn executions(
-    asked: &Asked,
+    asked: &ApiCall,
     state: &State,
     job: &str,
     (from, to): (Wall, Wall),
@@ -110,7 +110,7 @@ fn title(zone: &Zone, from: Wall, to: Wall) -> String {
     format!("{day}, {} to {end}", start.format("%H:%M"))
 }
 
-pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let zone = Zone::of(&headers, &look.view.state);
     let (params, now) = (&asked.params, look.now);

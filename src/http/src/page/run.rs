@@ -14,7 +14,7 @@ use super::formatting::{Duration, Moment, Run, link};
 use super::history::{self, Usual};
 use super::{Frame, Look, page};
 use crate::error::ApiError;
-use crate::{Asked, mismatch};
+use crate::{ApiCall, mismatch};
 
 /// Number of executions of the job that are searched for others of the same run.
 const LOOK_MAX: u64 = 1_000;
@@ -68,7 +68,7 @@ fn plain(output: &str) -> String {
 
 pub(super) async fn show(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job.clone()))?;
@@ -79,7 +79,7 @@ pub(super) async fn show(
         None => {
             let (job, consistency) = (name.clone(), Consistency::Stale);
             let request = Request::Executions { job, select: Select::One(id), consistency };
-            let reply = asked.ask(Asked::deadline(), request).await?;
+            let reply = asked.ask(ApiCall::deadline(), request).await?;
             let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
             let missing = || ApiError::NoExecution { job: name.to_string(), execution };
             page.rows.first().cloned().ok_or_else(missing)?

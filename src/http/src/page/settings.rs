@@ -11,7 +11,7 @@ use cronclave_notify::CHANNELS;
 use super::formatting::{Moment, now};
 use super::frame::Paused;
 use super::{Frame, Look, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 use crate::notifications::NotifyView;
 use crate::rules::days;
@@ -95,7 +95,7 @@ fn role(name: &str, text: String, is_own: bool) -> Role {
     Role { name: name.to_owned(), path: escape(name), text, is_own }
 }
 
-pub(super) async fn show(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
     let misfire = MisfireView::from(state.misfire());

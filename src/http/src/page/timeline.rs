@@ -19,7 +19,7 @@ use super::formatting::{Pager, link};
 use super::load::Load;
 use super::local_time::{self, HOUR, Zone};
 use super::{Frame, Look, history, page, scheduled};
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 use crate::job_list::mentions;
 
@@ -119,7 +119,7 @@ fn paths(slots: &[&'static str]) -> BTreeMap<&'static str, String> {
     paths.into_iter().map(|(outcome, (path, _))| (outcome, path)).collect()
 }
 
-pub(super) async fn show(headers: HeaderMap, asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response, ApiError> {
     let day = local_time::day(&asked.params)?;
     let look = Look::at(&asked).await?;
     let zone = Zone::of(&headers, &look.view.state);

@@ -15,7 +15,7 @@ use similar::{ChangeTag, TextDiff};
 
 use super::formatting::{Moment, link};
 use super::{Frame, Look, page};
-use crate::Asked;
+use crate::ApiCall;
 use crate::audit::written;
 use crate::error::ApiError;
 use crate::job_in_path::named;
@@ -66,7 +66,7 @@ fn lines(before: Option<&JobSpec>, after: Option<&JobSpec>) -> Vec<Line> {
 
 pub(super) async fn show(
     path: Result<Path<String>, PathRejection>,
-    asked: Asked,
+    asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
     let look = Look::at(&asked).await?;
@@ -119,7 +119,7 @@ struct Done {
     note: String,
 }
 
-pub(super) async fn audit(asked: Asked) -> Result<Response, ApiError> {
+pub(super) async fn audit(asked: ApiCall) -> Result<Response, ApiError> {
     if asked.caller.role.rank < Rank::Admin || asked.caller.role.is_narrow() {
         return Err(ApiError::Forbidden(
             "the audit log requires the role admin for all jobs".to_owned(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::secret_refs;
 use cronclave_core::id::JobName;
-use cronclave_core::jobs::definitions::{Definition, Item, Kind, PauseOptions};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, PauseOptions};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::json::{SpecError, parse_job_with_plugins, parse_misfire, time_warnings};
 use cronclave_core::jobs::options::MANAGER_LEN_MAX;
@@ -52,17 +52,24 @@ impl Reader<'_> {
     }
 
     /// Returns the job or setting of an entry, with warnings.
-    pub(super) fn read(&self, kind: Kind, entry: &Value) -> Result<(Item, Vec<String>), ApiError> {
+    pub(super) fn read(
+        &self,
+        kind: DefinitionKind,
+        entry: &Value,
+    ) -> Result<(Item, Vec<String>), ApiError> {
         let text = entry.to_string();
         if text.len() > self.len_max {
             return Err(wrong(format!("the entry is larger than {} bytes", self.len_max)));
         }
         let repeated = job_warnings::repeated_key(text.as_bytes());
         // Dkron accepts a job with a repeated key.
-        repeated.as_ref().filter(|_| kind != Kind::Job).map_or(Ok(()), |text| Err(wrong(text)))?;
+        repeated
+            .as_ref()
+            .filter(|_| kind != DefinitionKind::Job)
+            .map_or(Ok(()), |text| Err(wrong(text)))?;
         let of_spec = |(SpecError::Payload(text) | SpecError::Invalid(text))| wrong(text);
         let (definition, owner) = match kind {
-            Kind::Job => {
+            DefinitionKind::Job => {
                 let read = parse_job_with_plugins(text.as_bytes(), self.plugins, &|spec| {
                     valid::check_schedule_in(spec, self.state.zones())
                 });
@@ -77,36 +84,38 @@ impl Reader<'_> {
                     Definition::Job(spec.name.clone(), stored.or_else(|| Some(Arc::new(spec))));
                 return Ok((job.into(), warnings));
             }
-            Kind::Timezone => {
+            DefinitionKind::Timezone => {
                 let name = typed::<String>(entry)?.trim().to_owned();
                 let zone = self.state.zones().get(&name).map_err(wrong)?;
                 let present = self.state.timezone();
                 let is_same = self.state.zones().get(present).is_ok_and(|present| present == zone);
                 (Definition::Timezone(if is_same { present.to_owned() } else { name }), None)
             }
-            Kind::Misfire => {
+            DefinitionKind::Misfire => {
                 rules::check_misfire_keys(entry)?;
                 (Definition::Misfire(parse_misfire(text.as_bytes()).map_err(of_spec)?), None)
             }
-            Kind::Calendar => {
+            DefinitionKind::Calendar => {
                 let CalendarEntry { name, days, managed_by } = typed(entry)?;
                 let days = Some(rules::calendar(&days)?);
                 (Definition::Calendar(rules::calendar_name(&name)?, days), managed_by)
             }
-            Kind::Limit => {
+            DefinitionKind::Limit => {
                 let LimitEntry { label, max, managed_by } = typed(entry)?;
                 let number = values::whole_number(&max).ok().and_then(|it| it.try_into().ok());
                 let max = number.ok_or_else(|| invalid("max", &max, "0 to 4294967295"))?;
                 (Definition::Limit(rules::label(&label)?, Some(max)), managed_by)
             }
-            Kind::Role => {
+            DefinitionKind::Role => {
                 let RoleEntry { name, rank, jobs, labels, managed_by } = typed(entry)?;
                 let role = tokens::role(&rank, jobs, labels)?;
                 (Definition::Role(tokens::role_name(&name)?, Some(role)), managed_by)
             }
-            Kind::Notification => self.notification(typed(entry)?)?,
-            Kind::Pause => self.pause(typed(entry)?)?,
-            Kind::Secret | Kind::Token | Kind::Expelled => return Err(not_in_files(kind)),
+            DefinitionKind::Notification => self.notification(typed(entry)?)?,
+            DefinitionKind::Pause => self.pause(typed(entry)?)?,
+            DefinitionKind::Secret | DefinitionKind::Token | DefinitionKind::Expelled => {
+                return Err(not_in_files(kind));
+            }
         };
         Ok((
             Item::from(definition).owned_by(checked_owner(&owner.unwrap_or_default())?),
@@ -167,25 +176,37 @@ impl Reader<'_> {
 }
 
 /// Returns the item that deletes the job or setting with this name.
-pub(super) fn deletion(kind: Kind, name: &str) -> Result<Item, ApiError> {
+pub(super) fn deletion(kind: DefinitionKind, name: &str) -> Result<Item, ApiError> {
     let job = |name: &str| JobName::new(name).map_err(wrong);
     let name = name.trim();
     Ok(Item::from(match (kind, name.split_once(' ')) {
-        (Kind::Job, _) => Definition::Job(job(name)?, None),
-        (Kind::Calendar, _) => Definition::Calendar(name.to_owned(), None),
-        (Kind::Limit, _) => Definition::Limit(name.to_owned(), None),
-        (Kind::Notification, _) => Definition::Notification(name.to_owned(), None),
-        (Kind::Role, _) => Definition::Role(tokens::role_name(name)?, None),
-        (Kind::Pause, None) if name == "cluster" => Definition::Pause(Scope::Cluster, None),
-        (Kind::Pause, Some(("job", name))) => Definition::Pause(Scope::Job(job(name)?), None),
-        (Kind::Pause, Some(("label", it))) => Definition::Pause(Scope::Label(it.to_owned()), None),
-        (Kind::Pause, _) => return Err(invalid("pause", name, "cluster, job NAME or label LABEL")),
-        (Kind::Timezone | Kind::Misfire, _) => return Err(wrong("a default cannot be deleted")),
-        (Kind::Secret | Kind::Token | Kind::Expelled, _) => return Err(not_in_files(kind)),
+        (DefinitionKind::Job, _) => Definition::Job(job(name)?, None),
+        (DefinitionKind::Calendar, _) => Definition::Calendar(name.to_owned(), None),
+        (DefinitionKind::Limit, _) => Definition::Limit(name.to_owned(), None),
+        (DefinitionKind::Notification, _) => Definition::Notification(name.to_owned(), None),
+        (DefinitionKind::Role, _) => Definition::Role(tokens::role_name(name)?, None),
+        (DefinitionKind::Pause, None) if name == "cluster" => {
+            Definition::Pause(Scope::Cluster, None)
+        }
+        (DefinitionKind::Pause, Some(("job", name))) => {
+            Definition::Pause(Scope::Job(job(name)?), None)
+        }
+        (DefinitionKind::Pause, Some(("label", it))) => {
+            Definition::Pause(Scope::Label(it.to_owned()), None)
+        }
+        (DefinitionKind::Pause, _) => {
+            return Err(invalid("pause", name, "cluster, job NAME or label LABEL"));
+        }
+        (DefinitionKind::Timezone | DefinitionKind::Misfire, _) => {
+            return Err(wrong("a default cannot be deleted"));
+        }
+        (DefinitionKind::Secret | DefinitionKind::Token | DefinitionKind::Expelled, _) => {
+            return Err(not_in_files(kind));
+        }
     }))
 }
 
-fn not_in_files(kind: Kind) -> ApiError {
+fn not_in_files(kind: DefinitionKind) -> ApiError {
     wrong(format!("files cannot define {}", kind.section()))
 }
 

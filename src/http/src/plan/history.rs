@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::entries::wrong;
-use crate::Asked;
+use crate::ApiCall;
 use crate::error::ApiError;
 use crate::query::invalid;
 
@@ -28,7 +28,7 @@ pub(super) enum Undo {
 
 /// Returns the time after which changes count, if `undo` has one, and what they have changed.
 pub(super) async fn read(
-    asked: &Asked,
+    asked: &ApiCall,
     state: &State,
     undo: &Undo,
 ) -> Result<(Option<Wall>, Past), ApiError> {

@@ -7,7 +7,7 @@ use cronclave_core::dispatch::plan::collisions::{Cause, Collision};
 use cronclave_core::dispatch::plan::edits::Plan;
 use cronclave_core::dispatch::plan::runs::JobRuns;
 use cronclave_core::dispatch::timing::time_zone_of;
-use cronclave_core::history::audit_entry::Deed;
+use cronclave_core::history::audit_entry::AuditEntry;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::definitions::{Edit, Key};
 use cronclave_core::jobs::job::Concurrency;
@@ -111,7 +111,7 @@ pub(super) struct ChangeView {
 }
 
 impl ChangeView {
-    pub(super) fn new(state: &State, edit: &Edit, last: Option<&Deed>) -> Self {
+    pub(super) fn new(state: &State, edit: &Edit, last: Option<&AuditEntry>) -> Self {
         let Key { kind, name } = edit.after.key();
         let (before, after) = (entry(&edit.before), entry(&edit.after));
         let action = match (&before, &after) {
@@ -120,7 +120,7 @@ impl ChangeView {
             _ => "change",
         };
         let job = edit.before.job().or(edit.after.job()).and_then(|spec| state.job(&spec.name));
-        let (revision, last) = (job.map(|job| job.revision.0), last.map(Deed::describe));
+        let (revision, last) = (job.map(|job| job.revision.0), last.map(AuditEntry::describe));
         let renamed_from = edit.renames().map(|(from, _)| from.to_string());
         Self { kind: kind.as_str(), name, action, renamed_from, before, after, revision, last }
     }

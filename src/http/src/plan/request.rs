@@ -13,7 +13,7 @@ use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::secret_refs;
 use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::access::Role;
-use cronclave_core::jobs::definitions::{Definition, Item, Key, Kind};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, Key};
 use cronclave_core::node::request::Transaction;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
@@ -278,14 +278,14 @@ impl Draft<'_> {
         let zone = state.zones().get_or_utc(zone);
         let reader = Reader { state, plugins, zone, len_max: *entry_len_max };
         for (kind, entries) in [
-            (Kind::Timezone, Some(file.timezone.as_slice())),
-            (Kind::Misfire, Some(file.misfire.as_slice())),
-            (Kind::Calendar, file.calendars.as_deref()),
-            (Kind::Limit, file.limits.as_deref()),
-            (Kind::Notification, file.notifications.as_deref()),
-            (Kind::Role, file.roles.as_deref()),
-            (Kind::Job, file.jobs.as_deref()),
-            (Kind::Pause, file.pauses.as_deref()),
+            (DefinitionKind::Timezone, Some(file.timezone.as_slice())),
+            (DefinitionKind::Misfire, Some(file.misfire.as_slice())),
+            (DefinitionKind::Calendar, file.calendars.as_deref()),
+            (DefinitionKind::Limit, file.limits.as_deref()),
+            (DefinitionKind::Notification, file.notifications.as_deref()),
+            (DefinitionKind::Role, file.roles.as_deref()),
+            (DefinitionKind::Job, file.jobs.as_deref()),
+            (DefinitionKind::Pause, file.pauses.as_deref()),
         ] {
             for (index, entry) in entries.unwrap_or_default().iter().enumerate() {
                 let key = Key { kind, name: entry_name(kind.section(), entry) };
@@ -319,7 +319,8 @@ impl Draft<'_> {
 
     fn add_deletions(&mut self, body: &PlanBody, owner: Owner<'_>) -> Result<(), ApiError> {
         let (Context { reader, writer, .. }, state) = (self.context, &self.plan.after.clone());
-        let kinds: Vec<Kind> = body.prune.iter().map(|it| listed(it)).collect::<Result<_, _>>()?;
+        let kinds: Vec<DefinitionKind> =
+            body.prune.iter().map(|it| listed(it)).collect::<Result<_, _>>()?;
         if !kinds.is_empty() && self.places.is_empty() {
             return Err(wrong("the request has no entries, so prune would delete everything"));
         }
@@ -366,7 +367,11 @@ impl Draft<'_> {
                 _ if *seen == 0 => "a job with this name already exists",
                 _ => "the job was changed in the meantime",
             };
-            self.remark(&Key { kind: Kind::Job, name: name.clone() }, "changed", text.to_owned());
+            self.remark(
+                &Key { kind: DefinitionKind::Job, name: name.clone() },
+                "changed",
+                text.to_owned(),
+            );
         }
         Ok(())
     }
@@ -377,7 +382,9 @@ impl Draft<'_> {
         let known: BTreeMap<_, _> = state.secrets().collect();
         for (index, entry) in entries.iter().enumerate().filter(|(_, entry)| !entry.is_null()) {
             let text = match typed::<SecretEntry>(entry) {
-                Ok(it) if !reader.reads(Kind::Secret) || known.contains_key(&it.name) => continue,
+                Ok(it) if !reader.reads(DefinitionKind::Secret) || known.contains_key(&it.name) => {
+                    continue;
+                }
                 Ok(_) => "it does not exist: create it with cronclave secret set".to_owned(),
                 Err(error) => error.to_string(),
             };
@@ -388,9 +395,11 @@ impl Draft<'_> {
 }
 
 /// Returns the kind that has this key in files.
-fn listed(section: &str) -> Result<Kind, ApiError> {
-    let kind = Kind::LISTED.into_iter().find(|kind| kind.section() == section);
-    kind.ok_or_else(|| invalid("kind", section, &Kind::LISTED.map(Kind::section).join(", ")))
+fn listed(section: &str) -> Result<DefinitionKind, ApiError> {
+    let kind = DefinitionKind::LISTED.into_iter().find(|kind| kind.section() == section);
+    kind.ok_or_else(|| {
+        invalid("kind", section, &DefinitionKind::LISTED.map(DefinitionKind::section).join(", "))
+    })
 }
 
 /// Returns the reasons why an item would not work after it is saved.
@@ -413,8 +422,8 @@ fn warnings(context: &Context, after: &State, item: &Item) -> Vec<String> {
         return warnings;
     };
     let names = settings.iter().flat_map(|(_, text)| secret_refs::names(text));
-    let missing =
-        names.filter(|it| context.reader.reads(Kind::Secret) && !usable.contains_key(*it));
+    let missing = names
+        .filter(|it| context.reader.reads(DefinitionKind::Secret) && !usable.contains_key(*it));
     warnings.extend(missing.map(|name| format!("there is no secret {name:?} that it may use")));
     warnings
 }

@@ -10,7 +10,7 @@ use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::secret_refs::is_name;
 use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::access::{Rank, Role, Token};
-use cronclave_core::jobs::definitions::{Definition, Key, Kind};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Key};
 use cronclave_core::jobs::json::SpecError;
 use cronclave_core::jobs::run_status::{Counts, JobStatus};
 use cronclave_core::jobs::secrets::Secret;
@@ -107,7 +107,7 @@ impl Content {
                 match notifications::rule(body) {
                     Ok(rule) => Some(Definition::Notification(name, Some(Arc::new(rule)))),
                     Err(error) => {
-                        let key = Key { kind: Kind::Notification, name };
+                        let key = Key { kind: DefinitionKind::Notification, name };
                         self.unusable.push((key, error.to_string()));
                         return Ok(());
                     }

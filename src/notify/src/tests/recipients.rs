@@ -46,7 +46,7 @@ impl Bench {
             gap: Duration::ZERO,
         });
         let notices = vec![notice("a", Occasion::Failure, "")];
-        let mut telling = Telling::new(&State::default(), "ops", &rule, notices);
+        let mut telling = OutgoingMessage::new(&State::default(), "ops", &rule, notices);
         telling.secrets.insert("to".to_owned(), self.vault.close("to", "ada@a.test, full@a.test"));
         if !only.is_empty() {
             telling.remaining.insert(telling.notices[0].id(), vec![only.to_owned()]);

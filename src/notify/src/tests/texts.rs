@@ -92,7 +92,7 @@ async fn result_names_the_messages_that_were_sent_beside_one_that_failed() {
     });
     let late = notice("b", Occasion::Late, "");
     let all = vec![notice("no", Occasion::Failure, ""), Arc::clone(&late)];
-    notifier.tell(Telling::new(&State::default(), "ops", &rule, all));
+    notifier.tell(OutgoingMessage::new(&State::default(), "ops", &rule, all));
     let Some(Input::Delivery(result)) = heard.recv().await else { panic!() };
     assert!(result.error.contains("403"), "{result:?}");
     assert_eq!(result.sent, [SentMessage::new(&[late], Vec::new())]);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_core::history::audit_entry::{Act, Deed};
+use cronclave_core::history::audit_entry::{Act, AuditEntry};
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::job::JobSpec;
@@ -40,7 +40,7 @@ impl AuditLog {
         entry: &Stamped,
         (model, steps): (&Model, &[Step]),
     ) {
-        let told: Vec<&Deed> = applied
+        let told: Vec<&AuditEntry> = applied
             .changes
             .iter()
             .filter_map(|change| match change {
@@ -57,7 +57,7 @@ impl AuditLog {
             });
             return self.learn(model, steps);
         };
-        let is_its = |deed: &&Deed| {
+        let is_its = |deed: &&AuditEntry| {
             (&deed.by.name, &deed.by.from, deed.id.claim) == (&by.name, &by.from, applied.index)
         };
         self.count.check(judge, told.iter().all(is_its), || {

@@ -18,11 +18,11 @@ use cronclave_core::dispatch::explain::next_after;
 use cronclave_core::dispatch::plan::edits::Plan;
 use cronclave_core::dispatch::plan::restore::{Backup, SavedJob};
 use cronclave_core::dispatch::plan::undo::{Changes, Past};
-use cronclave_core::history::audit_entry::{Author, Deed};
+use cronclave_core::history::audit_entry::{AuditEntry, Author};
 use cronclave_core::history::change::Change;
 use cronclave_core::id::LogIndex;
 use cronclave_core::jobs::access::{Credential, Rank, Role};
-use cronclave_core::jobs::definitions::{Definition, Edit, Item, Key, Kind};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key};
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::pause_scope::Scope;
@@ -234,7 +234,7 @@ impl Transactions {
             let Change::Did(entry) = change else { return None };
             Some(Arc::clone(entry))
         });
-        let audited: Vec<Arc<Deed>> = audited.collect();
+        let audited: Vec<Arc<AuditEntry>> = audited.collect();
         let (mut past, mut pages) =
             (Past::new(state, &admin, Changes::One(index)), audited.chunks(2));
         while past.next_page().is_some()
@@ -246,7 +246,7 @@ impl Transactions {
         let mut left = differences(before, &plan.after);
         // The undo names the secrets whose values it cannot bring back; a new key stays as well.
         left.retain(|edit| {
-            edit.after.key().kind != Kind::Secret || !edit.before.definition.exists()
+            edit.after.key().kind != DefinitionKind::Secret || !edit.before.definition.exists()
         });
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
         let is_over = |edit: &Edit| matches!(&edit.before.definition, Definition::Pause(_, Some(it)) if it.until.is_some());

@@ -169,6 +169,8 @@ impl Model {
             return false;
         }
         let Some(mut job) = self.jobs.remove(from) else { return false };
+        // A deleted job of the new name may have been created by the same entry.
+        self.executions.forget_ended(to, context.index);
         self.executions.rename(&job, to);
         let is_its = |scope: &Scope| matches!(scope, Scope::Job(job) if job == from);
         for pause in self.rules.pauses.iter_mut().filter(|pause| is_its(&pause.scope)) {

@@ -56,7 +56,7 @@ enum Event {
     Standing {
         to: NodeId,
         from: NodeId,
-        standing: Standing,
+        standing: PeerLogState,
     },
     Synced {
         node: NodeId,
@@ -82,7 +82,7 @@ pub(super) struct Server {
     life: u64,
     dirty: bool,
     /// Last report about its log that the server sent to its peers.
-    standing: Standing,
+    standing: PeerLogState,
 }
 
 pub(super) struct World {
@@ -193,7 +193,7 @@ impl World {
             task_at: 0,
             life: 0,
             dirty: false,
-            standing: Standing::default(),
+            standing: PeerLogState::default(),
         };
         self.servers.insert(id(n), server);
         self.start(id(n));
@@ -372,7 +372,7 @@ impl World {
         }
     }
 
-    fn tell_standing(&mut self, node: NodeId, standing: &Standing) {
+    fn tell_standing(&mut self, node: NodeId, standing: &PeerLogState) {
         for peer in self.servers.keys().copied().collect::<Vec<_>>() {
             if let Some(at) = self.arrival(node, peer) {
                 let standing = standing.clone();

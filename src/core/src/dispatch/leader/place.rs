@@ -66,36 +66,37 @@ impl Leader {
         let mut next = state.next_to_place(from);
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let (mut looks, mut size) = (0, EntrySize::default());
-        while let Some(row) = next.pop() {
+        while let Some(record) = next.pop() {
             if size.is_full(&step.placements) {
                 break;
             }
             if looks >= LOOKS_MAX {
-                self.place_next = row.id;
+                self.place_next = record.id;
                 wake_at(step, now.mono + LOOKS_EVERY);
                 break;
             }
             looks += 1;
-            let Some(job) = state.job(&row.job).filter(|job| job.created == row.job_created) else {
+            let Some(job) = state.job(&record.job).filter(|job| job.created == record.job_created)
+            else {
                 continue;
             };
-            let is_of_before = row.claimed_at < super::shown_at(now, self.since);
+            let is_of_before = record.claimed_at < super::shown_at(now, self.since);
             if is_of_before
-                && row.trigger == Trigger::Parent
+                && record.trigger == Trigger::Parent
                 && is_planted(Fault::ChildForgottenByTheNextLeader)
             {
                 continue;
             }
-            if row.not_before > now.wall {
-                wake_at(step, now.mono + row.not_before.saturating_since(now.wall));
+            if record.not_before > now.wall {
+                wake_at(step, now.mono + record.not_before.saturating_since(now.wall));
                 continue;
             }
             let is_alone = job.spec.concurrency != Concurrency::Allow;
-            let has_turn = !(is_alone && begun.contains(&row.job));
-            if let Some(placement) = self.place(now, state, job, row, has_turn, nodes, step) {
+            let has_turn = !(is_alone && begun.contains(&record.job));
+            if let Some(placement) = self.place(now, state, job, record, has_turn, nodes, step) {
                 if !placement.targets.is_empty() {
                     next.start();
-                    begun.insert(&row.job);
+                    begun.insert(&record.job);
                 }
                 step.placements.push(placement);
             }
@@ -113,22 +114,23 @@ impl Leader {
         }
         let placed: BTreeSet<ExecutionId> = step.placements.iter().map(|it| it.execution).collect();
         let mut looks = 0;
-        for row in state.waiting().filter(|row| row.attempt == 1) {
+        for record in state.waiting().filter(|record| record.attempt == 1) {
             looks += 1;
-            let Some(job) = state.job(&row.job).filter(|job| job.created == row.job_created) else {
+            let Some(job) = state.job(&record.job).filter(|job| job.created == record.job_created)
+            else {
                 continue;
             };
             let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
-            let until = row.not_before.max(row.due) + grace;
+            let until = record.not_before.max(record.due) + grace;
             if now.wall <= until {
                 let left = until.saturating_since(now.wall);
                 wake_at(step, now.mono + left + Duration::from_millis(1));
             } else if !size.is_full(&step.placements)
-                && !placed.contains(&row.id)
-                && let Some(kept) = state.kept_back(job, row)
+                && !placed.contains(&record.id)
+                && let Some(kept) = state.kept_back(job, record)
             {
                 let reason = waited(grace, "misfire grace", &kept);
-                let (execution, targets) = (row.id, Vec::new());
+                let (execution, targets) = (record.id, Vec::new());
                 step.placements.push(Placement { execution, targets, reason });
             }
         }
@@ -141,21 +143,21 @@ impl Leader {
         now: Now,
         state: &State,
         job: &Job,
-        row: &Execution,
+        record: &Execution,
         has_turn: bool,
         nodes: &[NodeView],
         step: &mut Step,
     ) -> Option<Placement> {
-        let execution = row.id;
+        let execution = record.id;
         let give_up = |reason| Some(Placement { execution, targets: Vec::new(), reason });
         let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
-        if let Some(before) = state.found_before(row) {
+        if let Some(before) = state.found_before(record) {
             self.watch(now, before, nodes, step);
             return None;
         }
-        let ready = row.not_before.max(row.due);
+        let ready = record.not_before.max(record.due);
         let is_too_late = now.wall.saturating_since(ready) > grace;
-        let kept = state.kept_back(job, row);
+        let kept = state.kept_back(job, record);
         if kept.is_some() || !has_turn {
             if is_too_late {
                 let kept = kept.unwrap_or_else(|| "other runs came first".to_owned());
@@ -165,9 +167,9 @@ impl Leader {
             wake_at(step, now.mono + left + Duration::from_millis(1));
             return None;
         }
-        let targets = match row.attempt {
+        let targets = match record.attempt {
             0 | 1 => self.choose(&job.spec.tags, nodes),
-            _ => self.choose_again(now, state, job, row, nodes, step).into_iter().collect(),
+            _ => self.choose_again(now, state, job, record, nodes, step).into_iter().collect(),
         };
         if !targets.is_empty() {
             self.unplaced.remove(&execution);
@@ -175,19 +177,19 @@ impl Leader {
         }
         let since = *self.unplaced.entry(execution).or_insert(now.mono);
         if is_too_late {
-            return give_up(waited(grace, "misfire grace", &no_node(job, row, nodes)));
+            return give_up(waited(grace, "misfire grace", &no_node(job, record, nodes)));
         }
         let left = (ready + grace).saturating_since(now.wall);
         wake_at(step, now.mono + left + Duration::from_millis(1));
         if let Some(wait) = job.spec.rules().node_wait {
             if now.mono >= since + wait || is_planted(Fault::NodeWaitCutShort) {
-                return give_up(waited(wait, "node_wait", &no_node(job, row, nodes)));
+                return give_up(waited(wait, "node_wait", &no_node(job, record, nodes)));
             }
             wake_at(step, since + wait);
         }
-        if let Some(at) = self.gives_way(now, state, job, row, since) {
+        if let Some(at) = self.gives_way(now, state, job, record, since) {
             if at <= now.mono {
-                let why = no_node(job, row, nodes);
+                let why = no_node(job, record, nodes);
                 return give_up(format!("it gave way to another run: {why}"));
             }
             wake_at(step, at);
@@ -203,18 +205,18 @@ impl Leader {
         now: Now,
         state: &State,
         job: &Job,
-        row: &Execution,
+        record: &Execution,
         since: Mono,
     ) -> Option<Mono> {
-        if row.attempt < 2 {
+        if record.attempt < 2 {
             return None;
         }
         if is_planted(Fault::RetryGivesWayAtOnce) {
             return Some(since);
         }
-        let is_alone = job.spec.concurrency != Concurrency::Allow && node_of_lost(row).is_some();
-        let holds_up_own = is_alone && state.open_of(job).any(|other| other.group > row.group);
-        let others = (holds_up_own || holds_up_others(state, job, row))
+        let is_alone = job.spec.concurrency != Concurrency::Allow && node_of_lost(record).is_some();
+        let holds_up_own = is_alone && state.open_of(job).any(|other| other.group > record.group);
+        let others = (holds_up_own || holds_up_others(state, job, record))
             .then(|| since + self.patience.target_wait);
         let next = job.next.filter(|next| is_alone && *next > job.cursor);
         let next = next.map(|next| now.mono + (next - GIVES_WAY_BEFORE).saturating_since(now.wall));
@@ -242,30 +244,30 @@ impl Leader {
         now: Now,
         state: &State,
         job: &Job,
-        row: &Execution,
+        record: &Execution,
         nodes: &[NodeView],
         step: &mut Step,
     ) -> Option<Target> {
-        let siblings = state.open_of(job).filter(|other| other.group == row.group);
+        let siblings = state.open_of(job).filter(|other| other.group == record.group);
         let taken: BTreeSet<NodeId> =
             siblings.filter_map(|other| other.node.as_ref()).map(|node| node.id).collect();
         let (mut found, count) = matching(&job.spec.tags, nodes);
-        if let Some(node) = state.lost_before(row).and_then(|before| before.node.as_ref())
-            && !self.is_back(now, row.id, node.id, nodes, step)
+        if let Some(node) = state.lost_before(record).and_then(|before| before.node.as_ref())
+            && !self.is_back(now, record.id, node.id, nodes, step)
         {
             found.retain(|other| other.id != node.id);
         }
-        if let Some(node) = node_of_lost(row) {
+        if let Some(node) = node_of_lost(record) {
             let is_same = |other: &&NodeView| other.name == node.name;
             if count.is_none() || found.iter().any(is_same) {
                 found.retain(is_same);
             }
         }
-        if let Some(node) = found.iter().find(|node| Some(node.id) == row.course.prefers) {
+        if let Some(node) = found.iter().find(|node| Some(node.id) == record.course.prefers) {
             return Some(Target { id: node.id, name: node.name.clone() });
         }
         let is_free = |node: &&&NodeView| !taken.contains(&node.id);
-        let is_other = |node: &&&NodeView| Some(node.id) != row.course.avoids;
+        let is_other = |node: &&&NodeView| Some(node.id) != record.course.avoids;
         let others: Vec<&NodeView> =
             found.iter().filter(is_free).filter(is_other).copied().collect();
         let node = others.choose(&mut self.rng).or_else(|| found.choose(&mut self.rng))?;
@@ -328,13 +330,13 @@ impl Leader {
             return wake_at(step, self.mark_look_at);
         }
         let mut looks = 0;
-        for row in state.expecting() {
+        for record in state.expecting() {
             looks += 1;
-            let (expect, marked) = (&row.course.expect, row.course.marks);
-            let marks = marked.and(expect.marks(row, now.wall));
+            let (expect, marked) = (&record.course.expect, record.course.marks);
+            let marks = marked.and(expect.marks(record, now.wall));
             if marks != marked && step.marks.len() < CLAIMS_MAX {
-                step.marks.push((row.id, marks));
-            } else if let Some(at) = expect.next_look(row, now.wall) {
+                step.marks.push((record.id, marks));
+            } else if let Some(at) = expect.next_look(record, now.wall) {
                 wake_at(step, now.mono + at.saturating_since(now.wall));
             }
         }
@@ -360,23 +362,24 @@ pub(super) fn waited(limit: Duration, name: &str, why: &str) -> String {
 }
 
 /// Returns the node where the previous attempt was lost, if this one has to run there, too.
-fn node_of_lost(row: &Execution) -> Option<&Target> {
-    row.course.recovery.as_ref().and_then(|recovery| recovery.node.as_ref())
+fn node_of_lost(record: &Execution) -> Option<&Target> {
+    record.course.recovery.as_ref().and_then(|recovery| recovery.node.as_ref())
 }
 
 /// Returns why there is no node for a waiting execution.
-fn no_node(job: &Job, row: &Execution, nodes: &[NodeView]) -> String {
-    match node_of_lost(row).filter(|_| !matching(&job.spec.tags, nodes).0.is_empty()) {
+fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
+    match node_of_lost(record).filter(|_| !matching(&job.spec.tags, nodes).0.is_empty()) {
         Some(node) => format!("only {} can run it, which is not available", node.name),
         None => no_match(&job.spec.tags, nodes),
     }
 }
 
 /// Returns whether another run waits for a limit for which the run of this execution counts.
-fn holds_up_others(state: &State, job: &Job, row: &Execution) -> bool {
+fn holds_up_others(state: &State, job: &Job, record: &Execution) -> bool {
     let limits = state.limits();
     let waits_for_it = |other: &Arc<Execution>| {
-        let spec = state.job(&other.job).map(|job| &job.spec).filter(|_| other.group != row.group);
+        let spec =
+            state.job(&other.job).map(|job| &job.spec).filter(|_| other.group != record.group);
         let reached = spec.and_then(|spec| limits.reached(spec, other.group));
         reached.is_some_and(|reached| job.spec.has_label(reached.label))
     };

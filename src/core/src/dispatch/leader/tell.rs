@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::state::command::Command;
 use crate::state::delivery::{DeliveryResult, NoticeId, SentMessage};
 use crate::state::level::Level;
-use crate::state::outlet::{NOTICES_MAX, Outlet, Trouble};
+use crate::state::outlet::{NOTICES_MAX, NotificationQueue, Trouble};
 use crate::time::{Mono, Now, Wall};
 
 /// A message without a delivery result after this time is sent again.
@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A notification to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Telling {
+pub struct OutgoingMessage {
     /// Name of the notification rule.
     pub name: String,
     /// The rule.
@@ -39,7 +39,7 @@ pub struct Telling {
     pub remaining: BTreeMap<NoticeId, Vec<String>>,
 }
 
-impl Telling {
+impl OutgoingMessage {
     /// Returns an attempt to send notices to all recipients of a rule.
     pub fn new(state: &State, name: &str, rule: &Arc<Notify>, notices: Vec<Arc<Notice>>) -> Self {
         Self {
@@ -85,7 +85,7 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    fn is_unsettled(&self, outlet: &Outlet) -> bool {
+    fn is_unsettled(&self, outlet: &NotificationQueue) -> bool {
         outlet.deferred.get(&self.recipient).is_some_and(|mail| {
             mail.notices.first() == self.first.as_ref() && mail.trouble == self.trouble
         })
@@ -112,7 +112,7 @@ pub(super) struct Flight {
 impl Flight {
     /// Returns whether the log has no result of the message yet. Its notices can be gone without
     /// one: below level 9 a full queue drops them.
-    fn is_unsettled(&self, outlet: &Outlet) -> bool {
+    fn is_unsettled(&self, outlet: &NotificationQueue) -> bool {
         let has_succeeded = outlet.begin >= self.upto && outlet.last != self.last_success;
         let is_told = outlet.told >= self.told_after;
         !(has_succeeded || is_told) && tries(outlet) == self.tries
@@ -120,7 +120,7 @@ impl Flight {
 
     /// Returns whether the rule was deleted since the message was sent. A new rule of the same name
     /// numbers its notices from 0 again.
-    fn is_orphan(&self, outlet: Option<&Arc<Outlet>>) -> bool {
+    fn is_orphan(&self, outlet: Option<&Arc<NotificationQueue>>) -> bool {
         let Some(outlet) = outlet else { return true };
         let place = self.upto.checked_sub(outlet.begin.saturating_add(1));
         let place = place.and_then(|place| usize::try_from(place).ok());
@@ -128,7 +128,7 @@ impl Flight {
     }
 }
 
-fn tries(outlet: &Outlet) -> u32 {
+fn tries(outlet: &NotificationQueue) -> u32 {
     outlet.trouble.as_ref().map_or(0, |trouble| trouble.tries)
 }
 
@@ -225,7 +225,10 @@ impl Leader {
                 has_result: false,
             };
             self.telling.insert(name.clone(), flight);
-            let mut telling = Telling { upto, ..Telling::new(state, name, &outlet.rule, notices) };
+            let mut telling = OutgoingMessage {
+                upto,
+                ..OutgoingMessage::new(state, name, &outlet.rule, notices)
+            };
             if let Some(remaining) = self.remaining.get_mut(name) {
                 let notices = &mut telling.notices;
                 remaining.retain(|id, _| notices.iter().any(|notice| notice.id() == *id));
@@ -263,10 +266,10 @@ impl Leader {
             self.retrying.insert(name.clone(), retry);
             let most = if outlet.rule.gap.is_zero() { 1 } else { NOTICES_MAX };
             let notices = mail.notices.iter().take(most);
-            step.tellings.push(Telling {
+            step.tellings.push(OutgoingMessage {
                 recipient: Some(recipient.clone()),
                 remaining: notices.clone().map(|it| (it.id(), vec![recipient.clone()])).collect(),
-                ..Telling::new(state, name, &outlet.rule, notices.cloned().collect())
+                ..OutgoingMessage::new(state, name, &outlet.rule, notices.cloned().collect())
             });
         }
     }

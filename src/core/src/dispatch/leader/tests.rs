@@ -103,8 +103,8 @@ impl Bench {
 
     /// Ends the execution with this scheduled time successfully.
     fn finish(&mut self, due: i64) {
-        let row = self.state.open().find(|row| row.due.as_secs() == due);
-        let execution = row.expect("it is open").id;
+        let record = self.state.open().find(|record| record.due.as_secs() == due);
+        let execution = record.expect("it is open").id;
         let result = RunResult { outcome: Outcome::Succeeded, ..lost("") };
         self.apply(Command::Finished { execution, result });
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::jobs::definitions::{Definition, Item, Key, Kind};
+use crate::jobs::definitions::{Definition, DefinitionKind, Item, Key};
 use crate::state::State;
 
 /// The owner in whose name items are saved and pruned.
@@ -41,7 +41,12 @@ impl Owner<'_> {
     /// Divides the items of these kinds that are not `wanted` into those to delete and those of
     /// other owners. Without a name, the items without an owner are deleted, and those of the
     /// owners that the wanted items have.
-    pub fn prune(self, state: &State, wanted: &[Item], kinds: &[Kind]) -> (Vec<Item>, Vec<Item>) {
+    pub fn prune(
+        self,
+        state: &State,
+        wanted: &[Item],
+        kinds: &[DefinitionKind],
+    ) -> (Vec<Item>, Vec<Item>) {
         if kinds.is_empty() {
             return (Vec::new(), Vec::new());
         }

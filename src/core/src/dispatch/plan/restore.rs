@@ -11,7 +11,7 @@ use super::edits::{Plan, differences};
 use crate::dispatch::explain::next_after;
 use crate::id::JobName;
 use crate::jobs::access::Role;
-use crate::jobs::definitions::{Definition, Edit, Item, Key, Kind, Progress};
+use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key, Progress};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::{Counts, JobStatus};
@@ -121,7 +121,7 @@ impl Backup {
                 }
                 return Ok(Restore { plan, left_out, settings });
             }
-            settings -= refused.keys().filter(|key| key.kind != Kind::Job).count();
+            settings -= refused.keys().filter(|key| key.kind != DefinitionKind::Job).count();
             edits = plan.edits;
             edits.retain(|edit| !refused.contains_key(&edit.after.key()));
             left_out.extend(refused);

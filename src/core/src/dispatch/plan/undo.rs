@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::edits::Plan;
 use super::restore::ended_pause;
 use crate::codec::encode;
-use crate::history::audit_entry::{Act, Deed};
+use crate::history::audit_entry::{Act, AuditEntry};
 use crate::history::store::{DEEDS_LEN_MAX, DEEDS_MAX};
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::access::Role;
@@ -32,7 +32,7 @@ pub enum Changes {
 }
 
 /// An item as it was before a change, with the newest entry of the audit log about it.
-type Earlier = (Item, Arc<Deed>);
+type Earlier = (Item, Arc<AuditEntry>);
 
 /// The jobs and settings that some changes have affected, as far as a role may read them.
 #[derive(Clone, Debug)]
@@ -97,7 +97,7 @@ impl Past {
     ///
     /// # Errors
     /// If the audit log does not have the changes, or not whole.
-    pub fn read(&mut self, page: Vec<Arc<Deed>>) -> Result<(), String> {
+    pub fn read(&mut self, page: Vec<Arc<AuditEntry>>) -> Result<(), String> {
         let is_cut = is_planted(Fault::UndoReadsOnePage) && !self.items.is_empty();
         if page.is_empty() || is_cut {
             // The log deletes entries only when the changes after them have nearly filled it.
@@ -136,7 +136,7 @@ impl Past {
         Ok(())
     }
 
-    fn take(&mut self, entry: Arc<Deed>) {
+    fn take(&mut self, entry: Arc<AuditEntry>) {
         let item = entry.item_before();
         let is_unknown = item.is_none() && changes_setting(&entry);
         let item = item.filter(|item| self.state.shows(&self.role, item));
@@ -170,12 +170,12 @@ impl Past {
     }
 
     /// Returns each item as it was before the changes, with the newest entry about it.
-    pub fn items(&self) -> impl Iterator<Item = &(Item, Arc<Deed>)> {
+    pub fn items(&self) -> impl Iterator<Item = &(Item, Arc<AuditEntry>)> {
         self.items.values()
     }
 
     /// Returns the newest entry of the changes about an item.
-    pub fn last_change(&self, key: &Key) -> Option<&Deed> {
+    pub fn last_change(&self, key: &Key) -> Option<&AuditEntry> {
         self.items.get(key).map(|(_, entry)| &**entry)
     }
 
@@ -235,7 +235,7 @@ fn undo_credential(undo: &mut Undo, earlier: &Item, present: Item, was_set_again
     }
 }
 
-fn changes_setting(entry: &Deed) -> bool {
+fn changes_setting(entry: &AuditEntry) -> bool {
     match entry.act {
         Act::Timezone
         | Act::Limit

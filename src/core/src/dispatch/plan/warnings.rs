@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::edits::Plan;
 use crate::id::JobName;
 use crate::jobs::access::Role;
-use crate::jobs::definitions::{Edit, Key, Kind};
+use crate::jobs::definitions::{DefinitionKind, Edit, Key};
 use crate::jobs::job::JobSpec;
 use crate::state::State;
 
@@ -57,7 +57,9 @@ fn of_rename(
     if State::times_depend_on_name(old, &new.name) {
         warnings.insert("its schedule depends on its name, so it runs at other times".to_owned());
     }
-    for (kind, name, patterns) in patterns(&plan.after).filter(|(kind, ..)| *kind != Kind::Secret) {
+    for (kind, name, patterns) in
+        patterns(&plan.after).filter(|(kind, ..)| *kind != DefinitionKind::Secret)
+    {
         let has = |job: &JobName| {
             patterns.iter().any(|pattern| crate::jobs::wildcard::matches(pattern, job.as_str()))
         };
@@ -72,12 +74,16 @@ fn of_rename(
 }
 
 /// Returns the settings that select jobs by name, each with its patterns.
-fn patterns(state: &State) -> impl Iterator<Item = (Kind, &String, &Vec<String>)> {
-    let rules = state.outlets().map(|(name, it)| (Kind::Notification, name, &it.rule.jobs));
-    let roles = state.access().roles.iter().map(|(name, it)| (Kind::Role, name, &it.jobs));
-    rules.chain(roles).chain(state.secrets().map(|(name, it)| (Kind::Secret, name, &it.jobs)))
+fn patterns(state: &State) -> impl Iterator<Item = (DefinitionKind, &String, &Vec<String>)> {
+    let rules =
+        state.outlets().map(|(name, it)| (DefinitionKind::Notification, name, &it.rule.jobs));
+    let roles =
+        state.access().roles.iter().map(|(name, it)| (DefinitionKind::Role, name, &it.jobs));
+    rules
+        .chain(roles)
+        .chain(state.secrets().map(|(name, it)| (DefinitionKind::Secret, name, &it.jobs)))
 }
 
-fn noun(kind: Kind) -> &'static str {
-    if kind == Kind::Notification { "notification rule" } else { kind.as_str() }
+fn noun(kind: DefinitionKind) -> &'static str {
+    if kind == DefinitionKind::Notification { "notification rule" } else { kind.as_str() }
 }

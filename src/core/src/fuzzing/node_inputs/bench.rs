@@ -12,7 +12,7 @@ use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::snapshot::{History, Origin};
 use crate::codec::{decode, encode};
-use crate::consensus::{self, LogBounds, SnapshotTask, Standing, TaskId};
+use crate::consensus::{self, LogBounds, PeerLogState, SnapshotTask, TaskId};
 use crate::dispatch::agent::{LEFT_ALONE, lost};
 use crate::dispatch::leader::Patience;
 use crate::dispatch::output::Answer;
@@ -151,8 +151,8 @@ pub(super) fn hello(place: usize) -> Hello {
         cluster: Some(CLUSTER),
         expect: 3,
         virgin: false,
-        standing: Standing::default(),
-        footing: consensus::Footing::default(),
+        standing: PeerLogState::default(),
+        footing: consensus::DurablePosition::default(),
         left: Default::default(),
         disk_full: false,
         gossip_addr: format!("10.0.0.{}:8946", place + 2),

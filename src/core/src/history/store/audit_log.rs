@@ -2,7 +2,7 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | `deeds` | the entry's id | a CRC-32C, then the [`Deed`] as [`codec::value`] writes it |
+//! | `deeds` | the entry's id | a CRC-32C, then the [`AuditEntry`] as [`codec::value`] writes it |
 //! | `deeds_by_job` | a job's name, the entry's id | nothing |
 //!
 //! The newest [`DEEDS_MAX`] entries are kept, but at most [`DEEDS_LEN_MAX`] bytes of them. The oldest
@@ -19,7 +19,7 @@ use redb::{
 use super::error::HistoryError;
 use super::tables::{Meta, OldestChange};
 use crate::codec;
-use crate::history::audit_entry::Deed;
+use crate::history::audit_entry::AuditEntry;
 use crate::id::{ExecutionId, JobName, LogIndex};
 
 /// The most entries that are kept.
@@ -36,18 +36,18 @@ const DROPS_MAX: u64 = 64;
 
 const CRC_LEN: usize = 4;
 
-type DeedKey = (u64, u32);
+type AuditKey = (u64, u32);
 
-const DEEDS: TableDefinition<'_, DeedKey, &[u8]> = TableDefinition::new("deeds");
+const DEEDS: TableDefinition<'_, AuditKey, &[u8]> = TableDefinition::new("deeds");
 const BY_JOB: TableDefinition<'_, (&str, u64, u32), ()> = TableDefinition::new("deeds_by_job");
 
 /// The tables of the audit log in a write transaction.
-pub(super) struct Deeds<'t> {
-    deeds: Table<'t, DeedKey, &'static [u8]>,
+pub(super) struct AuditTables<'t> {
+    deeds: Table<'t, AuditKey, &'static [u8]>,
     by_job: Table<'t, (&'static str, u64, u32), ()>,
 }
 
-impl<'t> Deeds<'t> {
+impl<'t> AuditTables<'t> {
     /// Opens the tables, and creates them if they do not exist.
     pub(super) fn open(txn: &'t WriteTransaction) -> Result<Self, HistoryError> {
         Ok(Self { deeds: txn.open_table(DEEDS)?, by_job: txn.open_table(BY_JOB)? })
@@ -60,14 +60,14 @@ impl<'t> Deeds<'t> {
     }
 
     /// Adds an entry, and deletes the oldest ones if there are too many.
-    pub(super) fn put(&mut self, deed: &Deed, meta: &mut Meta) -> Result<(), HistoryError> {
+    pub(super) fn put(&mut self, entry: &AuditEntry, meta: &mut Meta) -> Result<(), HistoryError> {
         let mut bytes = vec![0; CRC_LEN];
-        bytes.extend_from_slice(&codec::encode(deed));
+        bytes.extend_from_slice(&codec::encode(entry));
         let crc = crc32c::crc32c(&bytes[CRC_LEN..]);
         bytes[..CRC_LEN].copy_from_slice(&crc.to_le_bytes());
-        let (claim, slot) = key_of(deed.id);
+        let (claim, slot) = key_of(entry.id);
         self.deeds.insert((claim, slot), &*bytes)?;
-        if let Some(job) = &deed.job {
+        if let Some(job) = &entry.job {
             self.by_job.insert((job.as_str(), claim, slot), ())?;
         }
         meta.deeds += 1;
@@ -101,8 +101,8 @@ impl<'t> Deeds<'t> {
             (oldest.count, oldest.len) = (oldest.count + 1, oldest.len + len);
             return Ok(false);
         }
-        let deed = self.deeds.remove(key)?.map(|value| decode(value.value())).transpose()?;
-        if let Some(job) = deed.and_then(|deed| deed.job) {
+        let entry = self.deeds.remove(key)?.map(|value| decode(value.value())).transpose()?;
+        if let Some(job) = entry.and_then(|entry| entry.job) {
             self.by_job.remove((job.as_str(), key.0, key.1))?;
         }
         meta.deeds = meta.deeds.saturating_sub(1);
@@ -126,7 +126,7 @@ pub(super) fn recent(
     job: Option<&JobName>,
     before: Option<ExecutionId>,
     limit: u64,
-) -> Result<Vec<Arc<Deed>>, HistoryError> {
+) -> Result<Vec<Arc<AuditEntry>>, HistoryError> {
     let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(Vec::new()) };
     let end = before.map_or((u64::MAX, u32::MAX), key_of);
     let limit = usize::try_from(limit.min(DEEDS_PAGE_MAX)).unwrap_or(usize::MAX);
@@ -151,7 +151,7 @@ pub(super) fn recent(
 /// Passes all entries to `take`, oldest first.
 pub(super) fn each(
     txn: &ReadTransaction,
-    take: &mut dyn FnMut(&Deed) -> Result<(), HistoryError>,
+    take: &mut dyn FnMut(&AuditEntry) -> Result<(), HistoryError>,
 ) -> Result<(), HistoryError> {
     each_encoded(txn, &mut |bytes| take(&decode_checked(bytes)?))
 }
@@ -168,12 +168,15 @@ pub(super) fn each_encoded(
     Ok(())
 }
 
-fn read(deeds: &ReadOnlyTable<DeedKey, &'static [u8]>, key: DeedKey) -> Result<Deed, HistoryError> {
+fn read(
+    deeds: &ReadOnlyTable<AuditKey, &'static [u8]>,
+    key: AuditKey,
+) -> Result<AuditEntry, HistoryError> {
     let value = deeds.get(key)?;
     decode(value.ok_or_else(|| damaged("an entry is missing"))?.value())
 }
 
-fn decode(bytes: &[u8]) -> Result<Deed, HistoryError> {
+fn decode(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
     decode_checked(checked(bytes)?)
 }
 
@@ -186,7 +189,7 @@ fn checked(bytes: &[u8]) -> Result<&[u8], HistoryError> {
     Ok(bytes)
 }
 
-fn decode_checked(bytes: &[u8]) -> Result<Deed, HistoryError> {
+fn decode_checked(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
     codec::decode("deed", bytes).map_err(|error| damaged(&error.to_string()))
 }
 
@@ -194,6 +197,6 @@ fn damaged(reason: &str) -> HistoryError {
     HistoryError::Damaged(format!("audit log: {reason}"))
 }
 
-fn key_of(ExecutionId { claim: LogIndex(claim), slot }: ExecutionId) -> DeedKey {
+fn key_of(ExecutionId { claim: LogIndex(claim), slot }: ExecutionId) -> AuditKey {
     (claim, slot)
 }

@@ -57,7 +57,7 @@ fn row(name: &str, claim: u64, output: &str) -> Execution {
         output: Arc::from(output),
         output_truncated: false,
         span: None,
-        course: crate::jobs::execution::Course::default(),
+        course: crate::jobs::execution::ExecutionDetails::default(),
     }
 }
 

@@ -20,14 +20,14 @@ use bytes::{Bytes, BytesMut};
 use redb::{ReadTransaction, ReadableDatabase, ReadableTable};
 use serde::{Deserialize, Serialize};
 
-use super::audit_log::Deeds;
+use super::audit_log::AuditTables;
 use super::error::HistoryError;
 use super::page::read_output;
 use super::tables::{BareRow, ENDS, JOBS, JobRecord, Meta, OUTPUTS, ROWS, keys_of};
 use super::writer::Writer;
 use super::{Store, audit_log, tables};
 use crate::codec;
-use crate::history::audit_entry::Deed;
+use crate::history::audit_entry::AuditEntry;
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::execution::Execution;
 use crate::time::Wall;
@@ -114,7 +114,7 @@ impl Store {
         txn.delete_table(ROWS)?;
         txn.delete_table(OUTPUTS)?;
         txn.delete_table(ENDS)?;
-        Deeds::clear(&txn)?;
+        AuditTables::clear(&txn)?;
         let meta = Meta { job_next: self.meta.job_next, ..Meta::default() };
         let writer = Writer::open(&txn, self.limits, meta)?;
         let read = End::default();
@@ -184,8 +184,8 @@ impl View {
             hash.add(&codec::encode(row));
             Ok(())
         })?;
-        audit_log::each(&self.txn, &mut |deed| {
-            hash.add(&codec::encode(deed));
+        audit_log::each(&self.txn, &mut |entry| {
+            hash.add(&codec::encode(entry));
             Ok(())
         })?;
         Ok(Digest(hash.0))
@@ -311,15 +311,15 @@ impl Reader<'_> {
 
     fn take_deeds(&mut self, mut content: &[u8]) -> Result<(), HistoryError> {
         while !content.is_empty() {
-            let (deed, rest): (Deed, &[u8]) =
+            let (entry, rest): (AuditEntry, &[u8]) =
                 codec::value::read(content).map_err(|error| bad(&error.to_string()))?;
             content = rest;
-            if Some(deed.id) <= self.last_deed {
+            if Some(entry.id) <= self.last_deed {
                 return Err(bad("the audit log is out of order"));
             }
-            self.last_deed = Some(deed.id);
+            self.last_deed = Some(entry.id);
             self.read.deeds += 1;
-            self.writer.put_deed(&deed)?;
+            self.writer.put_deed(&entry)?;
         }
         Ok(())
     }

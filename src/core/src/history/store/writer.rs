@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 
 use redb::{ReadableTable, Table, WriteTransaction};
 
-use super::audit_log::Deeds;
+use super::audit_log::AuditTables;
 use super::error::HistoryError;
 use super::tables::{
     BareRow, ENDS, EndKey, JOBS, JobRecord, Meta, OUTPUTS, ROW_OVERHEAD, ROWS, RowKey, encode_row,
     end_key, end_of, key_of, keys_of, weight, write_meta,
 };
-use crate::history::audit_entry::Deed;
+use crate::history::audit_entry::AuditEntry;
 use crate::history::change::Change;
 use crate::history::retention::Limits;
 use crate::id::JobName;
@@ -31,7 +31,7 @@ pub(super) struct Writer<'t> {
     rows: Table<'t, RowKey, &'static [u8]>,
     outputs: Table<'t, RowKey, &'static [u8]>,
     ends: Table<'t, EndKey, ()>,
-    deeds: Deeds<'t>,
+    deeds: AuditTables<'t>,
     /// The records with the earliest end, the next one to delete last; empty until it is needed.
     oldest: Vec<EndKey>,
 }
@@ -51,7 +51,7 @@ impl<'t> Writer<'t> {
             rows: txn.open_table(ROWS)?,
             outputs: txn.open_table(OUTPUTS)?,
             ends: txn.open_table(ENDS)?,
-            deeds: Deeds::open(txn)?,
+            deeds: AuditTables::open(txn)?,
             oldest: Vec::new(),
         })
     }
@@ -63,7 +63,7 @@ impl<'t> Writer<'t> {
                 self.drop_excess(row)
             }
             Change::Forget(job) => self.forget(job),
-            Change::Did(deed) => self.put_deed(deed),
+            Change::Did(entry) => self.put_deed(entry),
             Change::Rename { from, to } => self.rename(from, to),
         }
     }
@@ -74,8 +74,8 @@ impl<'t> Writer<'t> {
         Ok(self.meta)
     }
 
-    pub(super) fn put_deed(&mut self, deed: &Deed) -> Result<(), HistoryError> {
-        self.deeds.put(deed, &mut self.meta)
+    pub(super) fn put_deed(&mut self, entry: &AuditEntry) -> Result<(), HistoryError> {
+        self.deeds.put(entry, &mut self.meta)
     }
 
     /// Adds a record, or replaces the one with its id. It deletes nothing else.

@@ -96,7 +96,7 @@ impl Lead {
         if !step.placements.is_empty() {
             let row_of = |placement: &Placement| state.open_execution(placement.execution);
             step.placements.retain(|placement| {
-                row_of(placement).is_some_and(|row| !pending.is_changing(&row.job))
+                row_of(placement).is_some_and(|record| !pending.is_changing(&record.job))
             });
             if step.placements.is_empty() {
                 leader.on_placed();

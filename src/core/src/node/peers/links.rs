@@ -29,7 +29,7 @@ use super::message::{Envelope, Hello, Message};
 use super::pace::Pace;
 use crate::codec::frame::{FRAME_LEN_MAX, Lane};
 use crate::codec::{decode, encode};
-use crate::consensus::{Footing, Promise, Standing};
+use crate::consensus::{DurablePosition, PeerLogState, Promise};
 use crate::id::{Boot, ClusterId, NodeId, NodeName, SessionId};
 use crate::jobs::access::Access;
 use crate::node::io::{DialId, Identity, Output};
@@ -264,7 +264,7 @@ impl Links {
     }
 
     /// Sends the state of this server's Raft log to the other servers, if it has changed.
-    pub(super) fn send_standing(&mut self, standing: Standing) {
+    pub(super) fn send_standing(&mut self, standing: PeerLogState) {
         if self.me.standing == standing {
             return;
         }
@@ -274,7 +274,7 @@ impl Links {
 
     /// Sends to the other servers how far this server's vote and log are synced, if that has
     /// changed.
-    pub(super) fn send_footing(&mut self, footing: Footing) {
+    pub(super) fn send_footing(&mut self, footing: DurablePosition) {
         if self.me.footing != footing {
             self.me.footing = footing;
             self.say_to_servers(&Message::Footing(footing));
@@ -296,14 +296,14 @@ impl Links {
     }
 
     /// Records how far the vote and the log of a peer are synced.
-    pub(super) fn note_footing(&mut self, id: NodeId, footing: Footing) {
+    pub(super) fn note_footing(&mut self, id: NodeId, footing: DurablePosition) {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.hello.footing = footing;
         }
     }
 
     /// Records the state of a peer's Raft log.
-    pub(super) fn note_standing(&mut self, id: NodeId, standing: Standing) {
+    pub(super) fn note_standing(&mut self, id: NodeId, standing: PeerLogState) {
         if let Some(peer) = self.peers.get_mut(&id) {
             peer.hello.standing = standing;
         }

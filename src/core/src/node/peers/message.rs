@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::frame::Lane;
-use crate::consensus::{self, Footing, Promise, Standing};
+use crate::consensus::{self, DurablePosition, PeerLogState, Promise};
 use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, Incarnation, LogIndex, NodeId, NodeName, Term};
@@ -100,7 +100,7 @@ pub enum Message {
     /// The leader, which is the sender, has removed the receiver as it asked.
     Removed,
     /// The state of the sender's Raft log has changed. Only between servers.
-    Standing(Standing),
+    Standing(PeerLogState),
     /// The sender refuses the receiver, and the session ends: it has seen the same or a later boot
     /// of the receiver before, from another start and at the same address. So the receiver's disk
     /// was reset to an earlier state.
@@ -111,7 +111,7 @@ pub enum Message {
         seen: Boot,
     },
     /// How far the sender's vote and log are synced on its disk. Only between servers.
-    Footing(Footing),
+    Footing(DurablePosition),
     /// The sender refuses the receiver, and the session ends: in an earlier boot, at the same
     /// address, the receiver held more than now. So its disk was reset to an earlier state.
     Outlived {
@@ -290,10 +290,10 @@ pub struct Hello {
     /// Whether the node has no log, no vote and no pledge to a set of other servers.
     pub virgin: bool,
     /// State of its Raft log at the start of the session. [`Message::Standing`] reports changes.
-    pub standing: Standing,
+    pub standing: PeerLogState,
     /// How far its vote and log are synced on its disk. [`Message::Footing`] reports progress from
     /// time to time.
-    pub footing: Footing,
+    pub footing: DurablePosition,
     /// Gossip address, `ip:port`.
     pub gossip_addr: String,
     /// Peer address, `ip:port`.

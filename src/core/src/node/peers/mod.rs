@@ -44,7 +44,7 @@ use super::config::NodeConfig;
 use super::io::{DialId, Event, Output};
 use super::replica::{News, Replica};
 use super::storage::{Met, Storage};
-use crate::consensus::{self, Footing, Standing, Status};
+use crate::consensus::{self, DurablePosition, PeerLogState, Status};
 use crate::id::{Boot, ClusterId, NodeId, NodeName, SessionId};
 use crate::jobs::access::Access;
 use crate::membership::formation::{self, Pledge, Proposal};
@@ -375,12 +375,12 @@ impl Peers {
     }
 
     /// Records the state of a peer's Raft log.
-    pub(super) fn on_standing(&mut self, from: NodeId, standing: Standing) {
+    pub(super) fn on_standing(&mut self, from: NodeId, standing: PeerLogState) {
         self.links.note_standing(from, standing);
     }
 
     /// Records how far the vote and the log of a peer are synced.
-    pub(super) fn on_footing(&mut self, from: NodeId, footing: Footing) {
+    pub(super) fn on_footing(&mut self, from: NodeId, footing: DurablePosition) {
         self.links.note_footing(from, footing);
     }
 
@@ -583,8 +583,8 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         cluster,
         expect: config.expect(),
         virgin: is_virgin,
-        standing: Standing::default(),
-        footing: Footing::default(),
+        standing: PeerLogState::default(),
+        footing: DurablePosition::default(),
         gossip_addr: config.gossip_addr.to_string(),
         peer_addr: config.peer_addr.to_string(),
         left: false,

@@ -39,19 +39,19 @@ impl Outcome {
     /// Returns the changes of executions and jobs by the log entry `index`, for operators.
     pub(in crate::node) fn events(&self, index: LogIndex) -> Vec<Event> {
         let mut events = Vec::new();
-        events.extend(self.started.iter().map(|row| Event::RunStarted(Arc::clone(row))));
+        events.extend(self.started.iter().map(|record| Event::RunStarted(Arc::clone(record))));
         events.extend(self.saved.iter().cloned().map(Event::JobStored));
         let mut forgotten = Vec::new();
         for change in &self.changes {
             match change {
-                Change::Put(row) => events.push(Event::RunEnded(Arc::clone(row))),
+                Change::Put(record) => events.push(Event::RunEnded(Arc::clone(record))),
                 Change::Forget(name) | Change::Rename { from: name, .. } => forgotten.push(name),
                 Change::Did(_) => {}
             }
         }
         match &self.applied {
             Ok(Applied::Marked(rows)) => {
-                events.extend(rows.iter().map(|row| Event::RunMarked(Arc::clone(row))));
+                events.extend(rows.iter().map(|record| Event::RunMarked(Arc::clone(record))));
             }
             // A job that was saved without a change has not changed.
             Ok(Applied::Put { job, .. } | Applied::Toggled(job))
@@ -85,8 +85,9 @@ impl Replicated {
     /// Returns the execution that a command marks as started, if it was not marked before.
     fn starts(&self, command: &Command) -> Option<ExecutionId> {
         let Command::Started { execution, .. } = command else { return None };
-        let is_claimed = |row: &&Arc<Execution>| row.outcome == jobs::execution::Outcome::Claimed;
-        self.0.open_execution(*execution).filter(is_claimed).map(|row| row.id)
+        let is_claimed =
+            |record: &&Arc<Execution>| record.outcome == jobs::execution::Outcome::Claimed;
+        self.0.open_execution(*execution).filter(is_claimed).map(|record| record.id)
     }
 }
 

@@ -166,15 +166,15 @@ enum Must {
 
 fn weight(change: &Change) -> u64 {
     match change {
-        Change::Put(row) => CHANGE_OVERHEAD + texts(row),
+        Change::Put(record) => CHANGE_OVERHEAD + texts(record),
         Change::Forget(_) | Change::Rename { .. } => CHANGE_OVERHEAD,
         // Contains two definitions of a job, most of which are far smaller.
         Change::Did(_) => 4 * CHANGE_OVERHEAD,
     }
 }
 
-fn texts(row: &Execution) -> u64 {
-    (row.output.len() + row.reason.len()) as u64
+fn texts(record: &Execution) -> u64 {
+    (record.output.len() + record.reason.len()) as u64
 }
 
 /// Returns the size that a result will have in the history.

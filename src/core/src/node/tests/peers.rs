@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::codec::encode;
-use crate::consensus::{Standing, Trust};
+use crate::consensus::{PeerLogState, Trust};
 use crate::node::message::{Envelope, Hello, Message};
 use crate::node::request::MemberStatus;
 
@@ -110,7 +110,7 @@ fn a_node_with_a_join_token_belongs_to_its_cluster_from_the_start() {
 fn people_learn_which_servers_do_not_vote() {
     let mut bench = Bench::start();
     bench.meet(1, "s2", |hello| {
-        hello.standing = Standing { trust: Trust::InDoubt, ..Standing::default() };
+        hello.standing = PeerLogState { trust: Trust::InDoubt, ..PeerLogState::default() };
     });
     let status = bench.ask(Request::Status);
     let Some(Reply::Status(status)) = bench.replies.remove(&status) else { panic!("no status") };

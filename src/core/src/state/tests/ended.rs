@@ -49,10 +49,13 @@ fn a_failed_attempt_is_tried_again_on_its_node_after_a_growing_pause() {
     bench.put(JobSpec { retries: 2, ..spec("a") });
     let first = bench.at(3).fire("a", &["n1"])[0];
     let second = bench.at(10).finish(first, Outcome::Failed).unwrap();
-    let row = bench.row(second).clone();
-    assert_eq!((row.attempt, row.trigger, row.node), (2, Trigger::Retry, Some(target("n1"))));
-    assert_eq!((row.group, row.due, row.claimed_at), (first, secs(3), secs(3)));
-    assert_eq!(row.not_before, Wall::from_micros(10_500_000));
+    let record = bench.row(second).clone();
+    assert_eq!(
+        (record.attempt, record.trigger, record.node),
+        (2, Trigger::Retry, Some(target("n1")))
+    );
+    assert_eq!((record.group, record.due, record.claimed_at), (first, secs(3), secs(3)));
+    assert_eq!(record.not_before, Wall::from_micros(10_500_000));
     assert_eq!(bench.job("a").status, JobStatus::Untriggered);
     let third = bench.at(20).finish(second, Outcome::Failed).unwrap();
     assert_eq!(bench.row(third).not_before, secs(21));
@@ -243,9 +246,9 @@ fn no_more_output_is_kept_than_the_bound_and_its_end_rather_than_its_beginning()
     let output = "\u{e4}".repeat(OUTPUT_LEN_MAX / 2) + "end";
     let result = RunResult { output, ..result(Outcome::Succeeded) };
     bench.run(Command::Finished { execution, result });
-    let row = bench.row(execution);
-    assert!(row.output_truncated && row.output.ends_with("end"));
-    assert_eq!(row.output.len(), OUTPUT_LEN_MAX - 1);
+    let record = bench.row(execution);
+    assert!(record.output_truncated && record.output.ends_with("end"));
+    assert_eq!(record.output.len(), OUTPUT_LEN_MAX - 1);
 }
 
 #[test]

@@ -25,8 +25,9 @@ impl Bench {
     }
 
     fn open_in(&self, job: &str, night: i64) -> ExecutionId {
-        let row = self.state.open_of(self.job(job)).find(|row| row.time().as_secs() / DAY == night);
-        row.unwrap_or_else(|| panic!("{job} is not open in night {night}")).id
+        let record =
+            self.state.open_of(self.job(job)).find(|record| record.time().as_secs() / DAY == night);
+        record.unwrap_or_else(|| panic!("{job} is not open in night {night}")).id
     }
 
     fn end(&mut self, job: &str, night: i64, outcome: Outcome) {
@@ -40,8 +41,8 @@ impl Bench {
     /// Returns night and outcome of the records of a job, oldest first.
     fn nights(&self, job: &str) -> Vec<(i64, Outcome)> {
         let mut rows = self.rows_of(job);
-        rows.sort_by_key(|row| row.id);
-        rows.iter().map(|row| (row.time().as_secs() / DAY, row.outcome)).collect()
+        rows.sort_by_key(|record| record.id);
+        rows.iter().map(|record| (record.time().as_secs() / DAY, record.outcome)).collect()
     }
 
     /// Checks that `load` waits for both of its parents in this night.
@@ -127,7 +128,8 @@ fn child_inherits_the_latest_time_also_in_retries_and_is_due_when_it_is_created(
     bench.at(3 * DAY).succeed(&["fast"], 1);
     bench.place("n1");
     bench.at(4 * DAY).end("sum", 2, Failed);
-    let times: Vec<_> = bench.rows_of("sum").iter().map(|row| (row.time(), row.due)).collect();
+    let times: Vec<_> =
+        bench.rows_of("sum").iter().map(|record| (record.time(), record.due)).collect();
     assert_eq!(times, [(secs(2 * DAY), secs(3 * DAY)); 2]);
 }
 

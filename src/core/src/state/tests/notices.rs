@@ -11,7 +11,7 @@ use crate::state::command::ClusterRule;
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, SentMessage};
 use crate::state::level::Level;
 use crate::state::outlet::{
-    DEFERRED_MAX, DEFERRED_PER_RECIPIENT_MAX, KEPT_FOR, NOTICES_MAX, Outlet, WAITING_MAX,
+    DEFERRED_MAX, DEFERRED_PER_RECIPIENT_MAX, KEPT_FOR, NOTICES_MAX, NotificationQueue, WAITING_MAX,
 };
 
 const ALL: [Occasion; 8] = Occasion::ALL;
@@ -32,7 +32,7 @@ impl Bench {
         self.run(Command::Rule(ClusterRule::Notify { name: name.to_owned(), rule }))
     }
 
-    fn outlet(&self, name: &str) -> Arc<Outlet> {
+    fn outlet(&self, name: &str) -> Arc<NotificationQueue> {
         Arc::clone(self.state.outlet(name).unwrap())
     }
 
@@ -214,7 +214,10 @@ fn deferred_mail_is_stored_until_it_is_rejected_or_a_day_old() {
     bench.notify("a", Some(rule(&[Occasion::Failure], &[])));
     assert_eq!(bench.losses(), "4 0 ", "a repeated result and a saved rule change nothing");
     let stored = crate::codec::encode(&bench.outlet("a"));
-    assert_eq!(crate::codec::decode::<Arc<Outlet>>("a rule", &stored).unwrap(), bench.outlet("a"));
+    assert_eq!(
+        crate::codec::decode::<Arc<NotificationQueue>>("a rule", &stored).unwrap(),
+        bench.outlet("a")
+    );
     let retry = |bench: &mut Bench, error: RecipientError| {
         let mut result = first.clone();
         result.recipient = Some(error.recipient.clone());

@@ -13,7 +13,7 @@ const LABELS: [&str; 3] = ["x", "y", "y=1"];
 impl Bench {
     fn next_to_place(&self) -> Vec<ExecutionId> {
         let mut next = self.state.next_to_place(ExecutionId::default());
-        std::iter::from_fn(|| next.pop().map(|row| row.id)).collect()
+        std::iter::from_fn(|| next.pop().map(|record| record.id)).collect()
     }
 
     /// Checks that the queues hold every execution that may start, and none that would be checked
@@ -21,15 +21,19 @@ impl Bench {
     fn check_queues(&self) {
         let next = self.next_to_place();
         let mut first_of = BTreeMap::new();
-        for row in self.state.waiting() {
-            let job = self.state.job(&row.job).unwrap();
-            if self.state.kept_back(job, row).is_none() {
-                assert!(next.contains(&row.id), "{row:?} may start");
+        for record in self.state.waiting() {
+            let job = self.state.job(&record.job).unwrap();
+            if self.state.kept_back(job, record).is_none() {
+                assert!(next.contains(&record.id), "{record:?} may start");
             }
-            if next.contains(&row.id) {
-                assert_eq!(self.state.limits().reached(&job.spec, row.group), None, "{row:?}");
-                let first = *first_of.entry(&row.job).or_insert(row.group);
-                assert!(job.spec.concurrency == Concurrency::Allow || first == row.group);
+            if next.contains(&record.id) {
+                assert_eq!(
+                    self.state.limits().reached(&job.spec, record.group),
+                    None,
+                    "{record:?}"
+                );
+                let first = *first_of.entry(&record.job).or_insert(record.group);
+                assert!(job.spec.concurrency == Concurrency::Allow || first == record.group);
             }
         }
         assert!(next.is_sorted());
@@ -54,8 +58,8 @@ impl Bench {
             }
             3 => drop(self.run(Command::DeleteJob { name: name(job) })),
             4 | 5 => {
-                let open = self.state.open().filter(|row| row.node.is_some());
-                let open: Vec<ExecutionId> = open.map(|row| row.id).collect();
+                let open = self.state.open().filter(|record| record.node.is_some());
+                let open: Vec<ExecutionId> = open.map(|record| record.id).collect();
                 if let Some(id) = open.get(usize::from(variant) % open.len().max(1)) {
                     self.finish(*id, Outcome::Succeeded);
                 }

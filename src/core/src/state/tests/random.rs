@@ -97,7 +97,7 @@ impl Model {
         let state = &self.bench.state;
         let now = self.bench.now;
         let pick = |pick: usize, of: Vec<ExecutionId>| of.get(pick % of.len().max(1)).copied();
-        let open = || state.open().map(|row| row.id).collect::<Vec<_>>();
+        let open = || state.open().map(|record| record.id).collect::<Vec<_>>();
         match *step {
             Step::Wait(_) | Step::Repeat => None,
             Step::Put { job, variant } => {
@@ -193,14 +193,14 @@ impl Model {
             known = self.bench.find(*execution).cloned();
         }
         let applied = self.bench.run_as(Some(id), command.clone());
-        if let (Command::Finished { result, .. }, Applied::Finished { .. }, Some(row)) =
+        if let (Command::Finished { result, .. }, Applied::Finished { .. }, Some(record)) =
             (&command, applied, known)
         {
-            let job = before.job(&row.job).filter(|job| job.created == row.job_created);
-            let awaits = row.outcome.is_open() || row.outcome == Outcome::Lost;
-            assert_eq!(before.awaits_end(row.id), awaits, "{row:?}");
+            let job = before.job(&record.job).filter(|job| job.created == record.job_created);
+            let awaits = record.outcome.is_open() || record.outcome == Outcome::Lost;
+            assert_eq!(before.awaits_end(record.id), awaits, "{record:?}");
             if job.is_some() && awaits {
-                self.ends.insert(row.id, (row.job_created, result.outcome));
+                self.ends.insert(record.id, (record.job_created, result.outcome));
             }
         }
         if let Command::SetClock { to } = &command {
@@ -233,14 +233,14 @@ impl Model {
     /// and that a record changes only if it was lost.
     fn check_rows(&self, before: &State, history: &History) {
         let (state, rows) = (&self.bench.state, &self.bench.history.0);
-        for row in before.open().filter(|row| state.open_execution(row.id).is_none()) {
-            let job = state.job(&row.job).filter(|job| job.created == row.job_created);
-            assert_eq!(rows.contains_key(&row.id), job.is_some(), "{row:?}");
+        for record in before.open().filter(|record| state.open_execution(record.id).is_none()) {
+            let job = state.job(&record.job).filter(|job| job.created == record.job_created);
+            assert_eq!(rows.contains_key(&record.id), job.is_some(), "{record:?}");
         }
-        for (id, row) in &history.0 {
-            let is_kept = rows.get(id).is_none_or(|after| after == row);
-            assert!(is_kept || row.outcome == Outcome::Lost, "{row:?}");
-            assert!(rows.contains_key(id) || !has_job_of(state, row), "{row:?}");
+        for (id, record) in &history.0 {
+            let is_kept = rows.get(id).is_none_or(|after| after == record);
+            assert!(is_kept || record.outcome == Outcome::Lost, "{record:?}");
+            assert!(rows.contains_key(id) || !has_job_of(state, record), "{record:?}");
         }
     }
 
@@ -249,10 +249,10 @@ impl Model {
         let rows = self.bench.state.open().chain(self.bench.history.0.values());
         let is_new =
             |id: ExecutionId| before.open_execution(id).is_none() && !history.0.contains_key(&id);
-        let fresh = rows.filter(|row| row.trigger == Trigger::Schedule && is_new(row.id));
-        let missed = |row: &Execution| row.outcome == Outcome::Missed;
+        let fresh = rows.filter(|record| record.trigger == Trigger::Schedule && is_new(record.id));
+        let missed = |record: &Execution| record.outcome == Outcome::Missed;
         let fresh: BTreeMap<_, _> =
-            fresh.map(|row| ((row.job_created, row.due), missed(row))).collect();
+            fresh.map(|record| ((record.job_created, record.due), missed(record))).collect();
         for (instant, is_missed) in fresh {
             let again = self.instants.insert(instant, is_missed);
             assert_eq!(again, None, "{instant:?} was claimed twice");
@@ -296,17 +296,17 @@ impl Model {
         let derived = enabled.filter_map(|job| Some((job.next?, &job.spec.name))).collect();
         assert_eq!(due, derived);
         let mut members: BTreeMap<ExecutionId, u32> = BTreeMap::new();
-        for row in state.open() {
-            assert!(row.outcome.is_open() && row.node.is_some());
-            *members.entry(row.group).or_default() += 1;
+        for record in state.open() {
+            assert!(record.outcome.is_open() && record.node.is_some());
+            *members.entry(record.group).or_default() += 1;
         }
         let open = state.groups.values().map(|group| (group.id, group.open)).collect();
         assert_eq!(members, open);
         let rows = &self.bench.history.0;
-        assert!(rows.values().all(|row| has_job_of(state, row)));
-        assert!(rows.values().all(|row| !row.outcome.is_open()));
-        let lost = rows.values().filter(|row| row.outcome == Outcome::Lost);
-        let lost: Vec<ExecutionId> = lost.map(|row| row.id).collect();
+        assert!(rows.values().all(|record| has_job_of(state, record)));
+        assert!(rows.values().all(|record| !record.outcome.is_open()));
+        let lost = rows.values().filter(|record| record.outcome == Outcome::Lost);
+        let lost: Vec<ExecutionId> = lost.map(|record| record.id).collect();
         assert_eq!(lost, state.lost.keys().copied().collect::<Vec<_>>());
     }
 
@@ -327,8 +327,8 @@ impl Model {
     }
 }
 
-fn has_job_of(state: &State, row: &Execution) -> bool {
-    state.job(&row.job).is_some_and(|job| job.created == row.job_created)
+fn has_job_of(state: &State, record: &Execution) -> bool {
+    state.job(&record.job).is_some_and(|job| job.created == record.job_created)
 }
 
 fn config() -> ProptestConfig {

@@ -30,7 +30,9 @@ impl Bench {
             let applied = self.apply(Command::Claim(claims.clone()));
             self.leader.on_claimed();
             let Applied::Claimed(rows) = applied else { panic!("{applied:?}") };
-            all.extend(claims.into_iter().zip(rows).filter(|(_, row)| row.is_ok()).map(|it| it.0));
+            all.extend(
+                claims.into_iter().zip(rows).filter(|(_, record)| record.is_ok()).map(|it| it.0),
+            );
         }
         panic!("there is always more to claim: {:?}", self.job());
     }
@@ -135,7 +137,7 @@ fn however_the_clock_is_set_no_instant_runs_twice_and_none_is_forgotten() {
                     bench.nodes[0].tags = has_role.then_some(tag).into_iter().collect();
                 }
                 3 | 4 => {
-                    let open = bench.state.open().next().map(|row| row.due.as_secs());
+                    let open = bench.state.open().next().map(|record| record.due.as_secs());
                     open.into_iter().for_each(|due| bench.finish(due));
                 }
                 _ => bench.pass(Duration::from_secs(rng.random_range(1..60))),

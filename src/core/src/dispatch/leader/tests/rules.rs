@@ -66,8 +66,8 @@ impl Bench {
     }
 
     fn node_of(&self, execution: ExecutionId) -> Option<&str> {
-        let row = self.state.open_execution(execution)?;
-        row.node.as_ref().map(|node| node.name.as_str())
+        let record = self.state.open_execution(execution)?;
+        record.node.as_ref().map(|node| node.name.as_str())
     }
 }
 
@@ -373,8 +373,8 @@ fn another_attempt_runs_on_another_node_if_there_is_one() {
     bench.apply(Command::Finished { execution, result });
     bench.pass(MINUTE);
     bench.settle();
-    let row = bench.state.open().next().unwrap();
-    assert_eq!(row.node.as_ref().unwrap().name.as_str(), "alpha", "there is no other");
+    let record = bench.state.open().next().unwrap();
+    assert_eq!(record.node.as_ref().unwrap().name.as_str(), "alpha", "there is no other");
 }
 
 #[test]

@@ -51,13 +51,13 @@ impl Bench {
     }
 
     /// Takes a step, and returns its only attempt.
-    fn attempt(&mut self) -> Telling {
+    fn attempt(&mut self) -> OutgoingMessage {
         let [telling] = self.step().tellings.try_into().unwrap();
         telling
     }
 
     /// Records the result of an attempt.
-    fn report(&mut self, telling: &Telling, sent: Vec<SentMessage>, error: &str) {
+    fn report(&mut self, telling: &OutgoingMessage, sent: Vec<SentMessage>, error: &str) {
         let result = telling.result(sent, error.to_owned());
         let command = self.leader.on_delivery(&self.state, result).unwrap();
         assert!(command.level() <= self.state.level(), "{command}");
@@ -65,7 +65,7 @@ impl Bench {
     }
 
     /// Records that an attempt has reached all recipients except the `deferred` ones.
-    fn defer(&mut self, telling: &Telling, deferred: &[&str]) {
+    fn defer(&mut self, telling: &OutgoingMessage, deferred: &[&str]) {
         let errors = deferred.iter().map(|to| RecipientError::deferred(to, "450")).collect();
         self.report(telling, vec![SentMessage::new(&telling.notices, errors)], "");
     }
@@ -156,7 +156,7 @@ fn full_queue_keeps_its_backoff_and_its_results() {
 }
 
 /// Returns the recipients of each message of an attempt, and its number of notices.
-fn messages(telling: &Telling) -> Vec<String> {
+fn messages(telling: &OutgoingMessage) -> Vec<String> {
     let groups = telling.by_recipients().into_iter();
     groups.map(|(to, of)| format!("{} {}", to.map_or("all", |to| &to[0]), of.len())).collect()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::dispatch::plan::undo::{Changes, Past};
-use crate::history::audit_entry::{Act, Author, Deed};
+use crate::history::audit_entry::{Act, AuditEntry, Author};
 use crate::history::change::Change;
 use crate::history::memory_backend::MemoryBackend;
 use crate::history::query::{Query, Select, Subject};
@@ -21,7 +21,7 @@ const LEN: usize = DEEDS_LEN_MAX as usize / 32;
 /// Adds a change that has created `count` jobs.
 fn add(store: &mut Store, index: u64, count: u32) {
     let claim = LogIndex(index);
-    let entry = |slot| Deed {
+    let entry = |slot| AuditEntry {
         id: ExecutionId { claim, slot },
         at: Wall::EPOCH,
         by: Author::default(),

@@ -8,7 +8,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Execution, Limits, all, empty, id, job, row};
-use crate::history::audit_entry::{Act, Author, Deed};
+use crate::history::audit_entry::{Act, AuditEntry, Author};
 use crate::history::change::Change;
 use crate::history::query::{Order, Page, Period, Query, Select, Sort, Subject};
 use crate::history::store::tables::weight;
@@ -22,7 +22,7 @@ use crate::time::Wall;
 pub(super) struct Model {
     pub(super) rows: BTreeMap<(JobName, ExecutionId), Arc<Execution>>,
     newest: Option<Wall>,
-    deeds: Vec<Arc<Deed>>,
+    deeds: Vec<Arc<AuditEntry>>,
 }
 
 impl Model {
@@ -47,7 +47,7 @@ impl Model {
                     self.rows.insert((to.clone(), id), record);
                 }
             }
-            Change::Did(deed) => self.deeds.push(Arc::clone(deed)),
+            Change::Did(entry) => self.deeds.push(Arc::clone(entry)),
         }
     }
 
@@ -91,9 +91,9 @@ impl Model {
         let total = rows.len() as u64;
         let rows = match query.select {
             Select::Deeds { of, before, limit } => {
-                let is_wanted = |deed: &&Arc<Deed>| {
-                    before.is_none_or(|before| deed.id < before)
-                        && (of == Subject::Anything || deed.job.as_ref() == Some(&query.job))
+                let is_wanted = |entry: &&Arc<AuditEntry>| {
+                    before.is_none_or(|before| entry.id < before)
+                        && (of == Subject::Anything || entry.job.as_ref() == Some(&query.job))
                 };
                 let newest = self.deeds.iter().rev().filter(is_wanted);
                 let deeds = newest.take(usize::try_from(limit).unwrap()).cloned().collect();
@@ -165,7 +165,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
     });
     let forget = (0..NAMES.len()).prop_map(|name| Change::Forget(job(NAMES[name])));
     let did = (0..NAMES.len() + 1, 0_usize..300).prop_map(|(name, len)| {
-        let deed = Deed {
+        let entry = AuditEntry {
             id: id(0),
             at: Wall::from_secs(0),
             by: Author::trusted("a".to_owned(), String::new()),
@@ -175,7 +175,7 @@ pub(super) fn changes(len_max: usize) -> impl Strategy<Value = Vec<(LogIndex, Ch
             before: None,
             setting: None,
         };
-        Change::Did(Arc::new(deed))
+        Change::Did(Arc::new(entry))
     });
     // No job runs under these names, so that ids stay unique.
     let rename = (0..NAMES.len())
@@ -198,9 +198,9 @@ fn place(change: Change, at: usize) -> Change {
             Change::Put(row)
         }
         Change::Forget(_) | Change::Rename { .. } => change,
-        Change::Did(mut deed) => {
-            Arc::make_mut(&mut deed).id = id(at as u64);
-            Change::Did(deed)
+        Change::Did(mut entry) => {
+            Arc::make_mut(&mut entry).id = id(at as u64);
+            Change::Did(entry)
         }
     }
 }

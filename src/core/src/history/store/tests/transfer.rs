@@ -1,7 +1,7 @@
 //! Tests of the transfer of a whole history from one store to another.
 
 use super::*;
-use crate::history::audit_entry::{Act, Author, Deed};
+use crate::history::audit_entry::{Act, AuditEntry, Author};
 use crate::history::store::BLOCK_LEN_MAX;
 
 /// Creates a store in which records were replaced, deleted by retention, and deleted with their
@@ -13,13 +13,22 @@ fn worn(upto: u64) -> Store {
         let len = if claim % 10 == 0 { 200_000 } else { claim as usize };
         apply(&mut store, claim, put(row(name, claim, &"x".repeat(len))));
     }
-    let deed = |slot| {
+    let entry = |slot| {
         let id = ExecutionId { slot, ..id(upto) };
         let (by, job) = (Author::default(), Some(job("gone")));
         let (at, act, note) = (Wall::from_secs(0), Act::Delete, "x".repeat(200));
-        Change::Did(Arc::new(Deed { id, at, by, act, job, note, before: None, setting: None }))
+        Change::Did(Arc::new(AuditEntry {
+            id,
+            at,
+            by,
+            act,
+            job,
+            note,
+            before: None,
+            setting: None,
+        }))
     };
-    let last = [Change::Forget(job("gone")), deed(0), deed(1)].map(|it| (LogIndex(upto), it));
+    let last = [Change::Forget(job("gone")), entry(0), entry(1)].map(|it| (LogIndex(upto), it));
     store.apply(LogIndex(upto), &last).unwrap();
     store
 }
@@ -155,10 +164,10 @@ fn blocks_that_cannot_be_read_leave_the_history_alone() {
 
 #[test]
 fn histories_that_differ_in_a_deed_have_different_digests() {
-    let deed = |note: &str| {
+    let entry = |note: &str| {
         let (by, note, act) = (Author::default(), note.to_owned(), Act::Delete);
         let at = Wall::from_secs(0);
-        Change::Did(Arc::new(Deed {
+        Change::Did(Arc::new(AuditEntry {
             id: id(3),
             at,
             by,
@@ -171,7 +180,7 @@ fn histories_that_differ_in_a_deed_have_different_digests() {
     };
     let digests = ["a", "b"].map(|note| {
         let mut store = empty(WIDE);
-        store.apply(LogIndex(3), &[(LogIndex(3), deed(note))]).unwrap();
+        store.apply(LogIndex(3), &[(LogIndex(3), entry(note))]).unwrap();
         digest(&store)
     });
     assert_ne!(digests[0], digests[1]);

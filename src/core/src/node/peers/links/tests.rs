@@ -20,8 +20,8 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         cluster: Some(CLUSTER),
         expect: 3,
         virgin: false,
-        standing: Standing::default(),
-        footing: Footing::default(),
+        standing: PeerLogState::default(),
+        footing: DurablePosition::default(),
         left: false,
         disk_full: false,
         tags: BTreeMap::new(),
@@ -135,10 +135,10 @@ fn servers_hear_once_how_another_stands_and_how_far_its_disk_goes() {
     let mut pair = Pair::new(hello("a", 1, 1), hello("b", 1, 1));
     pair.meet();
     let (standing, footing) = (pair.a.me.standing.clone(), pair.a.me.footing);
-    let other = Standing { trust: Trust::InDoubt, ..standing.clone() };
-    let further = Footing { last: Some((Term(1), LogIndex(7))), ..footing };
+    let other = PeerLogState { trust: Trust::InDoubt, ..standing.clone() };
+    let further = DurablePosition { last: Some((Term(1), LogIndex(7))), ..footing };
     let now = Now { mono: Mono::from_micros(9), wall: Wall::from_micros(0) };
-    let mut frames = |standing: &Standing, footing: Footing| {
+    let mut frames = |standing: &PeerLogState, footing: DurablePosition| {
         pair.a.send_standing(standing.clone());
         pair.a.send_footing(footing);
         take(&mut pair.b, now.mono, pair.a.flush(now), &Known::default()).len()
@@ -243,7 +243,7 @@ fn who_has_to_dial_dials_again_whoever_began_the_session_that_ended() {
 fn with(footing: (u64, u64), boot: u64, nonce: u64) -> Hello {
     let (term, index) = footing;
     let last = Some((Term(term), LogIndex(index)));
-    let footing = Footing { term: Term(term), last, was_cut: false };
+    let footing = DurablePosition { term: Term(term), last, was_cut: false };
     Hello { footing, ..hello("a", boot, nonce) }
 }
 
