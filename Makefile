@@ -30,6 +30,7 @@
 #   make systemd                     the Debian package on an emulated machine with systemd
 #   make upgrade FROM=REV            three servers of that commit become those of this tree, under load
 #   make bench                       what a write costs; bench-peers: beside etcd; bench-failover
+#   make bench-change                one change of 100,000 jobs and its undo, also while leaders are killed
 #   make bench-reads                 how many reads a server answers
 #   make bench-runs N_JOBS=1000000   what jobs at rest cost, and how late jobs start
 #   make bench-page MINUTES=60       what the page costs in Chromium with 100,000 jobs
@@ -291,6 +292,11 @@ api:
 
 bench:
 	$(CARGO) bench --locked -p cronclave --bench writes
+
+.PHONY: bench-change
+bench-change:
+	$(CARGO) build --locked --release --bin cronclave
+	benches/large_change.py target/release/cronclave $(N_JOBS)
 
 # The same for etcd in the same run. Installs it from Debian if it is not there.
 bench-peers:

@@ -1,6 +1,6 @@
-//! The paths and names that released versions have had, for programs that use this crate as a library. No
-//! crate of the workspace needs them. Methods under old names stay beside their types, in the
-//! module `released` of each crate.
+//! The paths and names that released versions have had, for programs that use this crate as a
+//! library. No crate of the workspace needs them. Methods under old names stay beside their types,
+//! in the module `released` of each crate.
 
 /// Declares a module that has all items of the one at `$path`, and some under their old names too.
 macro_rules! with_old_names {
@@ -14,7 +14,9 @@ macro_rules! with_old_names {
     };
 }
 
-with_old_names!(consensus = cronclave_core::consensus { DurablePosition as Footing, PeerLogState as Standing });
+with_old_names!(consensus = cronclave_core::consensus {
+    DurablePosition as Footing, PeerLogState as Standing
+});
 
 /// From a due run in the log to a process on a node, and back to the history.
 pub mod dispatch {

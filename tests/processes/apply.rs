@@ -282,9 +282,10 @@ pub(crate) fn save_a_change_in_parts() {
     let more = format!("metadata: {{note: {}}}\n", "x".repeat(1_000));
     let jobs: Vec<String> = (0..4_500).map(|number| job(&format!("j{number}"), &more)).collect();
     repository.write("cron/jobs.yaml", &jobs.join("---\n"));
-    repository.run("cronclave apply cron", 0, &["parts"]);
+    repository.run("cronclave apply cron", 0, &["4500 entries saved", "cronclave undo"]);
     repository.run("cronclave apply cron --dry-run", 0, &[]);
     repository.run("cronclave job show j4499", 0, &["j4499"]);
+    repository.run("cronclave undo --yes --days 0 | tail -n 1", 0, &["4500 deleted"]);
 }
 
 #[test]
@@ -322,4 +323,28 @@ fn change_of_one_value_keeps_the_others() {
     repo.run(&format!("{rule} --on late; {rule}"), 0, &["have their defaults again: on"]);
     repo.run("cronclave pause --job ''", 2, &["a value is required"]);
     repo.run("cronclave token create a --role admin --expires-in ''", 2, &["a value is required"]);
+}
+
+#[test]
+fn job_is_renamed_while_it_runs_and_restored_alone_after_its_deletion() {
+    let repo = Repository::new();
+    repo.run(
+        "cronclave job run by-hand && cronclave job rename by-hand slow",
+        0,
+        &["is renamed to slow"],
+    );
+    wait("the run has ended under the new name", || {
+        let executions = repo.0.rows(0, "slow")?;
+        executions.first().is_some_and(|execution| execution.has_ended()).then_some(())
+    });
+    repo.run("cronclave job history slow", 0, &["succeeded"]);
+    repo.run("cronclave backup saved && cronclave job delete slow", 0, &[]);
+    repo.run("cronclave restore saved --job none", 1, &["the file has no job none"]);
+    repo.run("cronclave restore saved --job slow --dry-run", 0, &["+ slow is new", "1 to create"]);
+    repo.run(
+        "cronclave restore saved --job slow",
+        0,
+        &["1 job and 0 settings restored; to go back"],
+    );
+    repo.run("cronclave export - --stale", 0, &["name: slow"]);
 }

@@ -29,7 +29,7 @@ fn a_server_that_writes_snapshots_keeps_its_data_through_many_kills() {
 
 #[test]
 #[ignore = "long: make test-long"]
-fn a_change_beyond_one_log_entry_is_saved_in_parts() {
+fn change_beyond_one_log_entry_is_saved_and_undone_whole() {
     apply::save_a_change_in_parts();
 }
 

@@ -218,7 +218,8 @@ impl ClusterClient {
         self.send_streamed(method, path, query, again, within)
     }
 
-    /// Like [`ClusterClient::call`], with a body that is created anew for each server that is tried.
+    /// Like [`ClusterClient::call`], with a body that is created anew for each server that is
+    /// tried.
     ///
     /// # Errors
     /// As [`ClusterClient::call`], and if the body cannot be created.

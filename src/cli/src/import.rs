@@ -346,7 +346,8 @@ fn take(
     if !how.apply {
         // A viewer can see what would be imported, but gets no plan.
         if has_server && !jobs.is_empty() && asking.format() == Format::Table {
-            let plan = super::job_definitions::preview(asking, jobs).unwrap_or_default();
+            let report = super::job_definitions::preview(asking, jobs).unwrap_or_default();
+            let plan = crate::apply::plan_of_restore(&report);
             sum_up(&if plan.is_empty() { plan } else { format!("\n{plan}") });
         }
         let taken = counted(taken, "job", "jobs");

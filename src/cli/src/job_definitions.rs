@@ -82,9 +82,9 @@ pub(super) fn store(asking: &ClusterClient, jobs: Vec<Value>) -> Result<Value, E
     Err(ExitError::Environment(format!("{count} not saved: {told}")))
 }
 
-/// Returns what [`store`] would change as text: the jobs, their runs and their collisions.
-pub(super) fn preview(asking: &ClusterClient, jobs: Vec<Value>) -> Result<String, ExitError> {
-    restore(asking, jobs, "dry_run", "planning").map(|it| crate::apply::plan_of_restore(&it))
+/// Returns the report of what [`store`] would change.
+pub(super) fn preview(asking: &ClusterClient, jobs: Vec<Value>) -> Result<Value, ExitError> {
+    restore(asking, jobs, "dry_run", "planning")
 }
 
 fn restore(

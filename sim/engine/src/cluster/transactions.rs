@@ -29,8 +29,8 @@ use crate::check::clients::transactions::backup_of;
 use crate::check::observations::{Answer, OpId};
 use crate::plan::Range;
 
-/// The name of the team's role, token, calendar, limit and secret, and the beginning of the names of
-/// its jobs.
+/// The name of the team's role, token, calendar, limit and secret, and the beginning of the names
+/// of its jobs.
 const TEAM: &str = "team";
 
 /// The names of the jobs after [`TEAM`]. A role can be for those with `a` only.

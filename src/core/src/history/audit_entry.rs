@@ -99,8 +99,8 @@ impl Versions {
         Self { next: now }
     }
 
-    /// Returns the job's definition after `entry`. The entries must be passed from the newest to the
-    /// oldest.
+    /// Returns the job's definition after `entry`. The entries must be passed from the newest to
+    /// the oldest.
     pub fn after(&mut self, entry: &AuditEntry) -> Option<Arc<JobSpec>> {
         std::mem::replace(&mut self.next, entry.before.clone()).filter(|_| entry.act != Act::Delete)
     }

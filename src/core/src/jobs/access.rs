@@ -75,6 +75,27 @@ impl Credential {
     }
 }
 
+/// The reason why a client may not do something.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Denial {
+    /// The token is not valid any more, or the client has none and needs one by now.
+    #[error("the token of the caller was revoked or has expired, or the cluster needs one now")]
+    Credential,
+    /// The role has less than this rank.
+    #[error("this change needs the role {}, which the caller does not have", .0.as_str())]
+    Rank(Rank),
+    /// The job would be outside of the role afterwards.
+    #[error("the role of the caller does not cover the job")]
+    NotCovered,
+    /// The job is outside of the role, so the client must not learn that it exists.
+    #[error("job not found")]
+    Hidden,
+    /// The role is for some jobs only.
+    #[error("the role of the caller covers only some jobs, but this call affects others too")]
+    OnlySomeJobs,
+}
+
 /// The rights of the holders of a token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {

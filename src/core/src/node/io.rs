@@ -204,7 +204,8 @@ pub enum Input {
         /// How long running executions may continue before they are ended.
         drain: Duration,
     },
-    /// The result of an [`Output::Tell`] for each message and recipient: see [`OutgoingMessage::result`].
+    /// The result of an [`Output::Tell`] for each message and recipient: see
+    /// [`OutgoingMessage::result`].
     Delivery(Box<DeliveryResult>),
 }
 

@@ -15,15 +15,15 @@ use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
 use crate::history::query::{Page, Select};
 use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
-use crate::jobs::access::{AccessChange, Rank, Role};
+use crate::jobs::access::{AccessChange, Denial, Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::job::JobSpec;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::command::{ClusterRule, Counts};
 use crate::state::command_result::Applied;
-use crate::state::permissions::{Action, Denial};
-use crate::state::transactions::Part;
+use crate::state::parts::Part;
+use crate::state::permissions::Action;
 
 mod transaction;
 
@@ -75,8 +75,8 @@ pub enum Request {
         /// The part of the output to read.
         question: Question,
     },
-    /// Change any number of jobs and settings, all or none. Any server accepts it. Each part has its
-    /// own time limit, which is longer than [`REQUEST_TIMEOUT`]: see [`Transaction::timeout`].
+    /// Change any number of jobs and settings, all or none. Any server accepts it. Each part has
+    /// its own time limit, which is longer than [`REQUEST_TIMEOUT`]: see [`Transaction::timeout`].
     Transaction(Option<Arc<Author>>, Transaction),
     /// [`Request::Executions`] for a client with this role. A job outside of it is not found.
     ExecutionsAs(Arc<Role>, JobName, Select, Consistency),

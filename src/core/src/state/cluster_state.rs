@@ -46,7 +46,7 @@ use crate::state::pauses::Pauses;
 use crate::state::run_counts::{DailyCounts, Day};
 use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
-use crate::state::transactions::Staged;
+use crate::state::staged_parts::Staged;
 use crate::state::write_dedup::{ClientImage, Seen, WriteDedup};
 use crate::time::Wall;
 

@@ -32,7 +32,7 @@ use crate::state::claim::Claim;
 use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::state::moved_runs::MovedRuns;
-use crate::state::transactions::Part;
+use crate::state::parts::Part;
 use crate::time::Wall;
 
 /// A command as it is stored in the log.
@@ -304,7 +304,8 @@ pub enum ClusterRule {
 }
 
 impl ClusterRule {
-    /// Returns the setting that this rule gives the cluster at `now`, unless the leader has made it.
+    /// Returns the setting that this rule gives the cluster at `now`, unless the leader has made
+    /// it.
     pub fn definition(&self, now: Wall) -> Option<Definition> {
         let pause = |scope, reason, allows_edits, until| {
             Definition::Pause(scope, Some(PauseOptions { reason, allows_edits, until }))

@@ -1,7 +1,8 @@
-//! Properties of commands: their [level](Command::level), the permission that they need, what they
-//! change, their entries in the audit log, and a short description.
+//! Properties of commands: their [level](Command::level), what they change, their entries in the
+//! audit log, and a short description.
 //!
-//! A new command is described here, and applied in `apply`.
+//! A new command is described here, gets its permission in `permissions`, and is applied in
+//! `apply`.
 
 use std::fmt;
 
@@ -9,10 +10,9 @@ use super::claim::{Claim, Plan};
 use super::command::{ClusterRule, Command, Timing};
 use super::level::Level;
 use super::moved_runs::MovedRuns;
-use super::permissions::Action;
 use crate::history::audit_entry::Act;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::{AccessChange, Rank};
+use crate::jobs::access::AccessChange;
 use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::pause_scope::Scope;
 use crate::schedule::ZoneUpdate;
@@ -104,40 +104,6 @@ impl Command {
             Self::ZoneRules { .. } => Level::ZONE_RULES,
             Self::Batch(edits) => level_of(edits, Level::BATCHES),
             Self::Transaction(part) => level_of(&part.edits, Level::TRANSACTIONS),
-        }
-    }
-
-    /// Returns the permission that a client needs for this command.
-    pub(super) fn action(&self) -> Action<'_> {
-        match self {
-            Self::PutJob { spec, .. } => Action::Save(spec),
-            Self::DeleteJob { name } | Self::ForgetRuns { name } | Self::Count { name, .. } => {
-                Action::OnJob(Rank::Editor, name)
-            }
-            Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
-            Self::Claim(claims) => match &claims[..] {
-                [Claim { job, plan: Plan::With { .. }, .. }] => Action::OnJob(Rank::Editor, job),
-                [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
-                _ => Action::OnAll(Rank::Admin),
-            },
-            Self::Cancel { execution, .. } => Action::Cancel(*execution),
-            Self::DeleteTree { .. } => Action::OnAll(Rank::Editor),
-            Self::Rule(rule) => Action::of_rule(rule),
-            Self::Batch(_) | Self::Transaction(_) => Action::Edits,
-            Self::Found { .. }
-            | Self::Admit { .. }
-            | Self::Settings { .. }
-            | Self::Started { .. }
-            | Self::Finished { .. }
-            | Self::Refound { .. }
-            | Self::Raise { .. }
-            | Self::SetClock { .. }
-            | Self::Place(_)
-            | Self::Mark(_)
-            | Self::Access(_)
-            | Self::Told { .. }
-            | Self::Delivery(_)
-            | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
         }
     }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Boot, ClusterId, ExecutionId, LogIndex, Revision};
+use crate::jobs::access::Denial;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
-use crate::state::permissions::Denial;
 use crate::time::Wall;
 
 /// Result of a command.

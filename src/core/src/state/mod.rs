@@ -8,6 +8,7 @@
 //! | [`cluster_state`] | the state, its indexes and its queries |
 //! | `apply`, `turn` | the application of one log entry |
 //! | [`transactions`], `edits`, `renames` | changes of many jobs and settings, all or none |
+//! | [`parts`], `staged_parts` | how a large one goes through the log |
 //! | [`permissions`] | who may read and change what |
 //! | `new_runs`, `waiting_runs`, [`placement_order`] | how a run gets its nodes |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
@@ -50,6 +51,7 @@ pub mod moved_runs;
 mod new_runs;
 pub mod notifications;
 pub mod outlet;
+pub mod parts;
 pub mod pauses;
 pub mod permissions;
 pub mod placement_order;
@@ -62,6 +64,7 @@ mod run_queues;
 pub mod saved_rules;
 mod schedule_lag;
 pub mod secrets;
+mod staged_parts;
 #[cfg(test)]
 mod tests;
 pub mod transactions;

@@ -1,8 +1,9 @@
 //! Creation of notifications about runs.
 //!
-//! The log entry that ends a run, or marks it as late, adds a [`Notice`] to the [`NotificationQueue`] of each
-//! rule that matches. The notification stays there until the leader has sent it, so none is lost
-//! when a leader dies. If one was being sent at that moment, it is sent again with the same id.
+//! The log entry that ends a run, or marks it as late, adds a [`Notice`] to the
+//! [`NotificationQueue`] of each rule that matches. The notification stays there until the leader
+//! has sent it, so none is lost when a leader dies. If one was being sent at that moment, it is
+//! sent again with the same id.
 
 use std::sync::Arc;
 

@@ -6,38 +6,16 @@
 //! it proposes, so that its errors show nothing of a hidden job. Below level 9 only the server that
 //! receives the write checks it, against the state that it has.
 
-use serde::{Deserialize, Serialize};
-
-use super::command::ClusterRule;
+use super::claim::{Claim, Plan};
+use super::command::{ClusterRule, Command};
 use crate::history::audit_entry::Author;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::{Credential, Rank, Role};
+use crate::jobs::access::{Credential, Denial, Rank, Role};
 use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item};
 use crate::jobs::job::JobSpec;
 use crate::jobs::pause_scope::Scope;
 use crate::state::State;
 use crate::time::Wall;
-
-/// The reason why a client may not do something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum Denial {
-    /// The token is not valid any more, or the client has none and needs one by now.
-    #[error("the token of the caller was revoked or has expired, or the cluster needs one now")]
-    Credential,
-    /// The role has less than this rank.
-    #[error("this change needs the role {}, which the caller does not have", .0.as_str())]
-    Rank(Rank),
-    /// The job would be outside of the role afterwards.
-    #[error("the role of the caller does not cover the job")]
-    NotCovered,
-    /// The job is outside of the role, so the client must not learn that it exists.
-    #[error("job not found")]
-    Hidden,
-    /// The role is for some jobs only.
-    #[error("the role of the caller covers only some jobs, but this call affects others too")]
-    OnlySomeJobs,
-}
 
 /// What a write does, as far as permissions depend on it.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +30,42 @@ pub(crate) enum Action<'a> {
     OnAll(Rank),
     /// It has edits, each of which is checked when it is made.
     Edits,
+}
+
+impl Command {
+    /// Returns the permission that a client needs for this command.
+    pub(super) fn action(&self) -> Action<'_> {
+        match self {
+            Self::PutJob { spec, .. } => Action::Save(spec),
+            Self::DeleteJob { name } | Self::ForgetRuns { name } | Self::Count { name, .. } => {
+                Action::OnJob(Rank::Editor, name)
+            }
+            Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
+            Self::Claim(claims) => match &claims[..] {
+                [Claim { job, plan: Plan::With { .. }, .. }] => Action::OnJob(Rank::Editor, job),
+                [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
+                _ => Action::OnAll(Rank::Admin),
+            },
+            Self::Cancel { execution, .. } => Action::Cancel(*execution),
+            Self::DeleteTree { .. } => Action::OnAll(Rank::Editor),
+            Self::Rule(rule) => Action::of_rule(rule),
+            Self::Batch(_) | Self::Transaction(_) => Action::Edits,
+            Self::Found { .. }
+            | Self::Admit { .. }
+            | Self::Settings { .. }
+            | Self::Started { .. }
+            | Self::Finished { .. }
+            | Self::Refound { .. }
+            | Self::Raise { .. }
+            | Self::SetClock { .. }
+            | Self::Place(_)
+            | Self::Mark(_)
+            | Self::Access(_)
+            | Self::Told { .. }
+            | Self::Delivery(_)
+            | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
+        }
+    }
 }
 
 impl<'a> Action<'a> {

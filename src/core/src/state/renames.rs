@@ -1,6 +1,7 @@
 //! The rename of a job. The job stays the same: it keeps its history, counters, scheduled times,
 //! pauses and open executions, and its place in the runs of workflows that are under way. Its
-//! children follow it, and so do the roles, secrets and notification rules that have its exact name.
+//! children follow it, and so do the roles, secrets and notification rules that have its exact
+//! name.
 
 use std::sync::Arc;
 

@@ -72,7 +72,8 @@ async fn renamed_from_in_a_file_renames_once_and_prunes_nothing() {
 #[tokio::test]
 async fn plan_names_the_history_and_the_rule_that_a_job_under_a_new_name_would_lose() {
     let bench = Bench::with_workflow().await;
-    let file = json!({ "jobs": [job("pull"), job_with("load", "parents", json!(["pull"]))], "prune": ["jobs"] });
+    let jobs = [job("pull"), job_with("load", "parents", json!(["pull"]))];
+    let file = json!({ "jobs": jobs, "prune": ["jobs"] });
     let warnings = bench.post("/v1/plan", file.to_string()).await.json()["warnings"].to_string();
     assert!(warnings.contains("write renamed_from: extract"), "{warnings}");
     assert!(warnings.contains("the notification rule ops names extract"), "{warnings}");

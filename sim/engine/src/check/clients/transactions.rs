@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `all or nothing` | a change is saved whole or not at all, and as its client is told |
 //! | `undo` | an undo right after a change brings back all jobs and settings as they were |
-//! | `restore` | a backup that is restored into a new cluster runs the same jobs at the same times |
+//! | `restore` | a backup in a new cluster runs the same jobs at the same times |
 //! | `rename` | a renamed job keeps its counters, its next run, its pause and its executions |
 //! | `rekey` | a change of the key changes no value of a secret |
 //! | `roles` | nobody changes what their role forbids at that moment |
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use cronclave_core::dispatch::explain::next_after;
 use cronclave_core::dispatch::plan::edits::Plan;
-use cronclave_core::dispatch::plan::restore::{Backup, SavedJob};
+use cronclave_core::dispatch::plan::restore::{Backup, SavedJob, ended_pause};
 use cronclave_core::dispatch::plan::undo::{Changes, Past};
 use cronclave_core::history::audit_entry::{AuditEntry, Author};
 use cronclave_core::history::change::Change;
@@ -221,7 +221,7 @@ impl Transactions {
             {
                 let [had, has] = [before, after].map(|state| state.secret(name).map(|it| it.set));
                 self.rekey.check(judge, had == has, || {
-                    format!("a change of the key replaces the secret {name} of {had:?} by that of {has:?}")
+                    format!("a new key replaces the secret {name} of {had:?} by that of {has:?}")
                 });
             }
         }
@@ -249,8 +249,7 @@ impl Transactions {
             edit.after.key().kind != DefinitionKind::Secret || !edit.before.definition.exists()
         });
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
-        let is_over = |edit: &Edit| matches!(&edit.before.definition, Definition::Pause(_, Some(it)) if it.until.is_some());
-        left.retain(|edit| !is_over(edit));
+        left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
         self.undo.check(judge, is_planned && left.is_empty(), || {
             format!("an undo of entry {index} leaves {left:?}, and is refused {:?}", plan.rejected)
         });

@@ -14,7 +14,7 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::command::{ClusterRule, Command, Timing};
 use cronclave_core::state::level::Level;
-use cronclave_core::state::transactions::Part;
+use cronclave_core::state::parts::Part;
 use cronclave_core::time::Wall;
 
 use super::cluster_rules::Limit;

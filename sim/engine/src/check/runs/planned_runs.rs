@@ -1,8 +1,8 @@
 //! The checker `planned runs`: what the plan of a change promises is what then happens.
 //!
-//! Each transaction is planned on the state before it. The runs that appear, vanish and move are applied
-//! to those that were promised before, and the result is compared with the scheduled times that
-//! leaders then decide. A promise ends with a change that was not planned.
+//! Each transaction is planned on the state before it. The runs that appear, vanish and move are
+//! applied to those that were promised before, and the result is compared with the scheduled times
+//! that leaders then decide. A promise ends with a change that was not planned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

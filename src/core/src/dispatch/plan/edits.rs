@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::codec::encode;
 use crate::dispatch::timing::first_after;
 use crate::id::JobName;
-use crate::jobs::access::Role;
+use crate::jobs::access::{Denial, Role};
 use crate::jobs::definitions::{Definition, Edit, Item, Key};
 use crate::jobs::job::JobSpec;
 use crate::jobs::pause_scope::Scope;
@@ -14,7 +14,6 @@ use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::Reject;
 use crate::state::level::Level;
-use crate::state::permissions::Denial;
 use crate::state::workflows::in_levels;
 use crate::time::Wall;
 

@@ -65,7 +65,8 @@ pub struct Restore {
 }
 
 impl Backup {
-    /// Keeps only these jobs, with their own pauses and those of their calendars that `state` lacks.
+    /// Keeps only these jobs, with their own pauses and those of their calendars that `state`
+    /// lacks.
     ///
     /// # Errors
     /// If the backup lacks one of the jobs.

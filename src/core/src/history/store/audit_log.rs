@@ -5,9 +5,9 @@
 //! | `deeds` | the entry's id | a CRC-32C, then the [`AuditEntry`] as [`codec::value`] writes it |
 //! | `deeds_by_job` | a job's name, the entry's id | nothing |
 //!
-//! The newest [`DEEDS_MAX`] entries are kept, but at most [`DEEDS_LEN_MAX`] bytes of them. The oldest
-//! change counts as one entry, so one of any size stays whole, and can be undone, until the later
-//! ones alone fill the log. Entries are kept when their jobs are deleted.
+//! The newest [`DEEDS_MAX`] entries are kept, but at most [`DEEDS_LEN_MAX`] bytes of them. The
+//! oldest change counts as one entry, so one of any size stays whole, and can be undone, until the
+//! later ones alone fill the log. Entries are kept when their jobs are deleted.
 
 use std::sync::Arc;
 

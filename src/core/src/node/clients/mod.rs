@@ -496,8 +496,8 @@ impl Clients {
     }
 }
 
-/// Checks the role of a client against this server's state, while the cluster's level is so low that
-/// neither the leader nor the replicated state does.
+/// Checks the role of a client against this server's state, while the cluster's level is so low
+/// that neither the leader nor the replicated state does.
 fn check_for_old_servers(what: &What, replica: &Replica) -> Result<(), RequestError> {
     let What::Write { write, by: Some(by) } = what else { return Ok(()) };
     let checked = replica.read(|state| match state.level() >= Level::TRANSACTIONS {

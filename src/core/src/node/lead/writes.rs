@@ -35,7 +35,7 @@ use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Stamped, Timing};
 use crate::state::level::Level;
-use crate::state::transactions::Part;
+use crate::state::parts::Part;
 use crate::time::{Now, Wall};
 
 /// How long a manual run waits for a node that has just joined. Shorter than

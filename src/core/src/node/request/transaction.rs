@@ -11,7 +11,8 @@ use crate::jobs::definitions::{Edit, Progress};
 use crate::jobs::run_status::Counts;
 use crate::state::command::{Command, Timing};
 use crate::state::level::Level;
-use crate::state::transactions::{PARTS_MAX, Part};
+use crate::state::parts::Part;
+use crate::state::transactions::PARTS_MAX;
 use crate::time::Wall;
 
 /// How long a server tries to get one part into the log. That is enough for some elections, and for
@@ -85,7 +86,8 @@ impl Transaction {
         self.writes.iter()
     }
 
-    /// Returns whether all edits take effect together. Below level 9 those of a large change do not.
+    /// Returns whether all edits take effect together. Below level 9 those of a large change do
+    /// not.
     pub fn is_atomic(&self) -> bool {
         self.writes.len() <= 1 || matches!(self.writes.front(), Some(Write::Part(_)))
     }

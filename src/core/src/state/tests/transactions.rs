@@ -3,11 +3,10 @@
 use super::*;
 use crate::dispatch::plan::edits::with_timings_after;
 use crate::history::audit_entry::Author;
-use crate::jobs::access::{self, AccessChange, Credential, Rank, Token};
+use crate::jobs::access::{self, AccessChange, Credential, Denial, Rank, Token};
 use crate::jobs::definitions::{Definition, Edit, Item};
 use crate::node::request::{Transaction, Write};
 use crate::state::level::Level;
-use crate::state::permissions::Denial;
 use crate::state::transactions::PARTS_MAX;
 
 impl Bench {
@@ -22,7 +21,8 @@ impl Bench {
         Edit::new(self.state.item(&after.definition), after)
     }
 
-    /// Returns the command for the part `number` of the transaction `id`, which has one edit in each.
+    /// Returns the command for the part `number` of the transaction `id`, which has one edit in
+    /// each.
     fn part(&self, id: u64, edits: &[Edit], number: usize) -> Command {
         let parts: Vec<&[Edit]> = edits.chunks(1).collect();
         let transaction = Transaction::in_parts(&parts);
