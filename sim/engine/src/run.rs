@@ -1,5 +1,6 @@
 //! Runs a plan and returns a [`Report`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronclave_core::time::Mono;
@@ -55,9 +56,8 @@ impl Class {
     pub fn of(checker: &str) -> Self {
         match checker {
             "halts" | "unwinds" => Self::Crash,
-            "progress" | "settles" | "answers" | "writes" | "workload" | "spins" | "failover" => {
-                Self::Liveness
-            }
+            "progress" | "service" | "settles" | "answers" | "writes" | "workload" | "spins"
+            | "failover" => Self::Liveness,
             _ => Self::Correctness,
         }
     }
@@ -92,6 +92,8 @@ pub struct Report {
     pub comparisons: Vec<(String, u64)>,
     /// How often each situation occurred.
     pub coverage: Coverage,
+    /// Hashes of the abstract states that the run has reached, for a search.
+    pub states: BTreeSet<u64>,
     /// The totals.
     pub counts: Counts,
     /// The simulated time.
@@ -167,7 +169,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     }
     let (counts, hash) = (sim.counts(), sim.hash());
     let coverage = sim.checkers.coverage().clone();
-    let names = sim.names();
+    let (names, states) = (sim.names(), sim.take_states_reached());
     for found in &mut violations {
         let text = words::with_entries(&found.text, |index| sim.checkers.describe_entry(index));
         found.text = words::plain(&in_names(&text, &names));
@@ -184,7 +186,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
         story.moments.push(Moment { at: Mono::ZERO + *at, host: None, what });
     }
     let simulated = since(now);
-    Report { violations, comparisons, coverage, counts, simulated, hash, story }
+    Report { violations, comparisons, coverage, states, counts, simulated, hash, story }
 }
 
 /// Replaces the ids of nodes by their names.

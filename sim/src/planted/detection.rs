@@ -77,6 +77,9 @@ impl From<WorldFault> for Detection {
             WorldFault::StartedTwice => by(&["run ledger"]),
             WorldFault::RowDropped => by(&["retention", "run ledger", "lists of executions"]),
             WorldFault::StaleReads => by(&["linearizability", "lists of executions"]),
+            WorldFault::SlowToReturn => {
+                by(&["service"]).plan("scenarios/quorum_is_back_long_before_the_rest")
+            }
             WorldFault::NoFaults => Self {
                 found_by: FoundBy::Gates(&["coverage"]),
                 runs: Runs::Drawn(1..=100),
@@ -152,10 +155,10 @@ impl From<Fault> for Detection {
                 .seen_in(CRONCLAVE),
             Fault::JoinMixesRuns => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::JudgedBeforeTheCut => by(&["halts"])
-                .plan_with("corpus/replaced-tail-accuses-its-leader", 14..=14)
+                .plan_with("corpus/replaced-tail-accuses-its-leader", 5..=5)
                 .seen_in(CRONCLAVE),
             Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
-                .plan_with("corpus/started-again-behind-a-late-snapshot", 1..=2)
+                .plan_with("corpus/started-again-behind-a-late-snapshot", 10..=10)
                 .seen_in(CRONCLAVE),
             Fault::LateSuccessStartsNoChild => {
                 by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
@@ -244,7 +247,7 @@ impl From<Fault> for Detection {
                 by(&["job counters"]).plan("scenarios/pauses_with_an_end")
             }
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 14..=14)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 15..=15)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")

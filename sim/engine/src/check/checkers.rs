@@ -1,6 +1,7 @@
 //! Runs all checkers on what a simulation shows: [`Checkers`].
 
 mod recorded;
+mod service;
 
 use std::collections::BTreeMap;
 
@@ -54,6 +55,7 @@ use crate::check::runs::next_run_times::NextRunTimes;
 use crate::check::runs::notifications::Notifications;
 use crate::check::runs::planned_runs::PlannedRuns;
 use crate::check::runs::reasons::Reasons;
+use crate::check::runs::service::Service;
 use crate::check::runs::started_commands::StartedCommands;
 use crate::check::runs::targets::Targets;
 use crate::words;
@@ -83,6 +85,7 @@ pub struct Checkers {
     targets: Targets,
     reasons: Reasons,
     job_rules: JobRules,
+    service: Service,
     next_run_times: NextRunTimes,
     planned_runs: PlannedRuns,
     transactions: Transactions,
@@ -124,6 +127,7 @@ impl Checkers {
             targets: Targets::new(),
             reasons: Reasons::new(),
             job_rules: JobRules::new(),
+            service: Service::new(),
             next_run_times: NextRunTimes::new(),
             planned_runs: PlannedRuns::new(),
             transactions: Transactions::new(),
@@ -356,6 +360,7 @@ impl Checkers {
                 self.durability.verdict(judge),
                 self.linearizability.verdict(judge),
                 self.ledger.verdict(judge),
+                self.service.verdict(judge),
                 self.targets.verdict(judge),
                 self.reasons.verdict(judge),
                 self.next_run_times.verdict(judge),

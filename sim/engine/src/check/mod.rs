@@ -11,6 +11,7 @@
 //! | `lists of executions` | a list that is out of date, or that was never right |
 //! | `what clients have done` | an audit log with a wrong, missing or repeated record |
 //! | `run ledger` | a run that starts twice, too early or never; a lost scheduled time or result |
+//! | `service` | a run, a result or a write that takes too long while a quorum is well |
 //! | `targets` | a run on the wrong nodes, on too few or on too many |
 //! | `reasons` | a run that is missed, skipped or late without the reason that it states |
 //! | `chains` | a run of a child job that is lost, repeated or not allowed |
@@ -48,7 +49,7 @@ mod model;
 pub(crate) mod nodes;
 pub mod observations;
 mod raft;
-mod runs;
+pub(crate) mod runs;
 mod setup;
 #[cfg(test)]
 mod test_cluster;

@@ -246,6 +246,9 @@ impl Sim {
         let is_workload = matches!(requester, Requester::Client(_)) && is_write;
         self.clients.writes += u64::from(is_workload);
         self.see(&Observation::Answered { op, answer });
+        if is_write {
+            self.see_write_answer(via, answer);
+        }
         self.tell(via, || What::Client(format!("op-{}: {}", op.0, told(answer))));
         let is_granted = match answer {
             Answer::Reply(Reply::Failed(_)) | Answer::Unheard | Answer::Lost | Answer::Silence => {

@@ -98,6 +98,11 @@ impl Clock {
         let is = true_wall(at);
         shown.saturating_since(is).max(is.saturating_since(shown))
     }
+
+    /// Returns whether the clocks run fast or slow.
+    pub(crate) fn drifts(&self) -> bool {
+        self.drift != 0
+    }
 }
 
 fn saturate(micros: i128) -> u64 {

@@ -1,5 +1,5 @@
-//! The checker `failover`: when the process of the leader dies in an otherwise healthy cluster,
-//! another server leads within a bounded time.
+//! The checker `failover`: when the process of the leader dies or is asked to stop in an otherwise
+//! healthy cluster, another server leads within a bounded time.
 //!
 //! On a local network with fast disks, the bound is 40 ms and 30 ms for each remaining voter: 0.1 s
 //! for three servers. Elsewhere votes may be split, so that it allows for several elections.
@@ -51,11 +51,11 @@ impl Failover {
             return;
         }
         self.changed = now;
-        let is_end =
-            matches!(action, Action::Kill(_) | Action::KillAndReset(_) | Action::Crash(..));
+        let is_timed = matches!(action, Action::KillAndReset(_) | Action::Stop(_));
+        let is_end = is_timed || matches!(action, Action::Kill(_) | Action::Crash(..));
         self.is_disturbed =
             *action != Action::HealAll && (self.is_disturbed || (action.is_fault() && !is_end));
-        if !matches!(action, Action::KillAndReset(_)) {
+        if !is_timed {
             self.awaited = None;
         }
     }
@@ -74,6 +74,18 @@ impl Sim {
                 self.after(by, Event::Packet { from: host, to, packet });
             }
         }
+        self.await_election(voters, way);
+    }
+
+    /// A node is asked to stop. If it leads, that may cost no more than its death.
+    pub(super) fn time_planned_stop(&mut self, host: usize) {
+        let far = Duration::from_micros(u64::from(self.options.round_trip) * 500);
+        let way = Duration::from_micros(self.options.latency.to) + far;
+        self.await_election(self.healthy_voters(host), way);
+    }
+
+    /// Begins to time an election among this many voters, whose packets take up to `way`.
+    fn await_election(&mut self, voters: Option<u32>, way: Duration) {
         self.failover.awaited = None;
         let Some(voters) = voters else { return };
         let sync = Duration::from_micros(self.options.sync.to);
@@ -94,6 +106,7 @@ impl Sim {
         let node = self.machines[leader].host.as_deref()?;
         let follows = |id| {
             let voter = self.host_with_id(id).and_then(|host| self.machines[host].host.as_deref());
+            let voter = voter.filter(|voter| voter.stops.is_none());
             voter.map(|voter| voter.status()).is_some_and(|status| {
                 status.leader == Some(node.id) && status.doubt.is_none() && !status.is_joint
             })
@@ -120,7 +133,7 @@ impl Sim {
         if let Some(Awaited { bound, .. }) =
             self.failover.awaited.take_if(|it| it.since + it.bound <= now)
         {
-            let text = format!("no server leads {bound:?} after the leader's process has died");
+            let text = format!("no server leads {bound:?} after the leader was killed or stopped");
             self.violated("failover", &text);
         }
     }

@@ -44,6 +44,7 @@ impl Sim {
         }
         self.note_step(&step.action);
         self.act(&step.action);
+        self.update_health();
         self.failover.on_action(self.now, &step.action);
     }
 
@@ -130,6 +131,7 @@ impl Sim {
     }
 
     fn stop(&mut self, host: usize) {
+        self.time_planned_stop(host);
         if let Some(host) = &mut self.machines[host].host {
             host.stops = Some(AfterStop::StayDown);
         }

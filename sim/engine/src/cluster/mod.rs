@@ -21,6 +21,8 @@
 //! | `admin`, `copies` | changes of access and notifications; copies of data directories |
 //! | `transactions` | changes by clients of all roles: parts, restores, undos, renames |
 //! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
+//! | `health` | which machines are well, and so have to work |
+//! | `abstract_states` | what a run has reached, as feedback for a search |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
 //! | `interactive`, `machine_view` | for the lab: steps that are added, the state of machines |
@@ -28,6 +30,7 @@
 //! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
 //! | `ending` | the end of a run |
 
+mod abstract_states;
 mod admin;
 mod bulk_jobs;
 mod clients;
@@ -37,6 +40,7 @@ mod ending;
 mod expectations;
 mod failover;
 mod faults;
+mod health;
 mod history_store;
 mod interactive;
 mod job_processes;
@@ -319,6 +323,8 @@ pub(crate) struct Sim {
     /// Number of samples in which the tolerated number of servers was lost, and one more.
     held: [u32; 2],
     situations: Situations,
+    states: abstract_states::AbstractStates,
+    health: health::Health,
     failover: failover::Failover,
     node_checks: node_checks::NodeChecks,
     detail: Detail,
@@ -375,6 +381,8 @@ impl Sim {
             layer: observers::layer(plan),
             held: [0; 2],
             situations: Situations::default(),
+            states: abstract_states::AbstractStates::default(),
+            health: health::Health::default(),
             failover: failover::Failover::default(),
             node_checks: node_checks::NodeChecks::default(),
             story: observers::story(plan),

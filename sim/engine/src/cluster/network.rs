@@ -96,6 +96,16 @@ impl Net {
         self.links[from * self.count + to].is_cut
     }
 
+    /// Returns whether one direction of a link is neither cut nor slow.
+    pub(crate) fn is_sound(&self, from: usize, to: usize) -> bool {
+        !self.is_cut(from, to) && self.links[from * self.count + to].lag.is_zero()
+    }
+
+    /// Returns how many of a million packets are lost.
+    pub(crate) fn loss(&self) -> u32 {
+        self.loss
+    }
+
     /// Decides the fate of the next packet.
     pub(crate) fn fate(&mut self, from: usize, to: usize, kind: Kind) -> Fate {
         let Fate { first, again } = self.delay(from, to, kind);

@@ -329,6 +329,11 @@ impl Sim {
         self.note_lost();
         self.look_around();
         self.check_cluster_clock();
+        if self.is_watched {
+            self.update_health();
+            self.check_service();
+            self.sample_state();
+        }
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];
             let Some(host) = &machine.host else { continue };

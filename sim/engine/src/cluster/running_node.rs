@@ -225,6 +225,9 @@ impl Sim {
         let life = self.machines[host].life;
         self.after(LINKS_EVERY, Event::Links { host, life });
         self.turn(host);
+        if let Some(node) = &mut self.machines[host].host {
+            node.busy_until = node.busy_until + self.layer.stalls(boots);
+        }
     }
 
     fn fail_to_boot(&mut self, host: usize, reason: &str) {

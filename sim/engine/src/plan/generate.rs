@@ -13,6 +13,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use self::incidents::Incident;
+use super::options::NEWER_OPTIONS_FROM;
+use super::unscripted::unscripted;
 use super::{Action, During, Expect, Options, Plan, Range, Step, Target, Way};
 
 /// Time for the cluster to be founded before the first fault, unless faults begin at once.
@@ -106,8 +108,12 @@ const KINDS: [Kind; 30] = [
 
 /// Returns the plan of a seed: options, for every other seed an incident that users have met, and
 /// faults. Then a quorum is healed and has to work while the rest stays broken, and finally
-/// everything is healed.
+/// everything is healed. One seed in three has an [unscripted] plan instead.
 pub fn generate(seed: u64) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(seed ^ 0x7363_7269_7074_3f3f);
+    if seed >= NEWER_OPTIONS_FROM && rng.random_ratio(1, 3) {
+        return unscripted(seed);
+    }
     let mut options = Options::draw(seed);
     let incident = Incident::draw(&options, seed);
     match incident {
@@ -415,10 +421,16 @@ impl Draft {
         }
         self.push(at, Action::HealAll);
         at += CORE_HEALS * self.options.slowness();
-        let here = (0..self.options.servers).filter(|host| !self.left.contains(host));
-        let here: Vec<Target> = here.map(Target::Host).collect();
-        self.push(at, Action::Expect(Expect::Progress(here)));
+        self.push(at, Action::Expect(Expect::Progress(self.remaining_servers())));
         self.end = at + WATCHED;
+    }
+
+    /// Returns the founders that have not left, or else the spare that has replaced them.
+    fn remaining_servers(&self) -> Vec<Target> {
+        let founders = (0..self.options.servers).filter(|host| !self.left.contains(host));
+        let founders: Vec<Target> = founders.map(Target::Host).collect();
+        let spare = Target::Host(self.options.servers + self.options.agents);
+        if founders.is_empty() { vec![spare] } else { founders }
     }
 
     /// Half of the seeds with rules for runs end with an outage of all servers, and without
@@ -429,8 +441,7 @@ impl Draft {
         if self.options.rules == 0 || !rng.random_ratio(1, 2) {
             return;
         }
-        let here = (0..self.options.servers).filter(|host| !self.left.contains(host));
-        let here: Vec<Target> = here.map(Target::Host).collect();
+        let here = self.remaining_servers();
         let down = self.end;
         let up = down + Duration::from_millis(rng.random_range(500..=8_000));
         here.iter().for_each(|host| self.push(down, Action::Kill(*host)));

@@ -23,6 +23,7 @@ mod expect;
 mod generate;
 mod options;
 mod text;
+mod unscripted;
 
 use std::fmt;
 use std::time::Duration;
@@ -33,6 +34,7 @@ pub use self::expect::Expect;
 pub use self::generate::generate;
 pub use self::options::{Options, Range};
 pub use self::text::ParseError;
+pub use self::unscripted::mutate;
 
 /// A step of a plan.
 #[derive(Clone, Debug, PartialEq)]

@@ -14,9 +14,9 @@ const NIGHTLY: u32 = 60;
 /// Number of bulk jobs that may be due at the same time: more than one log entry can claim.
 const CROWD: usize = 600;
 
-/// The first seed whose pauses can have an end, and whose notifications can be mail. Tests rely on
-/// the exact runs of lower seeds.
-const NEWER_OPTIONS_FROM: u64 = 100_000;
+/// The first seed whose pauses can have an end, whose notifications can be mail, and whose plan can
+/// be unscripted. Tests rely on the exact runs of lower seeds.
+pub(super) const NEWER_OPTIONS_FROM: u64 = 100_000;
 
 /// A range of durations, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

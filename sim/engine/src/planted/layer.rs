@@ -6,6 +6,8 @@
 //! Three faults belong to the simulator and not to the product: no faults, no acknowledgements, and
 //! a checker that complains about a hundredth of all runs for nothing.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use cronclave_core::codec::record::Record;
 use cronclave_core::codec::{decode, encode};
@@ -35,6 +37,8 @@ cronclave_core::faults! {
         RowDropped = "row-dropped",
         /// A linearizable read is carried out as a stale one.
         StaleReads = "stale-reads",
+        /// A node that restarts does nothing for 40 seconds.
+        SlowToReturn = "slow-to-return",
         /// No fault of the plan is carried out.
         NoFaults = "no-faults",
         /// No client ever gets the acknowledgement of a write.
@@ -96,6 +100,11 @@ impl Layer {
             }
         }
         encode(&envelope)
+    }
+
+    /// The machine: how long a node does nothing after its first turn, at its start number `boots`.
+    pub fn stalls(self, boots: u64) -> Duration {
+        Duration::from_secs(if boots > 1 && self.is(WorldFault::SlowToReturn) { 40 } else { 0 })
     }
 
     /// The executor: how often it starts the process of one order.

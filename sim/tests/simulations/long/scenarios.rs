@@ -93,6 +93,7 @@ scenarios! {
     pauses_with_an_end,
     power_cut_after_a_failed_sync,
     quorum_back_to_its_leader,
+    quorum_is_back_long_before_the_rest,
     read_of_a_deposed_leader,
     removed_when_dead,
     replaced_one_by_one_under_new_names,

@@ -37,6 +37,7 @@ use super::linearizability::token;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::{Count, Judge, Verdict};
+use crate::plan::CHANGING_ZONE;
 
 /// The most jobs of a cluster whose restore is tried after each change.
 const RESTORED_MAX: usize = 100;
@@ -274,7 +275,9 @@ impl Transactions {
             let [old, new] = [state, &restore.plan.after].map(|state| {
                 let job = state.job(&job.spec.name)?;
                 let is_paused = state.pauses().at(&job.spec, now).is_some();
-                let next = next_after(state, job, now);
+                // New rules are a change of the clocks, which a new cluster does not go through.
+                let next =
+                    next_after(state, job, now).filter(|_| *job.spec.timezone != CHANGING_ZONE);
                 Some((Arc::clone(&job.spec), RunsSoFar::of(job), is_paused, next))
             });
             self.restore.check(judge, old == new || job.anchor > now, || {

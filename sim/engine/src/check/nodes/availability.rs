@@ -77,6 +77,11 @@ impl Availability {
         self.look_after(at, host);
     }
 
+    /// Returns whether a fault may still affect a machine.
+    pub(crate) fn is_troubled(&self, host: usize) -> bool {
+        self.troubled.contains(&host)
+    }
+
     fn look_after(&mut self, at: Mono, host: usize) {
         if self.up.contains_key(&host) && !self.troubled.contains(&host) {
             self.unwell.remove(&host);

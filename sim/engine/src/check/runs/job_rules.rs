@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cronclave_core::id::{ExecutionId, JobName, Term};
+use cronclave_core::id::{ExecutionId, JobName, NodeId, Term};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
@@ -33,7 +33,7 @@ use crate::check::violations::{Count, Judge, Verdict};
 
 /// Without faults, a run that can start does so within this time if a node matches. A node that was
 /// unavailable gets some seconds to report what it still runs.
-const PLACED_MAX: Duration = Duration::from_secs(45);
+pub(super) const PLACED_MAX: Duration = Duration::from_secs(45);
 
 /// The rule that applies to an execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -309,6 +309,17 @@ impl JobRules {
         self.stuck(model, availability, now).map(|(_, text)| text)
     }
 
+    /// Returns the waiting executions that can start on a node that is well.
+    pub(super) fn placeable(
+        &self,
+        model: &Model,
+        availability: &Availability,
+        is_well: impl Fn(NodeId) -> bool + Copy,
+    ) -> impl Iterator<Item = ExecutionId> {
+        let rows = self.free.keys().filter_map(|id| model.executions.get(*id));
+        rows.filter(move |row| has_node(model, availability, row, is_well)).map(|row| row.id)
+    }
+
     fn stuck(
         &self,
         model: &Model,
@@ -320,10 +331,11 @@ impl JobRules {
         if let Some(pause) = open.find(|pause| pause.planned_end.is_some_and(is_long_over)) {
             return Some((Rule::Pause, format!("no leader has ended {pause:?}")));
         }
+        let is_well = |id| availability.is_well_for(PLACED_MAX, now, id);
         let waiting = self.free.iter().find(|(id, since)| {
             let row = model.executions.get(**id);
             **since + PLACED_MAX < now
-                && row.is_some_and(|row| has_node(model, availability, row, now))
+                && row.is_some_and(|row| has_node(model, availability, row, is_well))
         });
         if let Some((id, since)) = waiting {
             let row = model.executions.get(*id);
@@ -352,19 +364,19 @@ impl JobRules {
     }
 }
 
-/// Returns whether a node that can run a waiting execution has been available for long enough.
+/// Returns whether a node that can run a waiting execution is well.
 fn has_node(
     model: &Model,
     availability: &Availability,
     row: &ExpectedExecution,
-    now: Mono,
+    is_well: impl Fn(NodeId) -> bool,
 ) -> bool {
     let Some(spec) = model.jobs.get(&row.job).map(|job| &job.spec) else { return false };
     let Some(wants) = Wants::of(spec) else { return false };
     let name = |id| availability.profile_of(id).map(|node| &node.name);
     let may_run = |id| wants.most.is_some() || row.wants.is_none_or(|own| name(own) == name(id));
     let mut nodes = availability.up().filter(|(id, node)| wants.fits(node) && may_run(*id));
-    nodes.any(|(id, _)| availability.is_well_for(PLACED_MAX, now, id))
+    nodes.any(|(id, _)| is_well(id))
 }
 
 /// Returns the rule that applies to a run of this job; `None` if there is none.

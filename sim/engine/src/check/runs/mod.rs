@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `ledger`, `ledger_end` | every scheduled time runs once, and no result is lost |
+//! | `service` | what users wait for happens in time while a quorum is well |
 //! | `targets` | the nodes of a run |
 //! | `reasons` | why runs are late, missed or skipped |
 //! | `job_rules` | workflows, queues, limits, pauses, cancelled and lost runs |
@@ -27,6 +28,7 @@ pub(crate) mod notifications;
 pub(crate) mod planned_runs;
 pub(crate) mod reasons;
 pub(crate) mod retention;
+pub(crate) mod service;
 pub(crate) mod started_commands;
 pub(crate) mod targets;
 #[cfg(test)]

@@ -15,7 +15,7 @@ use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Edit, Item};
 use cronclave_core::jobs::execution::Outcome;
-use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::job::{Concurrency, Job};
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped, Timing};
@@ -78,7 +78,7 @@ impl PlannedRuns {
             if let Step::Defined { job, .. } = step {
                 self.promises.remove(job);
             } else if let Step::Instant { job, span, outcome, .. } = step {
-                self.on_decided(judge, job, *span, *outcome);
+                self.on_decided(judge, model, job, *span, *outcome);
             }
         }
         for (name, promise) in &mut self.promises {
@@ -92,12 +92,24 @@ impl PlannedRuns {
         }
     }
 
-    fn on_decided(&mut self, judge: &mut Judge, job: &JobName, span: Span, outcome: Outcome) {
+    fn on_decided(
+        &mut self,
+        judge: &mut Judge,
+        model: &Model,
+        job: &JobName,
+        span: Span,
+        outcome: Outcome,
+    ) {
         let Some(Promise { from, until, runs }) = self.promises.get_mut(job) else { return };
         let planned = runs.extract_if(span.first..=span.last, |_| true).count() as u64;
         // A single run is also skipped for an earlier one, or if a pause overtakes its claim.
         let is_skipped = outcome == Outcome::Skipped;
-        if span.first <= *from || span.last > *until || (is_skipped && span.count == 1) {
+        // Of several late runs that must not overlap, only the last one runs.
+        let runs_alone = model.jobs.get(job).is_some_and(|job| {
+            matches!(job.spec.concurrency, Concurrency::Forbid | Concurrency::Replace)
+        });
+        let is_excused = is_skipped && (span.count == 1 || runs_alone);
+        if span.first <= *from || span.last > *until || is_excused {
             return;
         }
         self.count.check(judge, planned == if is_skipped { 0 } else { span.count }, || {

@@ -1,0 +1,37 @@
+//! What the simulated cluster tells the checker `service`: which machines are well.
+
+use cronclave_core::time::{Mono, Wall};
+
+use super::Checkers;
+use crate::check::runs::service::{InService, duties};
+
+impl Checkers {
+    /// A machine has been in service for long enough that no earlier fault excuses it any more.
+    pub(crate) fn recovered(&mut self, at: Mono, host: usize) {
+        if self.availability.is_troubled(host) {
+            self.availability.calm(at, host);
+        }
+    }
+
+    /// Checks what users wait for at this moment.
+    pub(crate) fn on_service(&mut self, (at, wall): (Mono, Wall), in_service: &InService) {
+        (self.judge.at, self.judge.wall) = (at, wall);
+        let (world, runs) = ((&self.model, &self.availability), (&self.ledger, &self.job_rules));
+        let hosts = if self.has_log() { &*in_service.hosts } else { &[] };
+        let duties = duties(world, runs, hosts, wall);
+        self.service.on_duties(&mut self.judge, in_service, duties);
+    }
+
+    /// The server on `host` has acknowledged a write, or was unavailable for it.
+    pub(crate) fn on_write_answer(&mut self, at: Mono, host: usize, has_failed: bool) {
+        self.judge.at = at;
+        self.service.on_write_answer(&mut self.judge, host, has_failed);
+    }
+
+    /// Returns a few facts about the work of the cluster, for an abstract state.
+    pub(crate) fn workload(&self) -> [bool; 3] {
+        let (executions, pauses) = (&self.model.executions, &self.model.rules.pauses);
+        let is_paused = pauses.iter().any(|pause| pause.until.is_none());
+        [executions.open_count() > 0, executions.has_waiting(), is_paused]
+    }
+}
