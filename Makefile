@@ -8,8 +8,9 @@
 #   make demo-kill                   the same, and its leader is killed now and then
 #   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/lab.md
 #   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
-#   make hunt MINUTES=30             seed after seed, under every fault; 2 runs at a time
+#   make hunt MINUTES=30             a guided search for violations, under every fault; 2 runs at a time
 #   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
+#   make quorum                      verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table
 #   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
 #   make mutants                     plants known faults, each of which a checker has to find
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
@@ -160,6 +161,12 @@ robustness:
 # tests/skip.sh reports that.
 test-robustness:
 	ROBUSTNESS_MAY_SKIP=1 $(MAKE) robustness MINUTES=1 WITH="--seed 1 --rate 5 --falsify"
+
+# With the programs of `test`.
+.PHONY: quorum
+quorum:
+	$(TEST) -q --no-run --test simulations
+	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim quorum
 
 PAGE ?= docs/internals/quorum.md
 lattice:

@@ -73,6 +73,8 @@ pub struct Campaign {
     pub with_assertions: u64,
     /// Number of plans that ran in both worlds.
     pub in_both_worlds: u64,
+    /// Number of runs under madsim.
+    pub in_madsim: u64,
     /// Turns of nodes in all runs.
     pub turns: u64,
     /// Acknowledged writes.
@@ -118,6 +120,7 @@ impl Campaign {
         self.repeated += other.repeated;
         self.with_assertions += other.with_assertions;
         self.in_both_worlds += other.in_both_worlds;
+        self.in_madsim += other.in_madsim;
         self.turns += other.turns;
         self.acked += other.acked;
         self.starts += other.starts;
@@ -164,8 +167,8 @@ impl fmt::Display for Campaign {
         )?;
         writeln!(
             f,
-            "run again in another process {}, with debug assertions {}, in both worlds {}",
-            self.repeated, self.with_assertions, self.in_both_worlds
+            "under madsim {}, again in another process {}, with assertions {}, in both worlds {}",
+            self.in_madsim, self.repeated, self.with_assertions, self.in_both_worlds
         )?;
         writeln!(f, "\ncomparisons")?;
         for (checker, count) in &self.comparisons {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `stored` | reads and replays the plans in `sim/scenarios` and `sim/corpus` |
 //! | `campaign` | the totals of many runs, and whether they prove anything |
+//! | `search` | keeps plans that reach something new, and proposes variants of them |
 //! | `shrink` | makes a failing plan smaller |
 //! | `lattice` | every set of crashed servers, partition and lost disk of small clusters |
 //! | [`planted`] | plants each known fault, which a checker has to find |
@@ -21,6 +22,8 @@ pub mod lattice;
 pub mod mutants;
 pub mod planted;
 pub mod recording;
+#[cfg(feature = "sim")]
+pub mod search;
 #[cfg(feature = "sim")]
 pub mod shrink;
 #[cfg(feature = "sim")]

@@ -22,6 +22,16 @@ pub fn world_of(name: &str) -> World {
     WORLDS[name.bytes().map(usize::from).sum::<usize>() % WORLDS.len()]
 }
 
+/// The directory of the plans that verify the table of quorum sizes.
+pub const QUORUM: &str = "scenarios/quorum";
+
+/// Returns the names of these plans for a number of servers: with the leader among the lost
+/// servers, and without. A single server is always the leader.
+pub fn quorum_plans(size: usize) -> impl Iterator<Item = String> {
+    let places = if size == 1 { &["lost"][..] } else { &["lost", "spared"] };
+    places.iter().map(move |place| format!("{size}_leader_{place}"))
+}
+
 /// Returns a directory of this package.
 pub fn directory(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
@@ -98,7 +108,8 @@ pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
 
 /// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
 /// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: [&str; 12] = [
+const SELDOM: [&str; 19] = [
+    "all or nothing",
     "clock changes",
     "failed syncs",
     "failover",
@@ -110,6 +121,12 @@ const SELDOM: [&str; 12] = [
     "marks",
     "pauses",
     "queues",
+    "rekey",
+    "rename",
+    "restore",
+    "roles",
+    "service",
+    "undo",
     "workflows",
 ];
 

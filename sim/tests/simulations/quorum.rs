@@ -8,22 +8,14 @@
 
 use std::collections::BTreeSet;
 
-use cronclave_sim::stored;
+use cronclave_sim::stored::{self, QUORUM, quorum_plans};
 use cronclave_sim_engine::plan::{Action, Expect};
 use cronclave_sim_engine::run::World;
 
-const DIRECTORY: &str = "scenarios/quorum";
-
 fn size(size: usize) {
-    for name in plans(size) {
-        assert_eq!(stored::replay(DIRECTORY, &name, World::Madsim), Ok(()));
+    for name in quorum_plans(size) {
+        assert_eq!(stored::replay(QUORUM, &name, World::Madsim), Ok(()));
     }
-}
-
-/// With a single server, the leader is always among them.
-fn plans(size: usize) -> impl Iterator<Item = String> {
-    let places = if size == 1 { &["lost"][..] } else { &["lost", "spared"] };
-    places.iter().map(move |place| format!("{size}_leader_{place}"))
 }
 
 #[test]
@@ -63,12 +55,12 @@ fn seven_servers() {
 
 #[test]
 fn every_plan_loses_as_many_as_the_table_says() {
-    let listed: BTreeSet<String> = (1..=7).flat_map(plans).collect();
-    assert_eq!(stored::names(DIRECTORY).expect("it is there"), listed);
+    let listed: BTreeSet<String> = (1..=7).flat_map(quorum_plans).collect();
+    assert_eq!(stored::names(QUORUM).expect("it is there"), listed);
     for size in 1..=7 {
         let tolerated = size - (size / 2 + 1);
-        for name in plans(size) {
-            let plan = stored::read(DIRECTORY, &name).expect("it is a plan");
+        for name in quorum_plans(size) {
+            let plan = stored::read(QUORUM, &name).expect("it is a plan");
             assert_eq!(plan.options.servers, size, "{name}");
             let crashes = plan.steps.iter().filter(|step| matches!(step.action, Action::Crash(..)));
             assert_eq!(crashes.count(), tolerated + tolerated + 1, "{name}");

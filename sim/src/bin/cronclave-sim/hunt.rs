@@ -1,19 +1,23 @@
-//! A hunt: runs one seed after the other on several threads, until the time is over.
+//! A hunt: runs one plan after the other on several threads, until the time is over. The plans are
+//! generated, written, or variants of those that have reached something new.
 
+use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cronclave_sim::campaign::{Campaign, Failure, Size};
 use cronclave_sim::planted::program::Program;
+use cronclave_sim::search::Search;
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim::stored;
 use cronclave_sim_engine::plan::{Options, Plan};
-use cronclave_sim_engine::run::{Class, Look, World};
+use cronclave_sim_engine::run::{Class, Look, Report, World};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::one::{SELF, hash_elsewhere, hash_here, plan_of};
+use crate::refuse;
 
 /// One seed in this many is also run in another process.
 const REPEATED_ONE_IN: u64 = 50;
@@ -28,8 +32,11 @@ const WRITTEN: [&str; 2] = ["corpus", "scenarios"];
 /// Simulated time of the runs that measure speed.
 const CEILING: Duration = Duration::from_secs(300);
 
-/// One seed in this many is also run in madsim's world.
-const BOTH_ONE_IN: u64 = 10;
+/// One plan in this many is run in both worlds.
+const BOTH_ONE_IN: u64 = 11;
+
+/// Of each [`WRITTEN_ONE_IN`] runs, these are variants that the search proposes.
+const GUIDED: [u64; 4] = [1, 3, 5, 6];
 
 /// Runs seed after seed.
 #[derive(clap::Args, Clone, Debug)]
@@ -55,6 +62,15 @@ pub(crate) struct Hunt {
     /// Stops at the first failure.
     #[arg(long)]
     first: bool,
+    /// Keeps the plans of the search and the failed ones here. A later hunt continues with them.
+    #[arg(long, default_value = "target/hunt")]
+    directory: PathBuf,
+    /// Runs only generated and written plans, so that `--from` determines all runs.
+    #[arg(long)]
+    unguided: bool,
+    /// Plants a fault in each run: `mutants --list` prints the names.
+    #[arg(long)]
+    mutant: Option<String>,
 }
 
 struct Shared {
@@ -62,6 +78,13 @@ struct Shared {
     until: Instant,
     is_over: AtomicBool,
     all: Mutex<Campaign>,
+    search: Mutex<Search>,
+}
+
+impl Shared {
+    fn search(&self) -> MutexGuard<'_, Search> {
+        self.search.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Hunt {
@@ -69,20 +92,32 @@ impl Hunt {
         let from = self.from.unwrap_or_else(|| u64::from(rand::random::<u32>()));
         let time = Duration::from_secs_f64(self.minutes * 60.0);
         println!("seeds from {from} on, {} at a time, for {time:?}", self.jobs);
+        let search = match Search::open(&self.directory.join("kept")) {
+            Ok((search, unread)) => {
+                unread.iter().for_each(|path| println!("ignored: {} is no plan", path.display()));
+                search
+            }
+            Err(error) => return refuse(&format!("{}: {error}", self.directory.display())),
+        };
         let shared = Shared {
             next: AtomicU64::new(0),
             until: Instant::now() + time,
             is_over: AtomicBool::new(false),
             all: Mutex::default(),
+            search: Mutex::new(search),
         };
         std::thread::scope(|scope| {
             for _ in 0..self.jobs.max(1) {
                 scope.spawn(|| self.work(&shared, from));
             }
         });
+        let (plans, states) = shared.search().size();
         let campaign = shared.all.into_inner().unwrap_or_else(PoisonError::into_inner);
         println!("{campaign}");
-        ceilings();
+        println!("{plans} plans are kept, which reach {states} abstract states");
+        if self.mutant.is_none() {
+            ceilings();
+        }
         let gates = campaign.gates();
         for gate in &gates {
             println!("no proof: {gate}");
@@ -105,7 +140,10 @@ impl Hunt {
             }
             let seed = from.wrapping_add(number);
             let failures = mine.failures.len();
-            self.one(&mut mine, seed, number);
+            if let Err(text) = self.one(shared, &mut mine, seed, number) {
+                let (again, checker) = (format!("run {seed}"), "unwinds".to_owned());
+                mine.failures.push(Failure { again, checker, text });
+            }
             for Failure { again, checker, text } in &mine.failures[failures..] {
                 println!("violated {checker}: {text}\nreplay: {SELF} {again}");
                 shared.is_over.fetch_or(self.first, Ordering::Relaxed);
@@ -114,82 +152,115 @@ impl Hunt {
         shared.all.lock().unwrap_or_else(PoisonError::into_inner).merge(&mine);
     }
 
-    fn one(&self, campaign: &mut Campaign, seed: u64, number: u64) {
-        let written = (number % WRITTEN_ONE_IN == WRITTEN_ONE_IN - 1)
-            .then(|| written(number / WRITTEN_ONE_IN))
-            .flatten();
-        let (plan, again) = match written {
-            Some((plan, path)) => (plan.under(seed), format!("replay {path} --seed {seed}")),
-            None => match plan_of(seed, None) {
-                Ok(plan) => (plan, format!("run {seed}")),
-                Err(_) => return,
-            },
+    /// Returns a plan, and the arguments that repeat it if it has a seed or a file.
+    fn plan(
+        &self,
+        shared: &Shared,
+        seed: u64,
+        number: u64,
+    ) -> Result<(Plan, Option<String>), String> {
+        let place = number % WRITTEN_ONE_IN;
+        let is_guided = GUIDED.contains(&place) && !self.unguided;
+        let (mut plan, again) = match is_guided.then(|| shared.search().propose(seed)).flatten() {
+            Some(plan) => (plan, None),
+            None if place == WRITTEN_ONE_IN - 1 => {
+                let (plan, path) = written(seed / WRITTEN_ONE_IN)?;
+                (plan.under(seed), Some(format!("replay {path} --seed {seed}")))
+            }
+            None => (plan_of(seed, None)?, Some(format!("run {seed}"))),
         };
-        let servers = plan.options.servers;
-        if self.servers.is_some_and(|wanted| wanted != servers) {
-            return;
+        plan.options.mutant.clone_from(&self.mutant);
+        // Parsing the text also checks the plan.
+        let plan = plan.to_string().parse::<Plan>().map_err(|error| error.to_string())?;
+        Ok((plan, again.filter(|_| self.mutant.is_none())))
+    }
+
+    /// Runs one plan. An error means that there is none, or that it cannot be stored.
+    fn one(
+        &self,
+        shared: &Shared,
+        all: &mut Campaign,
+        seed: u64,
+        number: u64,
+    ) -> Result<(), String> {
+        let (plan, again) = self.plan(shared, seed, number)?;
+        if self.servers.is_some_and(|wanted| wanted != plan.options.servers) {
+            return Ok(());
         }
-        let fail = |campaign: &mut Campaign, checker: &str, text: String| {
+        let is_drawn = again.as_ref().is_some_and(|again| again.starts_with("run"));
+        let file = self.directory.join(format!("{seed}.plan"));
+        let stored = |error| format!("{}: {error}", self.directory.display());
+        let again = again.unwrap_or_else(|| format!("replay {}", file.display()));
+        // The file is there even if the run takes this process down.
+        fs::write(&file, plan.to_string()).map_err(stored)?;
+        let failures = all.failures.len();
+        // Each kind of plan meets both worlds.
+        let world = usize::from((number + number / WRITTEN_ONE_IN) % 2 == 1);
+        let worlds = 1 + usize::from(number % BOTH_ONE_IN == BOTH_ONE_IN - 1);
+        all.in_both_worlds += u64::from(worlds == 2);
+        for world in stored::WORLDS.into_iter().cycle().skip(world).take(worlds) {
+            if let Some(report) = judge(all, &plan, world, &again) {
+                shared.search().add(&plan, &report.states, report.counts.events).map_err(stored)?;
+            }
+        }
+        let mut fail = |checker: &str, text: String| {
             let (again, checker) = (again.clone(), checker.to_owned());
-            campaign.failures.push(Failure { again, checker, text });
+            all.failures.push(Failure { again, checker, text });
         };
-        let (run, core) =
-            timed(ClockId::ThreadCPUTime, || run_safely(&plan, World::Heap, Look::default()));
-        let green = match run {
-            Ok(report) => {
-                campaign.add((&plan.options, &again), &report, core);
-                report.violations.is_empty()
-            }
-            Err(text) => {
-                fail(campaign, "unwinds", text);
-                return;
-            }
-        };
-        if number % BOTH_ONE_IN == BOTH_ONE_IN - 1 {
-            campaign.in_both_worlds += 1;
-            match run_safely(&plan, World::Madsim, Look::default()) {
-                Ok(report) if report.violations.is_empty() == green => {}
-                Ok(report) => {
-                    let text = format!("on the heap {green}, in madsim {:?}", report.violation());
-                    fail(campaign, "both worlds", text);
-                }
-                Err(text) => fail(campaign, "unwinds", text),
-            }
-        }
         // The other process gets only a seed, and generates the plan itself.
-        let is_drawn = !again.starts_with("replay");
-        if is_drawn && number.is_multiple_of(REPEATED_ONE_IN) {
-            campaign.repeated += 1;
+        let is_repeated = is_drawn && number.is_multiple_of(REPEATED_ONE_IN);
+        if is_repeated {
             let hashes = (hash_here(&plan, World::Heap), hash_elsewhere(seed, World::Heap));
             if hashes.0.is_err() || hashes.0 != hashes.1 {
-                fail(campaign, "determinism", format!("two processes: {hashes:x?}"));
+                fail("determinism", format!("two processes: {hashes:x?}"));
             }
         }
-        if let Some(checked) = self.checked.clone().filter(|_| is_drawn && number % 2 == 1) {
-            campaign.with_assertions += 1;
-            match Program::new(checked).run(seed) {
-                Ok(summary) if summary.violated.is_empty() => {}
-                Ok(summary) if !green => drop(summary),
-                Ok(summary) => {
-                    fail(campaign, "debug assertions", summary.violated.join(", "));
-                }
-                Err(reason) => fail(campaign, "debug assertions", reason),
+        let checked = self.checked.clone().filter(|_| number / WRITTEN_ONE_IN % 2 == 1);
+        match checked.clone().map(|checked| Program::new(checked).replay(file.clone())) {
+            Some(Ok(summary)) if !summary.violated.is_empty() => {
+                fail("debug assertions", summary.violated.join(", "));
             }
+            Some(Err(reason)) => fail("debug assertions", reason),
+            Some(Ok(_)) | None => {}
+        }
+        all.repeated += u64::from(is_repeated);
+        all.with_assertions += u64::from(checked.is_some());
+        if all.failures.len() > failures { Ok(()) } else { fs::remove_file(&file).map_err(stored) }
+    }
+}
+
+/// Runs a plan in one world and adds it to the campaign. Returns its report if nothing is violated.
+fn judge(campaign: &mut Campaign, plan: &Plan, world: World, again: &str) -> Option<Report> {
+    let begun = Instant::now();
+    let (run, core) = timed(ClockId::ThreadCPUTime, || run_safely(plan, world, Look::default()));
+    // madsim runs in a thread of its own, so only the time on the clock is known.
+    let (again, core) = match world {
+        World::Heap => (again.to_owned(), core),
+        World::Madsim => (format!("{again} --world madsim"), begun.elapsed()),
+    };
+    campaign.in_madsim += u64::from(world == World::Madsim);
+    match run {
+        Ok(report) => {
+            campaign.add((&plan.options, &again), &report, core);
+            report.violations.is_empty().then_some(report)
+        }
+        Err(text) => {
+            campaign.failures.push(Failure { again, checker: "unwinds".to_owned(), text });
+            None
         }
     }
 }
 
 /// Returns the written plans in turn, each with its path.
-fn written(number: u64) -> Option<(Plan, String)> {
+fn written(number: u64) -> Result<(Plan, String), String> {
     let of = |directory: &'static str| {
         let names = stored::names(directory).unwrap_or_default();
         names.into_iter().map(move |name| (directory, name))
     };
     let all: Vec<_> = WRITTEN.into_iter().flat_map(of).collect();
-    let at = usize::try_from(number).ok()?.checked_rem(all.len())?;
-    let (directory, name) = &all[at];
-    let plan = stored::read(directory, name).ok()?;
-    Some((plan, format!("sim/{directory}/{name}.plan")))
+    let at = number.checked_rem(all.len() as u64).ok_or("there are no written plans")?;
+    let (directory, name) = &all[at as usize];
+    Ok((stored::read(directory, name)?, format!("sim/{directory}/{name}.plan")))
 }
 
 /// Measures the speed with five servers and no faults: first without clients and checkers, which is

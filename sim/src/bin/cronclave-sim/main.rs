@@ -14,6 +14,7 @@ mod hunt;
 mod judge;
 mod mutants;
 mod one;
+mod quorum;
 
 use std::io::{Write as _, stdout};
 use std::path::PathBuf;
@@ -122,7 +123,7 @@ enum Command {
         /// The seed.
         seed: u64,
     },
-    /// Runs seed after seed on several threads.
+    /// Searches for violations on several threads.
     Hunt(hunt::Hunt),
     /// Makes a failing plan smaller.
     Shrink {
@@ -148,6 +149,8 @@ enum Command {
         /// The seed.
         seed: u64,
     },
+    /// Verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table.
+    Quorum,
     /// Runs every set of crashed servers, partition and lost disk of clusters of 1 to 7 servers.
     Lattice {
         /// Number of parallel runs.
@@ -196,6 +199,7 @@ fn main() -> ExitCode {
             one::shrink(&what, world.into(), seconds, mutant, out)
         }
         Command::Twice { seed } => one::twice(seed),
+        Command::Quorum => quorum::print_table(),
         Command::Lattice { jobs, page, only, unpatched } => {
             mutants::lattice(jobs, page, only, unpatched)
         }

@@ -75,7 +75,7 @@ pub(crate) fn lattice(
             false => Planted::ALL.to_vec(),
         },
         workspace,
-        world: World::Heap,
+        world: World::Madsim,
         jobs: jobs.max(1),
         plans: PathBuf::from("target").join("sim"),
     };
