@@ -56,7 +56,12 @@ def wait(what: str, holds: Callable[[], object]) -> None:
 
 def leader() -> int:
     found: list[int] = []
-    wait("a leader", lambda: found.extend(it for it in SERVERS if call(it, "/v1/isleader")[0] == 200) or found)
+
+    def is_elected() -> bool:
+        found.extend(it for it in SERVERS if call(it, "/v1/isleader")[0] == 200)
+        return bool(found)
+
+    wait("a leader", is_elected)
     return found[0]
 
 

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use super::claim::{Claim, Plan};
+use super::claim::Claim;
 use super::command::{ClusterRule, Command, Timing};
 use super::level::Level;
 use super::moved_runs::MovedRuns;
