@@ -1,8 +1,7 @@
 //! A guided search: keeps the plans that have reached something new, and proposes variants of them.
 //!
 //! What a run has reached is a set of abstract states ([`Report::states`]). A plan is chosen the
-//! more often the rarer its states are and the less it costs, as in AFLFast (Böhme et al., CCS
-//! 2016).
+//! more often the rarer its states are and the less it costs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -2,8 +2,7 @@
 //!
 //! An abstract state says which kinds of nodes exist, such as a leader with a full disk or a paused
 //! agent, and not which or how many. A run reaches each change from one such state to the next, and
-//! each situation together with the state in which it occurred (as in ModelFuzz: Gulcan et al.,
-//! "Model-guided Fuzzing of Distributed Systems", OOPSLA 2025).
+//! each situation together with the state in which it occurred.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
