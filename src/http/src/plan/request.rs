@@ -233,9 +233,16 @@ impl Draft<'_> {
         let jobs = body.file.jobs.iter().flatten().filter(|_| !renamed.is_empty());
         let named: BTreeSet<String> = jobs.map(|job| entry_name("jobs", job)).collect();
         let exists = |job: &JobName| state.job(job).is_some_and(|it| reader.covers(&it.spec));
+        let pair = |(_, to, from): &(usize, String, Value)| {
+            Some((name(&text_of(from)?).ok()?, name(to).ok()?))
+        };
+        let pairs: BTreeSet<(JobName, JobName)> = renamed.iter().filter_map(pair).collect();
         for (index, to, from) in renamed {
             let from = text_of(from).ok_or_else(|| "expected the name of a job".to_owned());
             let (code, text) = match (from.and_then(|from| name(&from)), name(to)) {
+                (Ok(from), Ok(to)) if from != to && pairs.contains(&(to.clone(), from.clone())) => {
+                    ("invalid", format!("it cannot swap names with {from}: use a third name first"))
+                }
                 (Ok(from), Ok(to)) if exists(&from) && !exists(&to) => {
                     renames.push((Some(*index), from, to));
                     continue;
@@ -251,6 +258,7 @@ impl Draft<'_> {
         if renames.len() > SEARCHES_MAX {
             return Err(wrong(format!("more than {SEARCHES_MAX} renames")));
         }
+        let mut new_names = BTreeMap::new();
         for (index, from, to) in renames {
             // As a change by hand, a rename on its own leaves the owner as it is.
             let old = Item::from(Definition::Job(from.clone(), None));
@@ -258,6 +266,10 @@ impl Draft<'_> {
                 true => Err(format!("{from}: {error}")),
                 false => Ok(()),
             });
+            let claimed = match new_names.insert(from.clone(), to.clone()) {
+                Some(other) => Err(format!("{from} is already renamed to {other}")),
+                None => claimed,
+            };
             if let Err(text) = claimed.and_then(|()| self.plan.rename(&from, &to, reader)) {
                 self.push(Remark {
                     kind: "job",

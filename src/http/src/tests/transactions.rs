@@ -94,6 +94,20 @@ async fn rename_to_a_taken_or_invalid_name_saves_nothing() {
 }
 
 #[tokio::test]
+async fn renames_that_swap_or_share_a_name_save_nothing() {
+    let bench = Bench::with_workflow().await;
+    for (renames, error) in [
+        ([("load", "extract"), ("extract", "load")], "cannot swap names"),
+        ([("a", "load"), ("b", "load")], "load is already renamed to a"),
+    ] {
+        let jobs = renames.map(|(to, from)| job_with(to, "renamed_from", json!(from)));
+        let report = bench.apply_body(json!({ "jobs": jobs })).await;
+        assert!(report["error"].as_str().unwrap().contains(error), "{report}");
+    }
+    assert_eq!(bench.get("/v1/jobs").await.names(), ["extract", "load"]);
+}
+
+#[tokio::test]
 async fn one_undo_takes_back_a_restore_with_its_secrets_and_tokens() {
     let vault = Vault::draw();
     let (old, new) = (Bench::start_with_vault(&vault).await, Bench::start_with_vault(&vault).await);
