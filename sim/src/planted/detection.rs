@@ -114,9 +114,8 @@ impl From<Fault> for Detection {
             Fault::CancelledRunRetried => {
                 by(&["cancelled runs"]).plan_with("scenarios/rules_of_runs", 1..=2)
             }
-            Fault::ChildForgottenByTheNextLeader => {
-                by(&["chains", "settles"]).plan_with("scenarios/rules_through_outages", 1..=6)
-            }
+            Fault::ChildForgottenByTheNextLeader => by(&["chains", "service", "settles"])
+                .plan_with("scenarios/rules_through_outages", 1..=6),
             Fault::ChildOpenedTwice => by(&["chains"]).plan("scenarios/rules_of_runs"),
             Fault::ClocksOfAgentsCount => {
                 by(&["run ledger", "cluster clock"]).plan("scenarios/clocks_of_agents_ahead")
@@ -193,7 +192,7 @@ impl From<Fault> for Detection {
                 .plan("scenarios/servers_half_a_second_apart")
                 .seen_in(CRONCLAVE),
             Fault::ElectionsNeverSlowDown => {
-                by(&["progress"]).plan("scenarios/votes_on_slow_disks").seen_in(CRONCLAVE)
+                by(&["service"]).plan("scenarios/votes_on_slow_disks").seen_in(CRONCLAVE)
             }
             Fault::SkipNotPassedOn => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::TimeNotInherited => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
@@ -301,7 +300,7 @@ impl From<Fault> for Detection {
             Fault::UnknownLevelIgnored => {
                 by(&["levels"]).plan("scenarios/older_version_after_an_upgrade")
             }
-            Fault::UnwatchedEndForgotten => by(&["run ledger", "settles"]),
+            Fault::UnwatchedEndForgotten => by(&["run ledger", "service", "settles"]),
             Fault::VoteInDoubt => by(&[
                 "leader completeness",
                 "committed on quorum",
@@ -346,7 +345,7 @@ impl From<OpenraftFault> for Detection {
             OpenraftFault::LeaderCountsUnflushed => {
                 by(&["committed on quorum"]).seen_in("openraft a9f696a9")
             }
-            OpenraftFault::QuorumTooLarge => by(&["progress", "settles"]),
+            OpenraftFault::QuorumTooLarge => by(&["progress", "service", "settles"]),
             OpenraftFault::QuorumTooSmall => {
                 by(&["election", "committed on quorum", "stands still"])
             }

@@ -280,7 +280,11 @@ impl Transactions {
                     next_after(state, job, now).filter(|_| *job.spec.timezone != CHANGING_ZONE);
                 Some((Arc::clone(&job.spec), RunsSoFar::of(job), is_paused, next))
             });
-            self.restore.check(judge, old == new || job.anchor > now, || {
+            // A backup does not have the times that ran before the clock was set back.
+            let next = new.as_ref().and_then(|(.., next)| *next);
+            let is_set_back =
+                job.anchor > now || next.is_some_and(|next| job.served.until(next).is_some());
+            self.restore.check(judge, old == new || is_set_back, || {
                 format!("{old:?} is restored as {new:?}")
             });
         }
