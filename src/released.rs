@@ -42,7 +42,7 @@ pub mod state {
 
 /// Jobs: what a job is, and everything that belongs to one.
 ///
-/// Its submodules also have what is in [`state`](crate::state), [`history`](crate::history),
+/// Its submodules also have what is in [`state`], [`history`],
 /// [`executors`](crate::executors) and [`collections`](crate::collections) now.
 pub mod jobs {
     pub use cronclave_core::jobs::*;
