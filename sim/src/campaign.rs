@@ -8,8 +8,9 @@ use cronclave_sim_engine::check::coverage::{Coverage, Situation};
 use cronclave_sim_engine::plan::Options;
 use cronclave_sim_engine::run::Report;
 
-/// With fewer seeds than this, not every situation has to occur.
-pub const SEEDS_FOR_COVERAGE: u64 = 300;
+/// With fewer runs than this, not every situation has to occur. Most situations come from scripted
+/// plans, which are a quarter of a hunt.
+pub const SEEDS_FOR_COVERAGE: u64 = 1_000;
 
 /// The runs of clusters of one size.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
