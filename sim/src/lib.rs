@@ -5,6 +5,7 @@
 //! | `stored` | reads and replays the plans in `sim/scenarios` and `sim/corpus` |
 //! | `campaign` | the totals of many runs, and whether they prove anything |
 //! | `search` | keeps plans that reach something new, and proposes variants of them |
+//! | [`branches`] | which branches of the core a hunt has reached |
 //! | `shrink` | makes a failing plan smaller |
 //! | `lattice` | every set of crashed servers, partition and lost disk of small clusters |
 //! | [`planted`] | plants each known fault, which a checker has to find |
@@ -14,6 +15,7 @@
 //! `cargo test --features sim` runs the tests. Without the feature, only the modules that do not
 //! need madsim are built.
 
+pub mod branches;
 #[cfg(feature = "sim")]
 pub mod campaign;
 #[cfg(feature = "sim")]

@@ -1,6 +1,6 @@
 //! Runs a plan and returns a [`Report`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cronclave_core::time::Mono;
@@ -94,6 +94,8 @@ pub struct Report {
     pub coverage: Coverage,
     /// Hashes of the abstract states that the run has reached, for a search.
     pub states: BTreeSet<u64>,
+    /// How often each branch of the core was passed, in a build that counts them.
+    pub branches: BTreeMap<u32, u8>,
     /// The totals.
     pub counts: Counts,
     /// The simulated time.
@@ -186,7 +188,11 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
         story.moments.push(Moment { at: Mono::ZERO + *at, host: None, what });
     }
     let simulated = since(now);
-    Report { violations, comparisons, coverage, states, counts, simulated, hash, story }
+    #[cfg(feature = "planted-faults")]
+    let branches = cronclave_core::planted::branches::take();
+    #[cfg(not(feature = "planted-faults"))]
+    let branches = BTreeMap::new();
+    Report { violations, comparisons, coverage, states, branches, counts, simulated, hash, story }
 }
 
 /// Replaces the ids of nodes by their names.

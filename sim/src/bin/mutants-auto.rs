@@ -2,12 +2,12 @@
 //!
 //! Exit codes: 0 all were found or are excused, 1 some were not, 2 it could not be done.
 
-use std::io::stdout;
+use std::io::{Write as _, stderr, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use cronclave_sim::mutants::{Options, run};
+use cronclave_sim::mutants::{Options, build_simulator, run};
 
 /// Changes the pure half of Cronclave in many small ways, and prints which changes no test finds.
 #[derive(Parser)]
@@ -34,6 +34,18 @@ struct Arguments {
     /// Tries only the faults that survived the last run, and keeps its other results.
     #[arg(long)]
     again: bool,
+    /// Lets only the simulator judge, by one hunt. The arguments of the hunt follow after `--`.
+    #[arg(long)]
+    blind: bool,
+    /// Only builds a simulator that counts the branches of the core, and prints its path.
+    #[arg(long, conflicts_with = "blind")]
+    build: bool,
+    /// Arguments of the hunt.
+    #[arg(last = true, requires = "blind")]
+    hunt: Vec<String>,
+    /// The sources that are changed.
+    #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/.."))]
+    workspace: PathBuf,
     /// The directory of the build.
     #[arg(long, default_value = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/mutants-auto"))]
     dir: PathBuf,
@@ -49,10 +61,16 @@ fn main() -> ExitCode {
         seeds: arguments.seeds,
         jobs: arguments.jobs,
         again: arguments.again,
-        workspace: PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/..")),
+        blind: arguments.blind.then_some(arguments.hunt),
+        workspace: arguments.workspace,
         dir: arguments.dir,
     };
-    match run(&options, &mut stdout()) {
+    let done = match arguments.build {
+        true => build_simulator(&options, &mut stderr())
+            .map(|path| writeln!(stdout(), "{}", path.display()).is_ok()),
+        false => run(&options, &mut stdout()),
+    };
+    match done {
         Ok(is_well) => ExitCode::from(u8::from(!is_well)),
         Err(reason) => {
             eprintln!("mutants-auto: {reason}");

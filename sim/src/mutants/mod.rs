@@ -3,7 +3,8 @@
 //! [`places`] finds where the sources can be changed, [`schema`] builds one program with all faults
 //! in it, each behind a switch, and [`trials`] switches on one after the other and runs the tests.
 //! The faults that survive show which unit tests and checkers are missing. Those that no user could
-//! notice are listed with a reason in a file ([`read_excuses`]) and do not count.
+//! notice are listed with a reason in a file ([`read_excuses`]) and do not count. With
+//! [`Options::blind`], a hunt of the simulator is the only judge.
 //!
 //! | column | what |
 //! |---|---|
@@ -21,6 +22,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+mod blind;
 pub mod edits;
 pub mod places;
 pub mod schema;
@@ -49,6 +51,8 @@ pub struct Options {
     /// Tries only the faults that survived the last run with this directory, and keeps its other
     /// results.
     pub again: bool,
+    /// Lets a hunt with these arguments judge the faults, and nothing else.
+    pub blind: Option<Vec<String>>,
     /// The root of the workspace.
     pub workspace: PathBuf,
     /// The directory of the build.
@@ -67,29 +71,17 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<bool, Str
     fs::create_dir_all(&options.dir).map_err(failed)?;
     let memory = options.dir.join("fates");
     let last = read_fates(&fs::read_to_string(&memory).unwrap_or_default());
-    let wants_simulator = options.seeds > 0;
-    let schema = Schema::build(&options.workspace, &options.dir, wants_simulator, out);
+    let schema = Schema::write(&options.workspace, &options.dir, out);
     let schema = schema.map_err(|error| error.to_string())?;
     let chosen = match options.again {
         true => schema.places.iter().filter(|place| last.contains_key(&place.name)).collect(),
         false => sample(&schema.places, options),
     };
-    let bench = Bench::new(&schema, options.seeds as u64 * SEEDS_MAPPED, options.jobs)?;
-    // A run that is interrupted has saved its results so far, and `again` continues from there.
-    let so_far = if options.again { last.clone() } else { BTreeMap::new() };
-    let told = Mutex::new((&mut *out, so_far));
-    let fates = parallel(options.jobs, &chosen, |place| {
-        let known = last.get(&place.name).filter(|_| options.again);
-        if let Some(found @ (Fate::Tests | Fate::Simulator(_))) = known {
-            return Ok(found.clone());
-        }
-        let fate = bench.judge(place, options.seeds)?;
-        let (out, so_far) = &mut *told.lock().unwrap_or_else(PoisonError::into_inner);
-        writeln!(out, "{}", line(place, &fate)).map_err(failed)?;
-        so_far.insert(place.name.clone(), fate.clone());
-        write_fates(&memory, so_far).map_err(failed)?;
-        Ok(fate)
-    })?;
+    let last = if options.again { last } else { BTreeMap::new() };
+    let fates = match &options.blind {
+        Some(hunt) => blind::judge(&schema, &chosen, (hunt, &last), options, out)?,
+        None => judge(&schema, &chosen, (&memory, last), options, out)?,
+    };
     let trials: Vec<(&Place, Fate)> = chosen.into_iter().zip(fates).collect();
     let fates = trials.iter().map(|(place, fate)| (place.name.clone(), fate.clone())).collect();
     write_fates(&memory, &fates).map_err(failed)?;
@@ -102,6 +94,41 @@ pub fn run(options: &Options, out: &mut (impl Write + Send)) -> Result<bool, Str
         matches!(fate, Fate::Tests | Fate::Simulator(_)) || excuses.contains_key(&place.name)
     };
     Ok(trials.iter().all(is_fine))
+}
+
+/// Builds a simulator that counts the branches of the core, and returns its path.
+///
+/// # Errors
+/// If it cannot be built, with the reason.
+pub fn build_simulator(options: &Options, out: &mut impl Write) -> Result<PathBuf, String> {
+    fs::create_dir_all(&options.dir).map_err(|error| error.to_string())?;
+    let schema = Schema::write(&options.workspace, &options.dir, out);
+    schema.and_then(|schema| schema.build_simulator()).map_err(|error| error.to_string())
+}
+
+/// Tries each fault that is not found in `last` with the unit tests, seeds and plans that reach it.
+fn judge(
+    schema: &Schema,
+    chosen: &[&Place],
+    (memory, last): (&Path, BTreeMap<String, Fate>),
+    options: &Options,
+    out: &mut (impl Write + Send),
+) -> Result<Vec<Fate>, String> {
+    let failed = |error: io::Error| error.to_string();
+    let bench = Bench::new(schema, options.seeds as u64 * SEEDS_MAPPED, options.jobs)?;
+    // A run that is interrupted has saved its results so far, and `again` continues from there.
+    let told = Mutex::new((out, last.clone()));
+    parallel(options.jobs, chosen, |place| {
+        if let Some(found @ (Fate::Tests | Fate::Simulator(_))) = last.get(&place.name) {
+            return Ok(found.clone());
+        }
+        let fate = bench.judge(place, options.seeds)?;
+        let (out, so_far) = &mut *told.lock().unwrap_or_else(PoisonError::into_inner);
+        writeln!(out, "{}", line(place, &fate)).map_err(failed)?;
+        so_far.insert(place.name.clone(), fate.clone());
+        write_fates(memory, so_far).map_err(failed)?;
+        Ok(fate)
+    })
 }
 
 /// Returns some of the places of each module. The choice depends only on the names of the places:

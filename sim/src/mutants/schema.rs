@@ -2,7 +2,7 @@
 //!
 //! The workspace is copied, the faults are written into the copy, and those that do not compile are
 //! removed again, round by round: a switch around a moved value, for example. Then the unit tests
-//! of the library and the simulator are built once, for all faults.
+//! of the library or the simulator can be built once, for all faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -36,17 +36,14 @@ const ROUNDS_MAX: u32 = 25;
 /// The module with the switch.
 const SWITCH: &str = include_str!("switch.txt");
 
-/// The programs with all faults inside, and the faults.
+/// A copy of the workspace with all faults inside, and the faults.
 #[derive(Clone, Debug)]
 pub struct Schema {
     /// The copy of the workspace.
     pub tree: PathBuf,
-    /// The unit tests of the library.
-    pub tests: PathBuf,
-    /// The simulator, if it was requested.
-    pub simulator: Option<PathBuf>,
     /// The faults that can be switched on.
     pub places: Vec<Place>,
+    cargo: Cargo,
 }
 
 /// Reason why the build failed.
@@ -73,16 +70,11 @@ impl fmt::Display for SchemaError {
 impl std::error::Error for SchemaError {}
 
 impl Schema {
-    /// Builds everything in `dir`, of which an earlier build is used where it still fits.
+    /// Writes the copy into `dir`, of which an earlier build is used where it still fits.
     ///
     /// # Errors
-    /// If files cannot be copied, or the build fails for another reason than a fault.
-    pub fn build(
-        workspace: &Path,
-        dir: &Path,
-        wants_simulator: bool,
-        out: &mut impl Write,
-    ) -> Result<Self, SchemaError> {
+    /// If files cannot be copied, or do not compile for another reason than a fault.
+    pub fn write(workspace: &Path, dir: &Path, out: &mut impl Write) -> Result<Self, SchemaError> {
         let tree = dir.join("tree");
         let in_tree = |error| SchemaError::Io(tree.clone(), error);
         let cargo = Cargo { tree: tree.clone(), target: dir.join("target") };
@@ -94,18 +86,13 @@ impl Schema {
             let planted = sources.plant(&refused);
             mirror(workspace, &tree, &changes(workspace, &planted).map_err(in_tree)?)
                 .map_err(in_tree)?;
-            let built = cargo.build_tests()?;
+            let errors = cargo.check()?;
             let count = sources.all().count() - refused.len();
-            let errors = match built {
-                Built::Program(tests) => {
-                    writeln!(out, "round {round}: {count} faults compile").map_err(in_tree)?;
-                    let places = sources.all().filter(|place| !refused.contains(&place.id));
-                    let places = places.cloned().collect();
-                    let simulator = wants_simulator.then(|| cargo.build_simulator()).transpose()?;
-                    return Ok(Self { places, tree, tests, simulator });
-                }
-                Built::Errors(errors) => errors,
-            };
+            if errors.is_empty() {
+                writeln!(out, "round {round}: {count} faults compile").map_err(in_tree)?;
+                let places = sources.all().filter(|place| !refused.contains(&place.id));
+                return Ok(Self { places: places.cloned().collect(), tree, cargo });
+            }
             let told = format!("round {round}: {count} faults, {} errors", errors.len());
             writeln!(out, "{told}").map_err(in_tree)?;
             let blamed: BTreeSet<u32> =
@@ -123,6 +110,30 @@ impl Schema {
             fs::write(&memory, names.join("\n")).map_err(in_tree)?;
         }
         Err(SchemaError::Compile(format!("not after {ROUNDS_MAX} rounds either")))
+    }
+
+    /// Builds the unit tests of the library.
+    ///
+    /// # Errors
+    /// If they do not compile.
+    pub fn build_tests(&self) -> Result<PathBuf, SchemaError> {
+        // To optimise all faults takes minutes, and unit tests take seconds.
+        let plain = ["--config", "profile.test.package.cronclave-core.opt-level=0"];
+        let package = ["test", "--no-run", "-p", "cronclave-core", "--lib"];
+        self.cargo.program(&[&package[..], &plain].concat())
+    }
+
+    /// Builds the simulator, and writes the list of its branches beside it.
+    ///
+    /// # Errors
+    /// If it does not compile.
+    pub fn build_simulator(&self) -> Result<PathBuf, SchemaError> {
+        let package = ["build", "--profile", "test", "-p", "cronclave-sim", "--features", "sim"];
+        let program = self.cargo.program(&[&package[..], &["--bin", "cronclave-sim"]].concat())?;
+        let line = |place: &Place| format!("{}\t{}\t{}\n", place.id, place.line, place.name);
+        let list = crate::branches::list_of(&program);
+        let written = fs::write(&list, self.places.iter().map(line).collect::<String>());
+        written.map(|()| program).map_err(|error| SchemaError::Io(list, error))
     }
 }
 
@@ -215,17 +226,10 @@ fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf
 }
 
 /// Builds in the copy.
+#[derive(Clone, Debug)]
 struct Cargo {
     tree: PathBuf,
     target: PathBuf,
-}
-
-/// What a build has come to.
-enum Built {
-    /// A program, in this file.
-    Program(PathBuf),
-    /// What the compiler did not take, at least one.
-    Errors(Vec<Error>),
 }
 
 /// An error of the compiler.
@@ -290,35 +294,25 @@ impl Cargo {
         Ok((output.status.success(), messages.collect(), stderr))
     }
 
-    /// The unit tests of the library, or what is wrong with its faults.
-    fn build_tests(&self) -> Result<Built, SchemaError> {
-        // To optimise all faults takes minutes, and unit tests take seconds.
-        let plain = ["--config", "profile.test.package.cronclave-core.opt-level=0"];
-        let package = ["test", "--no-run", "-p", "cronclave-core", "--lib"];
-        self.program(&[&package[..], &plain].concat())
-    }
-
-    fn build_simulator(&self) -> Result<PathBuf, SchemaError> {
-        let package = ["build", "--profile", "test", "-p", "cronclave-sim", "--features", "sim"];
-        match self.program(&[&package[..], &["--bin", "cronclave-sim"]].concat())? {
-            Built::Program(path) => Ok(path),
-            Built::Errors(errors) => Err(SchemaError::Compile(errors[0].said.clone())),
+    /// Returns what is wrong with the faults of the library.
+    fn check(&self) -> Result<Vec<Error>, SchemaError> {
+        let (is_well, messages, stderr) = self.run(&["check", "-p", "cronclave-core", "--lib"])?;
+        let errors: Vec<Error> = messages.iter().filter_map(read_error).collect();
+        match is_well || !errors.is_empty() {
+            true => Ok(errors),
+            false => Err(SchemaError::Compile(first_error(&stderr))),
         }
     }
 
     /// Builds one program.
-    fn program(&self, arguments: &[&str]) -> Result<Built, SchemaError> {
+    fn program(&self, arguments: &[&str]) -> Result<PathBuf, SchemaError> {
         let (is_well, messages, stderr) = self.run(arguments)?;
-        let errors: Vec<Error> = messages.iter().filter_map(read_error).collect();
-        if !errors.is_empty() {
-            return Ok(Built::Errors(errors));
-        }
         let built =
             messages.iter().filter_map(|message| message["executable"].as_str()).next_back();
-        match built.filter(|_| is_well) {
-            Some(path) => Ok(Built::Program(PathBuf::from(path))),
-            None => Err(SchemaError::Compile(first_error(&stderr))),
-        }
+        built.filter(|_| is_well).map(PathBuf::from).ok_or_else(|| {
+            let error = messages.iter().find_map(read_error);
+            SchemaError::Compile(error.map_or_else(|| first_error(&stderr), |error| error.said))
+        })
     }
 }
 

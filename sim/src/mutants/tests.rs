@@ -145,6 +145,7 @@ fn a_sample_has_a_share_of_every_module() {
         seeds: 1,
         jobs: 1,
         again: false,
+        blind: None,
         workspace: PathBuf::new(),
         dir: PathBuf::new(),
     };

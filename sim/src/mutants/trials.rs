@@ -20,7 +20,7 @@ use crate::planted::RunSummary;
 use crate::planted::program::Program;
 
 /// The variable that switches a fault on.
-const VARIABLE: &str = "CRONCLAVE_FAULT";
+pub(super) const VARIABLE: &str = "CRONCLAVE_FAULT";
 
 /// Number of unit tests in one process.
 const TESTS_AT_ONCE: usize = 40;
@@ -38,7 +38,7 @@ const TESTS_MAX: Duration = Duration::from_secs(60);
 const SEED_MAX: Duration = Duration::from_secs(120);
 
 /// How much address space a run may take: a fault can make a queue grow without end.
-const MEMORY_KB: u64 = 6 * 1024 * 1024;
+pub(super) const MEMORY_KB: u64 = 6 * 1024 * 1024;
 
 /// The result for a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +78,10 @@ impl Bench {
             fs::remove_dir_all(&dir).map_err(failed)?;
         }
         fs::create_dir_all(&dir).map_err(failed)?;
-        let by_tests = map_tests(schema, &dir.join("tests"), jobs)?;
-        let simulator = schema.simulator.clone().map(Program::new);
+        let tests = schema.build_tests().map_err(|error| error.to_string())?;
+        let by_tests = map_tests(&tests, &dir.join("tests"), jobs)?;
+        let simulator = (seeds > 0).then(|| schema.build_simulator()).transpose();
+        let simulator = simulator.map_err(|error| error.to_string())?.map(Program::new);
         let simulator = simulator.map(|program| program.with_limits(SEED_MAX, MEMORY_KB));
         let (mut by_seeds, mut by_plans) = (BTreeMap::new(), BTreeMap::new());
         if let Some(simulator) = &simulator {
@@ -92,7 +94,7 @@ impl Bench {
             reached.sort_by_key(|(_, places)| places.len());
             by_plans = by_place(&reached);
         }
-        let tests = Program::new(schema.tests.clone()).with_limits(TESTS_MAX, MEMORY_KB);
+        let tests = Program::new(tests).with_limits(TESTS_MAX, MEMORY_KB);
         Ok(Self { tests, simulator, by_tests, by_seeds, by_plans })
     }
 
@@ -211,20 +213,16 @@ fn by_place<T: Clone>(reached: &[Reached<T>]) -> BTreeMap<u32, Vec<T>> {
 }
 
 /// Returns the unit tests that reach each place. A test that fails without a fault is left out.
-fn map_tests(
-    schema: &Schema,
-    map: &PathBuf,
-    jobs: usize,
-) -> Result<BTreeMap<u32, Vec<String>>, String> {
+fn map_tests(tests: &Path, map: &Path, jobs: usize) -> Result<BTreeMap<u32, Vec<String>>, String> {
     let said = |command: &mut Command| {
         let output = command.output();
-        let output = output.map_err(|error| format!("{}: {error}", schema.tests.display()))?;
+        let output = output.map_err(|error| format!("{}: {error}", tests.display()))?;
         Ok::<String, String>(String::from_utf8_lossy(&output.stdout).into_owned())
     };
-    let listed = said(Command::new(&schema.tests).arg("--list"))?;
+    let listed = said(Command::new(tests).arg("--list"))?;
     let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
     let told = said(
-        Command::new(&schema.tests)
+        Command::new(tests)
             .args(["--exact", "--test-threads", &jobs.max(2).to_string()])
             .args(names)
             .env(VARIABLE, in_map(map)),

@@ -8,6 +8,9 @@
 //! which names the checker that has to find it.
 
 #[cfg(feature = "planted-faults")]
+pub mod branches;
+
+#[cfg(feature = "planted-faults")]
 use std::cell::Cell;
 #[cfg(feature = "planted-faults")]
 use std::marker::PhantomData;

@@ -1,15 +1,17 @@
 //! A hunt: runs one plan after the other on several threads, until the time is over. The plans are
 //! generated, written, or variants of those that have reached something new.
 
-use std::fs;
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
+use cronclave_sim::branches::{self, RecordedRun};
 use cronclave_sim::campaign::{Campaign, Failure, Size};
 use cronclave_sim::planted::program::Program;
-use cronclave_sim::search::Search;
+use cronclave_sim::search::{Feedback, Search};
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim::stored;
 use cronclave_sim_engine::plan::{Options, Plan};
@@ -44,6 +46,9 @@ pub(crate) struct Hunt {
     /// Duration in minutes.
     #[arg(long, default_value_t = 30.0)]
     minutes: f64,
+    /// Ends after this many minutes of processor time instead.
+    #[arg(long, conflicts_with = "minutes")]
+    processor_minutes: Option<f64>,
     /// The most seeds.
     #[arg(long)]
     seeds: Option<u64>,
@@ -68,6 +73,12 @@ pub(crate) struct Hunt {
     /// Runs only generated and written plans, so that `--from` determines all runs.
     #[arg(long)]
     unguided: bool,
+    /// What makes a plan worth keeping.
+    #[arg(long, value_enum, default_value = "states")]
+    feedback: Feedback,
+    /// Keeps each green plan and what it has reached, for `mutants-auto --blind`.
+    #[arg(long)]
+    record: bool,
     /// Plants a fault in each run: `mutants --list` prints the names.
     #[arg(long)]
     mutant: Option<String>,
@@ -75,10 +86,11 @@ pub(crate) struct Hunt {
 
 struct Shared {
     next: AtomicU64,
-    until: Instant,
+    begun: Instant,
     is_over: AtomicBool,
     all: Mutex<Campaign>,
     search: Mutex<Search>,
+    branches: Mutex<BTreeSet<u32>>,
 }
 
 impl Shared {
@@ -90,8 +102,7 @@ impl Shared {
 impl Hunt {
     pub(crate) fn run(&self) -> u8 {
         let from = self.from.unwrap_or_else(|| u64::from(rand::random::<u32>()));
-        let time = Duration::from_secs_f64(self.minutes * 60.0);
-        println!("seeds from {from} on, {} at a time, for {time:?}", self.jobs);
+        println!("seeds from {from} on, {} at a time, for {:?}", self.jobs, self.length());
         let search = match Search::open(&self.directory.join("kept")) {
             Ok((search, unread)) => {
                 unread.iter().for_each(|path| println!("ignored: {} is no plan", path.display()));
@@ -101,10 +112,11 @@ impl Hunt {
         };
         let shared = Shared {
             next: AtomicU64::new(0),
-            until: Instant::now() + time,
+            begun: Instant::now(),
             is_over: AtomicBool::new(false),
             all: Mutex::default(),
             search: Mutex::new(search),
+            branches: Mutex::default(),
         };
         std::thread::scope(|scope| {
             for _ in 0..self.jobs.max(1) {
@@ -114,8 +126,13 @@ impl Hunt {
         let (plans, states) = shared.search().size();
         let campaign = shared.all.into_inner().unwrap_or_else(PoisonError::into_inner);
         println!("{campaign}");
-        println!("{plans} plans are kept, which reach {states} abstract states");
-        if self.mutant.is_none() {
+        println!("{plans} plans are kept, which reach {states} different things");
+        let reached = shared.branches.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let list = std::env::current_exe().map(|program| branches::list_of(&program));
+        if let Ok(list) = list.and_then(fs::read_to_string) {
+            println!("{}", branches::unreached(&list, |branch| reached.contains(&branch)));
+        }
+        if self.mutant.is_none() && !self.record {
             ceilings();
         }
         let gates = campaign.gates();
@@ -131,9 +148,17 @@ impl Hunt {
         }
     }
 
+    fn length(&self) -> Duration {
+        Duration::from_secs_f64(self.processor_minutes.unwrap_or(self.minutes) * 60.0)
+    }
+
     fn work(&self, shared: &Shared, from: u64) {
         let mut mine = Campaign::default();
-        while !shared.is_over.load(Ordering::Relaxed) && Instant::now() < shared.until {
+        let used = || match self.processor_minutes {
+            Some(_) => core_time(ClockId::ProcessCPUTime),
+            None => shared.begun.elapsed(),
+        };
+        while !shared.is_over.load(Ordering::Relaxed) && used() < self.length() {
             let number = shared.next.fetch_add(1, Ordering::Relaxed);
             if self.seeds.is_some_and(|seeds| number >= seeds) {
                 break;
@@ -199,8 +224,10 @@ impl Hunt {
         let worlds = 1 + usize::from(number % BOTH_ONE_IN == BOTH_ONE_IN - 1);
         all.in_both_worlds += u64::from(worlds == 2);
         for world in stored::WORLDS.into_iter().cycle().skip(world).take(worlds) {
+            let begun = Instant::now();
             if let Some(report) = judge(all, &plan, world, &again) {
-                shared.search().add(&plan, &report.states, report.counts.events).map_err(stored)?;
+                let cost = begun.elapsed();
+                self.learn(shared, (&plan, &file), world, (&report, cost)).map_err(stored)?;
             }
         }
         let mut fail = |checker: &str, text: String| {
@@ -225,7 +252,27 @@ impl Hunt {
         }
         all.repeated += u64::from(is_repeated);
         all.with_assertions += u64::from(checked.is_some());
-        if all.failures.len() > failures { Ok(()) } else { fs::remove_file(&file).map_err(stored) }
+        let is_kept = all.failures.len() > failures || self.record;
+        if is_kept { Ok(()) } else { fs::remove_file(&file).map_err(stored) }
+    }
+
+    /// Takes note of what a green run has reached.
+    fn learn(
+        &self,
+        shared: &Shared,
+        (plan, file): (&Plan, &Path),
+        world: World,
+        (report, cost): (&Report, Duration),
+    ) -> io::Result<()> {
+        let mut reached = shared.branches.lock().unwrap_or_else(PoisonError::into_inner);
+        reached.extend(report.branches.keys());
+        if self.record {
+            let (plan, world) = (file.to_owned(), format!("{world:?}").to_lowercase());
+            let at = core_time(ClockId::ProcessCPUTime);
+            let branches = report.branches.keys().copied().collect();
+            RecordedRun { plan, world, at, cost, branches }.append(&self.directory)?;
+        }
+        shared.search().add(plan, &self.feedback.of(report), report.counts.events)
     }
 }
 
