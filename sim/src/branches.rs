@@ -50,8 +50,6 @@ pub struct RecordedRun {
     pub plan: PathBuf,
     /// The name of its world.
     pub world: String,
-    /// The processor time of the hunt when the run ended.
-    pub at: Duration,
     /// The time that the run took.
     pub cost: Duration,
     /// The branches that it has reached.
@@ -64,9 +62,8 @@ impl RecordedRun {
     /// # Errors
     /// If the file cannot be written.
     pub fn append(&self, directory: &Path) -> io::Result<()> {
-        let Self { plan, world, at, cost, branches } = self;
-        let (at, cost) = (at.as_millis(), cost.as_millis());
-        let mut line = format!("{}\t{world}\t{at}\t{cost}", plan.display());
+        let Self { plan, world, cost, branches } = self;
+        let mut line = format!("{}\t{world}\t{}", plan.display(), cost.as_millis());
         branches.iter().for_each(|branch| write!(line, "\t{branch}").expect("it is a string"));
         line.push('\n');
         let mut file = OpenOptions::new().create(true).append(true).open(directory.join(RUNS))?;
@@ -81,10 +78,9 @@ impl RecordedRun {
         let read = |line: &str| {
             let mut fields = line.split('\t');
             let (plan, world) = (fields.next()?.into(), fields.next()?.to_owned());
-            let mut millis = || fields.next()?.parse().ok().map(Duration::from_millis);
-            let (at, cost) = (millis()?, millis()?);
+            let cost = Duration::from_millis(fields.next()?.parse().ok()?);
             let branches = fields.map(|branch| branch.parse().ok()).collect::<Option<_>>()?;
-            Some(Self { plan, world, at, cost, branches })
+            Some(Self { plan, world, cost, branches })
         };
         let text = fs::read_to_string(directory.join(RUNS))?;
         text.lines().map(read).collect::<Option<_>>().ok_or(io::ErrorKind::InvalidData.into())
@@ -106,11 +102,10 @@ mod tests {
     #[test]
     fn recorded_runs_are_read_in_their_order() {
         let directory = tempfile::tempdir().unwrap();
-        let run = |at, branches: &[u32]| RecordedRun {
+        let run = |cost, branches: &[u32]| RecordedRun {
             plan: "a hunt/7.plan".into(),
             world: "heap".to_owned(),
-            at: Duration::from_millis(at),
-            cost: Duration::from_millis(800),
+            cost: Duration::from_millis(cost),
             branches: branches.iter().copied().collect(),
         };
         let runs = [run(900, &[3, 17]), run(1_700, &[])];

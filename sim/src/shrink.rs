@@ -185,7 +185,13 @@ impl Shrinker {
             |options, _| options.loss = 0,
             |options, _| options.duplicate = 0,
             |options, _| options.tail = 0,
+            |options, _| options.echo = 0,
             |options, _| options.skew = 0,
+            |options, _| options.stress.limits.clear(),
+            |options, _| options.stress.rare.clear(),
+            |options, _| options.has_operator = false,
+            |options, _| options.alerts = 0,
+            |options, _| options.slow_receivers = 0,
             |options, _| options.turn = Range::micros(0, 0),
             |options, quiet| options.latency = quiet.latency,
             |options, quiet| {
@@ -213,6 +219,11 @@ impl Shrinker {
         for quieten in quieter {
             let mut plan = self.shrunk.plan.clone();
             quieten(&mut plan.options, &quiet);
+            self.try_plan(plan);
+        }
+        for limit in self.shrunk.plan.options.stress.limits.clone().keys() {
+            let mut plan = self.shrunk.plan.clone();
+            plan.options.stress.limits.remove(limit);
             self.try_plan(plan);
         }
     }

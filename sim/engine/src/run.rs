@@ -57,7 +57,7 @@ impl Class {
         match checker {
             "halts" | "unwinds" => Self::Crash,
             "progress" | "service" | "settles" | "answers" | "writes" | "workload" | "spins"
-            | "failover" => Self::Liveness,
+            | "failover" | "promptness" => Self::Liveness,
             _ => Self::Correctness,
         }
     }

@@ -1,9 +1,9 @@
 //! Measures the simulator: which faults does a hunt of a given length find?
 //!
-//! One hunt without a fault records its runs. These are then repeated in their order, each with the
-//! faults that it reaches. Most faults that survive their first runs survive all, so they are
+//! One hunt without a fault records its runs. These are then repeated, the cheapest first, each with
+//! the faults that it reaches. Most faults that survive their first runs survive all, so they are
 //! switched on together, and a red group is halved. A fault counts as found only if a run is red
-//! with it alone. So the share is a lower bound of what a hunt for each fault would find.
+//! with it alone, and one that is red only with others is dropped. So the share is a lower bound of what a hunt for each fault would find.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,15 +19,16 @@ use super::schema::Schema;
 use super::trials::{Fate, MEMORY_KB, VARIABLE, parallel};
 use super::{Options, line};
 use crate::branches::RecordedRun;
-use crate::planted::program::Program;
+use crate::planted::program::{HANG, Program};
 
 /// The size of the groups in the first, second and third run that reaches a fault. After that all
 /// are one group.
 const GROUPS: [usize; 3] = [1, 6, 16];
 
-/// A run hangs if it takes this many times as long as without a fault, and [`SLACK`] more.
-const SLOWER_MAX: u32 = 10;
-const SLACK: Duration = Duration::from_secs(20);
+/// A group is red if its run takes this many times as long as without a fault, and [`SLACK`] more. A
+/// single fault counts as hanging only after the second factor.
+const SLOWER_MAX: [u32; 2] = [3, 10];
+const SLACK: Duration = Duration::from_secs(3);
 
 /// What is known of a fault.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +37,17 @@ struct Trial {
     runs: usize,
     /// The checker that has found it.
     found_by: Option<String>,
+    /// Whether it is not tried any more, because it makes groups red and no run by itself.
+    is_dropped: bool,
+}
+
+/// What has made a group red.
+#[derive(Debug, PartialEq, Eq)]
+enum Culprit {
+    /// A fault by itself, and the checker that has found it.
+    Alone(u32, String),
+    /// A fault together with others.
+    Accomplice(u32),
 }
 
 /// Returns the fate of each fault in a hunt with the arguments `hunt`. Those that are found in
@@ -48,34 +60,40 @@ pub(super) fn judge(
     out: &mut (impl Write + Send),
 ) -> Result<Vec<Fate>, String> {
     let simulator = schema.build_simulator().map_err(|error| error.to_string())?;
-    let runs = record(&simulator, hunt, options)?;
+    let mut runs = record(&simulator, hunt, options)?;
+    runs.sort_by_key(|run| run.cost);
     let trial = |place: &&Place| {
         let found_by = match last.get(&place.name) {
             Some(Fate::Simulator(by)) => Some(by.clone()),
             Some(Fate::Tests | Fate::Unseen | Fate::Unreached) | None => None,
         };
-        (place.id, Trial { runs: 0, found_by })
+        (place.id, Trial { found_by, ..Trial::default() })
     };
     let shared = Mutex::new((chosen.iter().map(trial).collect::<BTreeMap<_, _>>(), out));
     let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
     parallel(options.jobs, &runs, |run| {
-        let program = Program::new(simulator.clone());
-        let program = program.with_limits(run.cost * SLOWER_MAX + SLACK, MEMORY_KB);
-        let arguments = ["replay".into(), run.plan.clone().into(), "--world".into()];
-        let arguments = [&arguments[..], &[OsString::from(&run.world)]].concat();
-        let mut violated = |faults: &[u32]| {
+        let arguments: [OsString; 4] =
+            ["replay".into(), run.plan.clone().into(), "--world".into(), run.world.clone().into()];
+        let violated = |faults: &[u32], slower_max: u32| {
             let faults: Vec<String> = faults.iter().map(u32::to_string).collect();
-            let program = program.clone().with_variable(VARIABLE, faults.join(","));
-            Ok(program.run_with(&arguments)?.violated.into_iter().next())
+            let program = Program::new(simulator.clone()).with_variable(VARIABLE, faults.join(","));
+            let program = program.with_limits(run.cost * slower_max + SLACK, MEMORY_KB);
+            Ok::<_, String>(program.run_with(&arguments)?.violated.into_iter().next())
         };
         let groups = groups(&mut lock().0, run);
         for group in groups {
-            for (fault, by) in culprits(&group, &mut violated)? {
+            for culprit in culprits(&group, &mut |faults| violated(faults, SLOWER_MAX[0]))? {
+                let (fault, by) = match culprit {
+                    Culprit::Alone(it, by) if by == HANG => (it, violated(&[it], SLOWER_MAX[1])?),
+                    Culprit::Alone(it, by) => (it, Some(by)),
+                    Culprit::Accomplice(it) => (it, None),
+                };
                 let (trials, out) = &mut *lock();
-                trials.entry(fault).or_default().found_by.get_or_insert(by.clone());
+                let trial = trials.entry(fault).or_default();
+                (trial.is_dropped, trial.found_by) = (true, trial.found_by.take().or(by.clone()));
                 let place = chosen.iter().find(|place| place.id == fault).ok_or("no such fault")?;
-                let found = line(place, &Fate::Simulator(by));
-                writeln!(out, "{:>4} s {found}", run.at.as_secs()).map_err(|it| it.to_string())?;
+                let told = line(place, &by.map_or(Fate::Unseen, Fate::Simulator));
+                writeln!(out, "{told}").map_err(|error| error.to_string())?;
             }
         }
         Ok(())
@@ -116,7 +134,7 @@ fn record(
 fn groups(trials: &mut BTreeMap<u32, Trial>, run: &RecordedRun) -> Vec<Vec<u32>> {
     let mut by_size: BTreeMap<usize, Vec<u32>> = BTreeMap::new();
     for (fault, trial) in trials {
-        if trial.found_by.is_none() && run.branches.contains(fault) {
+        if trial.found_by.is_none() && !trial.is_dropped && run.branches.contains(fault) {
             let size = GROUPS.get(trial.runs).copied().unwrap_or(usize::MAX);
             by_size.entry(size).or_default().push(*fault);
             trial.runs += 1;
@@ -125,19 +143,28 @@ fn groups(trials: &mut BTreeMap<u32, Trial>, run: &RecordedRun) -> Vec<Vec<u32>>
     by_size.iter().flat_map(|(size, faults)| faults.chunks(*size).map(<[u32]>::to_vec)).collect()
 }
 
-/// Returns the faults of a group that make a run red by themselves, each with its checker.
+/// Returns the faults that make the run of a group red.
 fn culprits(
     group: &[u32],
     violated: &mut impl FnMut(&[u32]) -> Result<Option<String>, String>,
-) -> Result<Vec<(u32, String)>, String> {
-    match (violated(group)?, group) {
-        (None, _) => Ok(Vec::new()),
-        (Some(by), [fault]) => Ok(vec![(*fault, by)]),
-        (Some(_), _) => {
-            let (left, right) = group.split_at(group.len() / 2);
-            Ok([culprits(left, violated)?, culprits(right, violated)?].concat())
-        }
+) -> Result<Vec<Culprit>, String> {
+    let Some(by) = violated(group)? else { return Ok(Vec::new()) };
+    if let [fault] = group {
+        return Ok(vec![Culprit::Alone(*fault, by)]);
     }
+    let half = group.len() / 2;
+    let mut found = culprits(&group[..half], violated)?;
+    found.extend(culprits(&group[half..], violated)?);
+    if found.is_empty() {
+        // The last fault of the shortest red beginning of the group.
+        let (mut green, mut red) = (half, group.len());
+        while green + 1 < red {
+            let middle = green.midpoint(red);
+            *(if violated(&group[..middle])?.is_some() { &mut red } else { &mut green }) = middle;
+        }
+        found.push(Culprit::Accomplice(group[green]));
+    }
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -147,10 +174,10 @@ mod tests {
     #[test]
     fn fault_is_found_only_if_a_run_is_red_with_it_alone() {
         let mut violated = |on: &[u32]| {
-            let is_red = on.contains(&3) || on.contains(&14) || on.contains(&6) && on.contains(&7);
+            let is_red = on.contains(&14) || (on.contains(&2) && on.contains(&7));
             Ok(is_red.then(|| "ledger".to_owned()))
         };
         let found = culprits(&(1..=16).collect::<Vec<_>>(), &mut violated).unwrap();
-        assert_eq!(found, [(3, "ledger".to_owned()), (14, "ledger".to_owned())]);
+        assert_eq!(found, [Culprit::Accomplice(7), Culprit::Alone(14, "ledger".to_owned())]);
     }
 }

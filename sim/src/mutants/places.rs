@@ -436,7 +436,8 @@ fn asks_planted(expr: &Expr) -> Option<bool> {
         Expr::Call(call) => match &*call.func {
             Expr::Path(path) => {
                 let name = path.path.segments.last();
-                name.is_some_and(|name| name.ident == "is_planted").then_some(true)
+                name.is_some_and(|name| name.ident == "is_planted" || name.ident == "is_provoked")
+                    .then_some(true)
             }
             _ => None,
         },

@@ -218,7 +218,9 @@ fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf
     let mut files: BTreeMap<PathBuf, Vec<u8>> =
         planted.iter().map(|changed| (PathBuf::from(&changed.file), text_of(changed))).collect();
     let lib = PathBuf::from("src/core/src/lib.rs");
-    let mut text = fs::read(workspace.join(&lib))?;
+    // A fault may overflow, which the compiler notices only when it generates code.
+    let mut text = b"#![allow(arithmetic_overflow, unconditional_panic)]\n".to_vec();
+    text.extend(fs::read(workspace.join(&lib))?);
     text.extend_from_slice(b"\n#[doc(hidden)]\npub mod switch;\n");
     files.insert(lib, text);
     files.insert(PathBuf::from("src/core/src/switch.rs"), SWITCH.as_bytes().to_vec());

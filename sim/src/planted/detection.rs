@@ -290,6 +290,13 @@ impl From<Fault> for Detection {
             Fault::StartNotSealed => by(&["run ledger", "settles"])
                 .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 4..=4),
             Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
+            Fault::StopWithoutHandOver => by(&["failover"]).plan("scenarios/leaders_are_stopped"),
+            Fault::YoungLeaderChoosesAtOnce => {
+                by(&["targets"]).plan("scenarios/servers_return_to_their_agents").seen_in(CRONCLAVE)
+            }
+            Fault::SuccessAnnouncedAsFailure => {
+                by(&["notices"]).plan("corpus/lost-on-two-nodes").seen_in(CRONCLAVE)
+            }
             Fault::TornRecordAccepted => by(&["halts", "log matching"]),
             Fault::TotalThatFalls => {
                 by(&["job counters"]).seen_in("Dkron, which counts again what it replays")

@@ -6,6 +6,7 @@
 
 use crate::node::io::{Input, Output};
 use crate::node::{INPUTS_MAX, Node, Timer};
+use crate::planted::stress::{Limit, limit};
 use crate::time::{Mono, Now};
 
 /// The environment of a node: clocks, inputs and effects.
@@ -32,8 +33,8 @@ pub enum Turn {
 /// Pushes the inputs that are ready, at most [`INPUTS_MAX`], runs the node once, and has `world`
 /// carry out the outputs.
 pub fn turn<W: World>(node: &mut Node, world: &mut W) -> Turn {
-    let mut pushed = 0;
-    while pushed < INPUTS_MAX
+    let (mut pushed, most) = (0, limit(Limit::Inputs, INPUTS_MAX));
+    while pushed < most
         && let Some(input) = world.next_input()
     {
         let now = world.now();
@@ -45,7 +46,7 @@ pub fn turn<W: World>(node: &mut Node, world: &mut W) -> Turn {
     while let Some(output) = node.poll_output() {
         world.perform(output);
     }
-    if pushed == INPUTS_MAX {
+    if pushed == most {
         return Turn::Again;
     }
     Turn::Wait(node.poll_timeout())

@@ -9,6 +9,7 @@
 
 #[cfg(feature = "planted-faults")]
 pub mod branches;
+pub mod stress;
 
 #[cfg(feature = "planted-faults")]
 use std::cell::Cell;
@@ -230,6 +231,10 @@ faults! {
         StartNotSealed = "start-not-sealed",
         /// The last status that a restore brings from another cluster replaces that of own runs.
         StatusFromElsewhere = "status-from-elsewhere",
+        /// A leader that is asked to stop does not hand over its leadership.
+        StopWithoutHandOver = "stop-without-hand-over",
+        /// A lost execution that has succeeded announces the failure of its run once more.
+        SuccessAnnouncedAsFailure = "success-announced-as-failure",
         /// A torn record is read as if its checksum were right.
         TornRecordAccepted = "torn-record-accepted",
         /// The result that replaces a lost one lowers a counter that may only rise.
@@ -248,6 +253,8 @@ faults! {
         VoteNotAwaited = "vote-not-awaited",
         /// A new leader never starts what was due before its election.
         WindowLost = "window-lost",
+        /// A leader that has just started chooses among the nodes that have found it so far.
+        YoungLeaderChoosesAtOnce = "young-leader-chooses-at-once",
         /// Jobs keep their next scheduled times when the time zone rules change.
         ZoneRulesKeepNextTimes = "zone-rules-keep-next-times",
         /// New time zone rules apply to the past too, so a local time runs twice or never.
@@ -260,7 +267,8 @@ thread_local! {
     static PLANTED: Cell<Option<Fault>> = const { Cell::new(None) };
 }
 
-/// A thread with a planted fault. When this is dropped, the fault before it is planted again.
+/// A thread with a planted fault. When this is dropped, the fault before it is planted again, and
+/// all [`stress`] ends.
 #[cfg(feature = "planted-faults")]
 #[derive(Debug)]
 #[must_use = "the fault is removed when this is dropped"]
@@ -280,6 +288,7 @@ pub fn plant(fault: Option<Fault>) -> Planted {
 impl Drop for Planted {
     fn drop(&mut self) {
         PLANTED.set(self.before);
+        stress::apply(&stress::Stress::default(), 0);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs all checkers on what a simulation shows: [`Checkers`].
 
+mod committed;
 mod recorded;
 mod service;
 
@@ -14,13 +15,11 @@ use cronclave_core::node::io::Event;
 use cronclave_core::node::request::Request;
 use cronclave_core::node::{end_in, order_in};
 use cronclave_core::state::State;
-use cronclave_core::state::command::{ClusterRule, Command, Stamped};
+use cronclave_core::state::command::Stamped;
 use cronclave_core::time::{Mono, Wall};
 
-use super::applied_entry::AppliedEntry;
 use super::clients::access::AccessRules;
 use super::coverage::{Coverage, Situation};
-use super::model::history::Bound;
 use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, OpId, Start};
 use super::runs::clock_changes::ClockChanges;
 use super::runs::retention::Retention;
@@ -31,10 +30,12 @@ use crate::check::clients::durability::Durability;
 use crate::check::clients::execution_lists::ExecutionLists;
 use crate::check::clients::linearizability::Linearizability;
 use crate::check::clients::transactions::Transactions;
+use crate::check::clients::views::Views;
 use crate::check::coverage::cluster::ClusterSituations;
 use crate::check::model::state::Model;
-use crate::check::model::steps::{RuleEffect, Step};
+use crate::check::model::steps::Step;
 use crate::check::nodes::availability::Availability;
+use crate::check::nodes::event_streams::EventStreams;
 use crate::check::nodes::halts::Halts;
 use crate::check::nodes::resource_limits::ResourceLimits;
 use crate::check::raft::committed_entries::CommittedEntries;
@@ -47,13 +48,14 @@ use crate::check::raft::leader_completeness::LeaderCompleteness;
 use crate::check::raft::log_entries::{Comparison, LogEntries, Mark, Work, hash};
 use crate::check::raft::log_matching::LogMatching;
 use crate::check::raft::membership::Membership;
-use crate::check::runs::decision_context::DecisionContext;
+use crate::check::runs::happenings::Happenings;
 use crate::check::runs::job_counters::JobCounters;
 use crate::check::runs::job_rules::JobRules;
 use crate::check::runs::ledger::Ledger;
 use crate::check::runs::next_run_times::NextRunTimes;
 use crate::check::runs::notifications::Notifications;
 use crate::check::runs::planned_runs::PlannedRuns;
+use crate::check::runs::promises::Promises;
 use crate::check::runs::reasons::Reasons;
 use crate::check::runs::service::Service;
 use crate::check::runs::started_commands::StartedCommands;
@@ -91,7 +93,11 @@ pub struct Checkers {
     transactions: Transactions,
     started_commands: StartedCommands,
     audit_log: AuditLog,
+    happenings: Happenings,
     notifications: Notifications,
+    promises: Promises,
+    views: Views,
+    event_streams: EventStreams,
     job_counters: JobCounters,
     retention: Retention,
     clock_changes: ClockChanges,
@@ -133,7 +139,11 @@ impl Checkers {
             transactions: Transactions::new(),
             started_commands: StartedCommands::new(),
             audit_log: AuditLog::new(),
+            happenings: Happenings::default(),
             notifications: Notifications::new(),
+            promises: Promises::new(),
+            views: Views::new(),
+            event_streams: EventStreams::new(),
             job_counters: JobCounters::new(),
             retention: Retention::new(),
             clock_changes: ClockChanges::new(),
@@ -173,8 +183,8 @@ impl Checkers {
                     self.situations.on_ended(host, execution, is_heard);
                 }
             }
-            Observation::Taken { notices, receipts } => {
-                self.notifications.on_taken(notices, receipts)
+            Observation::Taken { rule, is_confirmed, notices, receipts } => {
+                self.notifications.on_taken((at, rule), (notices, receipts), is_confirmed);
             }
             Observation::Halted { host, reason, is_excused } => {
                 self.halts.on_halt(&mut self.judge, host, reason, is_excused);
@@ -217,6 +227,11 @@ impl Checkers {
         self.availability.calm(at, host);
     }
 
+    /// The server on `host` has installed the snapshot of another one.
+    pub(crate) fn on_installed(&mut self, host: usize) {
+        self.event_streams.on_installed(host);
+    }
+
     /// Counts a situation that the observations do not show.
     pub fn note(&mut self, situation: Situation) {
         self.situations.coverage.note(situation);
@@ -240,7 +255,7 @@ impl Checkers {
         let overdue = self.ledger.overdue((&self.model, &self.availability), (at, wall));
         let overdue =
             overdue.or_else(|| self.job_rules.overdue(&self.model, &self.availability, at));
-        overdue.or_else(|| self.notifications.overdue())
+        overdue.or_else(|| self.notifications.overdue(self.setup.end))
     }
 
     /// Returns the number of rejected messages of peers.
@@ -307,7 +322,8 @@ impl Checkers {
             let world = (&self.model, &self.availability);
             self.ledger.on_ending(&mut self.judge, &self.setup, world, ending);
             self.job_rules.on_end(&mut self.judge, &self.model, &self.availability);
-            self.notifications.on_end(&mut self.judge);
+            self.notifications.on_end(&mut self.judge, self.setup.end);
+            self.event_streams.on_end(&mut self.judge, &ending.states);
             self.access.on_end(&mut self.judge, &ending.states);
             self.execution_lists.look(&mut self.judge, &self.model);
             let durability = &self.durability;
@@ -372,7 +388,10 @@ impl Checkers {
                 self.clock_changes.verdict(judge),
                 self.access.verdict(judge),
                 self.execution_lists.verdict(judge),
+                self.views.verdict(judge),
+                self.event_streams.verdict(judge),
             ]);
+            verdicts.extend(self.promises.verdicts(judge));
             verdicts.extend(self.job_rules.verdicts(judge));
             verdicts.extend(self.planned_runs.verdict(judge));
             verdicts.extend(self.transactions.verdicts(judge));
@@ -463,6 +482,7 @@ impl Checkers {
         recovered: &Recovered,
     ) {
         self.halts.on_boot(&mut self.judge);
+        self.event_streams.on_boot(host);
         self.availability.on_boot(self.judge.at, host, id, profile);
         let image = self.read_image(Some(id), recovered);
         if self.disks.machine(host).id == Some(id) {
@@ -609,6 +629,7 @@ impl Checkers {
     fn on_event(&mut self, host: usize, event: &Event) {
         self.halts.on_event(&mut self.judge, &self.setup, host, event);
         self.situations.on_event(event);
+        self.event_streams.on_event(host, event);
         if let Event::AccessKnown(access) = event {
             self.access.on_reported(host, access);
         }
@@ -617,7 +638,7 @@ impl Checkers {
         }
         if let (Event::LeadershipWon(term), Some(id)) = (event, self.disks.machine(host).id) {
             self.election.on_role(&mut self.judge, id, Role::Leader, *term);
-            self.notifications.on_leader();
+            self.notifications.on_leader(self.judge.at);
         }
     }
 
@@ -664,85 +685,6 @@ impl Checkers {
             }
             let log = &machine.written;
             self.leader_completeness.on_leader(&mut self.judge, &self.commits, id, term, log);
-        }
-    }
-
-    /// The entry at `index` has just been committed: applies it to the reference model.
-    fn replay(&mut self, index: LogIndex) {
-        let Some(mark) = self.commits.at(index) else { return };
-        let work = self.entries.content(index, mark);
-        if self.commits.is_whole()
-            && let Some(Work::Command(bytes)) = work
-            && let Ok(entry) = decode::<Stamped>("log entry", &bytes)
-        {
-            let mut steps = std::mem::take(&mut self.steps);
-            steps.clear();
-            self.model.rules.at = self.judge.at;
-            self.model.apply(index, &entry, &mut steps);
-            let judge = &mut self.judge;
-            self.equal_states.on_entry(judge, (index, &entry), &self.model, &steps);
-            self.durability.on_steps(judge, index, &steps);
-            self.linearizability.on_steps(judge, index, &steps);
-            self.ledger.on_steps(judge, (&self.model, &self.availability), &steps);
-            self.next_run_times.on_steps(judge, &self.model, &self.ledger, &steps);
-            self.started_commands.on_steps(&self.model, index, &steps);
-            self.execution_lists.on_steps(&self.model, index, &steps);
-            if let Some((state, changes)) = self.equal_states.newest() {
-                self.job_counters.on_steps(judge, state, &self.model, &steps);
-                let made = AppliedEntry { index, term: mark.term, state, changes };
-                self.job_rules.on_entry(judge, &made, &self.model, &steps);
-                self.audit_log.on_entry(judge, &made, &entry, (&self.model, &steps));
-                self.notifications.on_entry(&made, &self.model, &steps);
-            }
-            let context =
-                DecisionContext { at: judge.at, term: mark.term, availability: &self.availability };
-            for step in &steps {
-                if let Step::Decided(decision) = step {
-                    self.targets.on_decision(judge, &context, decision);
-                    self.reasons.on_decision(judge, &context, decision);
-                }
-                if let Step::RuleEffect(RuleEffect::Placed(placed)) = step {
-                    self.targets.on_placed(judge, &context, &self.model, placed);
-                }
-                if let Step::RuleEffect(RuleEffect::GivenUp(given)) = step {
-                    self.reasons.on_given_up(judge, &context, given);
-                }
-            }
-            self.situations.on_steps((&self.model, &self.availability), mark.term, &steps);
-            self.steps = steps;
-            self.check_command(index, mark.term, &entry);
-        }
-        self.durability.on_replayed(&mut self.judge, index);
-        self.linearizability.on_replayed(&mut self.judge, index);
-    }
-
-    /// Follows the history after an entry, and runs the checkers of single commands.
-    fn check_command(&mut self, index: LogIndex, term: Term, entry: &Stamped) {
-        let states = self.equal_states.previous().zip(self.equal_states.newest());
-        let Some((before, (state, changes))) = states else { return };
-        let (judge, coverage) = (&mut self.judge, &mut self.situations.coverage);
-        for bound in self.model.history.apply(self.setup.history, index, changes) {
-            coverage.note(match bound {
-                Bound::Rows => Situation::HistoryAtRows,
-                Bound::Bytes => Situation::HistoryAtBytes,
-                Bound::Age => Situation::HistoryAtAge,
-            });
-        }
-        let made = AppliedEntry { index, term, state, changes };
-        self.transactions.on_entry(judge, (before, &made), entry);
-        self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
-        if let Command::SetClock { to } = entry.command {
-            let from = entry.stamp.max(before.last_stamp());
-            self.clock_changes.on_set(judge, coverage, (before, state), (from, to));
-        } else if let Command::Access(change) = &entry.command {
-            self.access.on_change(judge, coverage, (&made, change), &self.model.access);
-        } else if let Command::Rule(ClusterRule::Notify { name, rule }) = &entry.command {
-            // A repeated write deletes nothing.
-            let is_deleted = rule.is_none() && state.outlet(name).is_none();
-            self.notifications.on_rule(coverage, before, is_deleted);
-            self.notifications.check_unsent(judge, &made);
-        } else if let Command::Told { .. } | Command::Delivery(_) = entry.command {
-            self.notifications.check_unsent(judge, &made);
         }
     }
 }

@@ -136,6 +136,10 @@ pub enum Observation<'a> {
     },
     /// The receiver of notifications has accepted a message.
     Taken {
+        /// The name of its rule.
+        rule: &'a str,
+        /// Whether its sender learns that it has arrived.
+        is_confirmed: bool,
         /// The notifications in it.
         notices: &'a [Arc<Notice>],
         /// The result for each recipient of the rule. A webhook is one recipient.

@@ -1,8 +1,9 @@
 //! What the checkers have to know about a run: [`Setup`].
 
-use cronclave_core::history::retention::Limits;
-
 use std::time::Duration;
+
+use cronclave_core::history::retention::Limits;
+use cronclave_core::time::Mono;
 
 use super::observations::Load;
 
@@ -18,6 +19,8 @@ pub struct Setup {
     pub early_max: Duration,
     /// How far the claims may be behind the cluster's clock at the end of the run.
     pub claim_lag: Duration,
+    /// When the plan ends. Notifications that come up later need not have arrived at the end.
+    pub end: Option<Mono>,
     /// Duration of a leader's lease.
     pub lease: Duration,
     /// How long a dead server keeps its vote.
@@ -47,6 +50,7 @@ impl Default for Setup {
             },
             early_max: Duration::from_millis(50),
             claim_lag: Duration::from_secs(5),
+            end: None,
             lease: Duration::from_millis(250),
             grace: Duration::from_secs(86_400),
             history: Limits::default(),

@@ -56,6 +56,8 @@ pub(super) enum Requester {
     Leaver,
     /// The client that reads the audit log for an undo.
     Undoer,
+    /// The operator who watches the nodes.
+    Operator,
     /// Any other sender, which ignores the answer.
     Nobody,
 }
@@ -66,6 +68,7 @@ struct Open {
     requester: Requester,
     is_write: bool,
     via: usize,
+    at: Mono,
 }
 
 /// All clients.
@@ -190,7 +193,7 @@ impl Sim {
             PATIENCE
         };
         self.clients.counts.asked += 1;
-        self.clients.open.insert(op, Open { requester, is_write, via });
+        self.clients.open.insert(op, Open { requester, is_write, via, at: self.now });
         self.see(&Observation::Asked { op, via, request: &request });
         self.see_write(&request);
         self.tell(via, || What::Client(format!("op-{}: {}", op.0, label(&request))));
@@ -234,7 +237,9 @@ impl Sim {
 
     /// Handles the answer to a request. An answer after the client gave up is ignored.
     pub(super) fn answered(&mut self, op: OpId, answer: &Answer) {
-        let Some(Open { requester, is_write, via }) = self.clients.open.remove(&op) else { return };
+        let Some(Open { requester, is_write, via, at }) = self.clients.open.remove(&op) else {
+            return;
+        };
         let hidden;
         let answer = match (requester, answer) {
             (Requester::Client(_), Answer::Reply(reply)) => {
@@ -247,7 +252,7 @@ impl Sim {
         self.clients.writes += u64::from(is_workload);
         self.see(&Observation::Answered { op, answer });
         if is_write {
-            self.see_write_answer(via, answer);
+            self.see_write_answer((via, at), answer);
         }
         self.tell(via, || What::Client(format!("op-{}: {}", op.0, told(answer))));
         let is_granted = match answer {
@@ -256,10 +261,13 @@ impl Sim {
             }
             Answer::Reply(_) => true,
         };
+        if is_granted && matches!(requester, Requester::Client(_)) {
+            self.check_wait(at, || format!("op-{} is answered", op.0));
+        }
         if is_granted && is_write {
             self.clients.granted += u64::from(is_workload);
             self.clients.counts.acked += 1;
-        } else if is_granted {
+        } else if is_granted && requester != Requester::Operator {
             self.clients.counts.read += 1;
         }
         match requester {
@@ -286,6 +294,7 @@ impl Sim {
             // member at the end.
             Requester::Leaver => self.machines[via].has_left = is_granted,
             Requester::Undoer => self.on_audit_page(answer),
+            Requester::Operator => self.operator_answered(op, via, answer),
             Requester::Nobody => {}
         }
     }
@@ -323,6 +332,9 @@ impl Sim {
     }
 
     fn some_read(&mut self) -> Request {
+        if self.options.has_operator && self.draws.load.chance(300_000) {
+            return self.some_list();
+        }
         if self.draws.load.chance(900_000) {
             return Request::Read(Consistency::Linearizable);
         }
@@ -335,6 +347,23 @@ impl Sim {
         };
         let job = self.some_name();
         Request::Executions { job, select, consistency: Consistency::Linearizable }
+    }
+
+    /// Returns a request for some page of the executions of a job, or for an open one.
+    fn some_list(&mut self) -> Request {
+        let (job, consistency) = (self.some_name(), Consistency::Linearizable);
+        let state = self.newest_state();
+        let open = state.and_then(|state| Some(state.open_of(state.job(&job)?).next()?.id));
+        let draws = &mut self.draws.load;
+        let part = Select::Part {
+            sort: [Sort::Id, Sort::Due, Sort::Attempt][draws.index(3)],
+            order: [Order::Ascending, Order::Descending][draws.index(2)],
+            skip: draws.number(0..=3),
+            limit: draws.number(0..=8),
+            output_len_max: draws.number(0..=30),
+        };
+        let select = open.filter(|_| draws.chance(500_000)).map_or(part, Select::One);
+        Request::Executions { job, select, consistency }
     }
 
     /// Returns whether all clients have got their answers.

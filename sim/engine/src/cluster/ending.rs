@@ -67,6 +67,9 @@ impl Sim {
             self.own_checks.compared("spins", self.spins.compared());
             self.own_checks.compared("levels", 1);
             self.judge_workload();
+            if let Some(host) = self.members().pop().filter(|_| self.is_watched) {
+                self.check_history_queries(host);
+            }
         }
     }
 

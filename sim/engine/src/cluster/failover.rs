@@ -32,7 +32,7 @@ pub(super) struct Failover {
     /// Whether a fault other than the end of a node may still last.
     is_disturbed: bool,
     /// Time at which the plan last changed a machine or a link.
-    changed: Mono,
+    pub(super) changed: Mono,
     /// The election that is being timed.
     awaited: Option<Awaited>,
 }
@@ -121,6 +121,7 @@ impl Sim {
 
     /// A server has won an election.
     pub(super) fn on_elected(&mut self) {
+        self.check_election();
         let Some(awaited) = self.failover.awaited.take() else { return };
         self.own_checks.compared("failover", 1);
         if awaited.is_local {

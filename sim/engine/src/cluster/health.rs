@@ -11,12 +11,14 @@ use cronclave_core::node::request::{Reply, RequestError};
 use cronclave_core::time::Mono;
 
 use super::Sim;
+use super::clock::MONO_BEGIN;
+use super::machine::Machine;
 use crate::check::observations::Answer;
 use crate::check::runs::service::InService;
 
 /// Time for a machine to find the others again, and for servers to elect a leader. It grows with
 /// the timeouts of Raft.
-const RECOVERY: Duration = Duration::from_secs(10);
+pub(super) const RECOVERY: Duration = Duration::from_secs(10);
 
 /// A clock that is off by more than this and the plan's skew is wrong.
 const CLOCK_OFF_MAX: Duration = Duration::from_secs(1);
@@ -28,6 +30,15 @@ pub(super) struct Health {
     serving: Vec<(usize, u64, Mono)>,
     /// The last server that was seen to lead.
     leader: Option<usize>,
+    /// Since when all machines are well and reach each other, if they do.
+    pub(super) whole_since: Option<Mono>,
+}
+
+impl Health {
+    /// Returns whether a machine is in service.
+    pub(super) fn serves(&self, host: usize) -> bool {
+        self.serving.iter().any(|it| it.0 == host)
+    }
 }
 
 impl Sim {
@@ -51,7 +62,14 @@ impl Sim {
             (host, self.machines[host].life, since)
         };
         let serving = hosts.iter().map(entry).collect();
-        self.health = Health { serving, leader: self.leader().or(self.health.leader) };
+        let running = || (0..self.machines.len()).filter(|it| self.machines[*it].host.is_some());
+        let is_sound = self.net.loss() == 0
+            && running().all(|a| self.is_well(a) && running().all(|b| self.is_linked(a, b)));
+        let is_there = |it: &Machine| it.host.is_some() || it.has_left || it.life == 0;
+        let is_whole = is_sound && !hosts.is_empty() && self.machines.iter().all(is_there);
+        let whole_since = is_whole.then(|| self.health.whole_since.unwrap_or(now));
+        self.checkers.on_network(self.since_begin(), is_sound);
+        self.health = Health { serving, leader: self.leader().or(self.health.leader), whole_since };
     }
 
     /// Checks that the machines in service leave nothing undone.
@@ -65,12 +83,16 @@ impl Sim {
         }
         hosts.iter().for_each(|host| self.checkers.recovered(at, *host));
         let lost_after = Duration::from_secs(self.options.lost_after.into());
-        let in_service = InService { hosts, slowness: self.slowness(), lost_after };
+        let calm = self.calm_since().map(|since| {
+            let since = Mono::ZERO + since.saturating_since(MONO_BEGIN);
+            (since, super::SAMPLE_EVERY + self.prompt_bound())
+        });
+        let in_service = InService { hosts, slowness: self.slowness(), lost_after, calm };
         self.checkers.on_service((at, wall), &in_service);
     }
 
-    /// A server has answered a write, or has failed to.
-    pub(super) fn see_write_answer(&mut self, via: usize, answer: &Answer) {
+    /// A server has answered a write that it got at `asked`, or has failed to.
+    pub(super) fn see_write_answer(&mut self, (via, asked): (usize, Mono), answer: &Answer) {
         use RequestError::{Busy, DiskFull, LogFull, NoLeader, Unknown, UnknownDiskFull};
         let has_failed = matches!(
             answer,
@@ -79,13 +101,16 @@ impl Sim {
                     NoLeader(_) | Unknown | UnknownDiskFull(_) | DiskFull(_) | Busy(_) | LogFull
                 ))
         );
+        if has_failed {
+            self.check_calm(asked, || format!("a write at n{} fails: {answer:?}", via + 1));
+        }
         if has_failed || matches!(answer, Answer::Reply(Reply::Written(_))) {
             self.checkers.on_write_answer(self.since_begin(), via, has_failed);
         }
     }
 
     /// Returns the greatest factor for the timeouts of Raft.
-    fn slowness(&self) -> u32 {
+    pub(super) fn slowness(&self) -> u32 {
         let factors = self.machines.iter().map(|it| u32::from(it.config.raft_multiplier));
         factors.fold(self.options.slowness(), u32::max)
     }
@@ -116,7 +141,7 @@ impl Sim {
     }
 
     /// Returns whether a node runs on the machine, is meant to stay, and has no fault of its own.
-    fn is_well(&self, host: usize) -> bool {
+    pub(super) fn is_well(&self, host: usize) -> bool {
         let machine = &self.machines[host];
         let Some(node) = &machine.host else { return false };
         let disk = machine.disk_faults;
@@ -127,7 +152,7 @@ impl Sim {
         !(has_bad_disk || has_bad_clock || is_unwanted || machine.is_paused || node.stops.is_some())
     }
 
-    fn is_linked(&self, a: usize, b: usize) -> bool {
+    pub(super) fn is_linked(&self, a: usize, b: usize) -> bool {
         let works = |from: usize, to: usize| self.net.is_sound(from, to) && !self.hung[to][from];
         a == b || (works(a, b) && works(b, a))
     }

@@ -15,7 +15,7 @@ use crate::check::observations::{Observation, Start};
 use crate::story::What;
 
 /// The output that each process writes at its start.
-const OUTPUT: &str = "a line of output\n";
+pub(super) const OUTPUT: &str = "a line of output\n";
 
 /// How long a process still runs after a restarted node asks it to end.
 const LEFTOVER_ENDS: Duration = Duration::from_millis(700);
@@ -25,7 +25,7 @@ const LEFTOVER_ENDS: Duration = Duration::from_millis(700);
 pub(crate) struct Process {
     pub(super) job: JobName,
     /// The life of the machine in which it was started.
-    life: u64,
+    pub(super) life: u64,
     /// Distinguishes it from an earlier process of the same execution.
     serial: u64,
     /// Why it was asked to end.
@@ -53,6 +53,7 @@ impl Sim {
             wall,
         };
         self.starts += 1;
+        self.check_start(spec);
         self.see(&Observation::Started(&start));
         self.tell(host, || What::Process(format!("{} of {} starts", spec.execution, spec.job)));
         self.serial += 1;

@@ -20,7 +20,8 @@
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
 //! | `admin`, `copies` | changes of access and notifications; copies of data directories |
 //! | `transactions` | changes by clients of all roles: parts, restores, undos, renames |
-//! | `failover`, `node_checks` | checkers that have to know machines, links and clocks |
+//! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
+//! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
 //! | `health` | which machines are well, and so have to work |
 //! | `abstract_states` | what a run has reached, as feedback for a search |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
@@ -41,6 +42,7 @@ mod expectations;
 mod failover;
 mod faults;
 mod health;
+mod history_queries;
 mod history_store;
 mod interactive;
 mod job_processes;
@@ -51,7 +53,9 @@ pub(crate) mod machine_view;
 pub(crate) mod network;
 mod node_checks;
 mod observers;
+mod operator;
 mod probes;
+mod promptness;
 mod random_jobs;
 mod random_rules;
 mod receiver;
@@ -313,6 +317,7 @@ pub(crate) struct Sim {
     team: transactions::Team,
     stock: BulkJobs,
     probes: Probes,
+    operator: operator::Operator,
     pauses: random_rules::Pauses,
     streaks: receiver::Streaks,
     pub(crate) checkers: Checkers,
@@ -373,6 +378,7 @@ impl Sim {
             team: transactions::Team::default(),
             stock: BulkJobs::of(&options),
             probes: Probes::default(),
+            operator: operator::Operator::default(),
             pauses: random_rules::Pauses::default(),
             streaks: receiver::Streaks::new(),
             checkers: observers::checkers(plan),

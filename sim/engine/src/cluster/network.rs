@@ -8,6 +8,9 @@ use crate::random::RandomStream;
 /// The longest delay of a late packet, as a multiple of the longest latency.
 const TAIL_FACTOR: u64 = 100;
 
+/// The delay of a datagram's echo.
+const ECHO: Range = Range::micros(100_000, 120_000_000);
+
 /// A stream sends lost packets again. It breaks only for one in this many.
 const STREAM_SPARED: u32 = 100;
 
@@ -38,6 +41,7 @@ pub(crate) struct Net {
     loss: u32,
     duplicate: u32,
     tail: u32,
+    echo: u32,
     draws: RandomStream,
 }
 
@@ -63,6 +67,7 @@ impl Net {
             loss: options.loss,
             duplicate: options.duplicate,
             tail: options.tail,
+            echo: options.echo,
             draws: RandomStream::new(options.seed, "net"),
         }
     }
@@ -133,7 +138,9 @@ impl Net {
         }
         let twice = self.draws.chance(self.duplicate);
         let again = twice.then(|| by + self.draws.span(Range::micros(0, longest * 2)));
-        Fate { first: Some(by), again }
+        let has_echo = kind == Kind::Datagram && self.draws.chance(self.echo);
+        let echo = has_echo.then(|| by + self.draws.span(ECHO));
+        Fate { first: Some(by), again: echo.or(again) }
     }
 
     /// Returns a hash of all random numbers so far.

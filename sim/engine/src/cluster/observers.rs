@@ -94,6 +94,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
     Setup {
         machines: options.machines(),
         early_max: early_max(plan),
+        end: Some(Mono::ZERO + plan.end),
         lease: options.election_max(),
         grace: Duration::from_secs(u64::from(options.grace)),
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
@@ -333,6 +334,10 @@ impl Sim {
             self.update_health();
             self.check_service();
             self.sample_state();
+            self.keep_alerts();
+            if self.options.has_operator {
+                self.watch();
+            }
         }
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];

@@ -125,7 +125,7 @@ impl Sim {
 
     /// Returns whether notifications are sent.
     fn tells_outside(&self) -> bool {
-        self.newest_state().is_some_and(|state| state.outlets().next().is_some())
+        self.newest_state().is_some_and(|state| state.outlet("all").is_some())
     }
 
     /// Returns whether a job uses a secret. The number of its write decides, as for

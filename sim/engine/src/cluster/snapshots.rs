@@ -143,6 +143,7 @@ impl Sim {
 
     pub(super) fn installed(&mut self, index: usize, id: TaskId) {
         self.snapshots_installed += 1;
+        self.checkers.on_installed(index);
         self.see_snapshot(index, Origin::Installed);
         if let Some(newest) = self.machines[index].snapshots.newest() {
             let last = newest.index();

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use super::Target;
-use super::text::{List, number, target, targets};
+use super::options_text::number;
+use super::text::{List, target, targets};
 use crate::check::coverage::Situation;
 
 /// An expectation.

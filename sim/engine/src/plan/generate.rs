@@ -121,6 +121,9 @@ pub fn generate(seed: u64) -> Plan {
         // The steps of an incident are timed for one site.
         None => options.draw_regions(),
     }
+    if seed >= NEWER_OPTIONS_FROM {
+        options.draw_stress();
+    }
     let mut draft = Draft::new(options, seed);
     draft.break_things(incident);
     if draft.options.has_night() {

@@ -22,6 +22,8 @@ mod action;
 mod expect;
 mod generate;
 mod options;
+mod options_text;
+mod stress;
 mod text;
 mod unscripted;
 
@@ -32,6 +34,7 @@ pub(crate) use self::action::CHANGING_ZONE;
 pub use self::action::{Action, Clock, Disk, During, Keep, Place, Rollout, Setting, Target, Way};
 pub use self::expect::Expect;
 pub use self::generate::generate;
+pub(crate) use self::options::ALERTS_MAX;
 pub use self::options::{Options, Range};
 pub use self::text::ParseError;
 pub use self::unscripted::mutate;

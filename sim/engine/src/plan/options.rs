@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cronclave_core::history::retention::Limits;
+use cronclave_core::planted::stress::Stress;
 use cronclave_core::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -17,6 +18,9 @@ const CROWD: usize = 600;
 /// The first seed whose pauses can have an end, whose notifications can be mail, and whose plan can
 /// be unscripted. Tests rely on the exact runs of lower seeds.
 pub(super) const NEWER_OPTIONS_FROM: u64 = 100_000;
+
+/// The greatest value of the option `alerts`.
+pub(crate) const ALERTS_MAX: usize = 4;
 
 /// A range of durations, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +69,8 @@ pub struct Options {
     pub duplicate: u32,
     /// Number of packets in a million that take up to a hundred times as long.
     pub tail: u32,
+    /// Number of datagrams in a million that arrive once more, up to two minutes later.
+    pub echo: u32,
     /// Duration of a sync.
     pub sync: Range,
     /// Duration of a node's turn. Inputs wait meanwhile.
@@ -117,6 +123,14 @@ pub struct Options {
     /// Number of recipients in a hundred that a mail server defers. With 0, notifications go to a
     /// webhook; else they are mail for three recipients, who sometimes also reject it.
     pub deferrals: u32,
+    /// Number of notification rules for some events of some jobs, beside the one for all results.
+    pub alerts: usize,
+    /// Number of messages in a hundred whose receiver is slow, times out or never answers.
+    pub slow_receivers: u32,
+    /// Whether an operator watches status, members and outputs, and clients use all kinds of lists.
+    pub has_operator: bool,
+    /// Limits of the core that are small, and its rare branches that are provoked.
+    pub stress: Stress,
     /// Number of bulk jobs that are due at the same second of each minute.
     pub crowd: usize,
     /// How long a server that leaves lets its executions continue, in seconds.
@@ -145,6 +159,7 @@ impl Default for Options {
             loss: 0,
             duplicate: 0,
             tail: 0,
+            echo: 0,
             sync: Range::micros(1_000, 5_000),
             turn: Range::micros(0, 0),
             skew: 5,
@@ -168,6 +183,10 @@ impl Default for Options {
             workflows: 0,
             secrets: 0,
             deferrals: 0,
+            alerts: 0,
+            slow_receivers: 0,
+            has_operator: false,
+            stress: Stress::default(),
             crowd: 0,
             leave_drain: 0,
             bootstrap_expect: 0,

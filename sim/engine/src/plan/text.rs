@@ -4,13 +4,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use cronclave_core::history::retention::Limits;
 use cronclave_core::state::level::Level;
 
+use super::options_text::number;
+use super::{ALERTS_MAX, Setting, Target, Way};
 use super::{
     Action, Clock, Disk, During, Expect, Keep, Options, Place, Plan, Range, Rollout, Seconds, Step,
 };
-use super::{Setting, Target, Way};
 use crate::planted::Mutant;
 
 /// The first line of every plan.
@@ -260,10 +260,6 @@ pub(super) fn targets(text: &str) -> Result<Vec<Target>, String> {
     text.split(',').map(target).collect()
 }
 
-pub(super) fn number<T: FromStr>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a valid number here"))
-}
-
 /// A server accepts only a limited number of requests, and each is an event of its own.
 const BURST_MAX: u32 = 1_000;
 
@@ -373,19 +369,6 @@ impl FromStr for Setting {
     }
 }
 
-fn history(text: &str) -> Result<Limits, String> {
-    let mut limits = Limits::default();
-    for word in text.split_whitespace() {
-        match word.split_once('=') {
-            Some(("rows", rows)) => limits.rows_per_job = number(rows)?,
-            Some(("bytes", bytes)) => limits.bytes = number(bytes)?,
-            Some(("age", secs)) => limits.age = Duration::from_secs(number(secs)?),
-            _ => return Err(format!("{word:?}: rows=N, bytes=N or age=SECONDS")),
-        }
-    }
-    Ok(limits)
-}
-
 fn disk(text: &str) -> Result<Disk, String> {
     Ok(match text.split_once('=') {
         Some(("slow", factor)) => Disk::Slow(number(factor)?),
@@ -413,12 +396,6 @@ fn clock(text: &str) -> Result<Clock, String> {
     })
 }
 
-impl fmt::Display for Options {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.pairs().into_iter().try_for_each(|(name, value)| writeln!(f, "{name} {value}"))
-    }
-}
-
 impl fmt::Display for Range {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}..{}us", self.from, self.to)
@@ -439,111 +416,6 @@ impl FromStr for Range {
     }
 }
 
-impl Options {
-    /// Returns all options with their values, in the order in which they are printed.
-    pub fn pairs(&self) -> Vec<(String, String)> {
-        let pairs: [(&str, &dyn fmt::Display); _] = [
-            ("seed", &self.seed),
-            ("servers", &self.servers),
-            ("agents", &self.agents),
-            ("spares", &self.spares),
-            ("raft-multiplier", &self.raft_multiplier),
-            ("latency", &self.latency),
-            ("regions", &self.regions),
-            ("round-trip", &self.round_trip),
-            ("loss", &self.loss),
-            ("duplicate", &self.duplicate),
-            ("tail", &self.tail),
-            ("sync", &self.sync),
-            ("turn", &self.turn),
-            ("skew", &self.skew),
-            ("clients", &self.clients),
-            ("rest", &self.rest),
-            ("jobs", &self.jobs),
-            ("stock", &self.stock),
-            ("reads", &self.reads),
-            ("job-bytes", &self.job_bytes),
-            ("period", &self.period),
-            ("run", &self.run),
-            ("fails", &self.fails),
-            ("snapshot-kb", &self.snapshot_kb),
-            ("segment-kb", &self.segment_kb),
-            ("grace", &self.grace),
-            ("lost-after", &self.lost_after),
-            ("level", &self.level),
-            ("variety", &self.variety),
-            ("rules", &self.rules),
-            ("secrets", &self.secrets),
-            ("crowd", &self.crowd),
-            ("leave-drain", &self.leave_drain),
-            ("bootstrap-expect", &self.bootstrap_expect),
-        ];
-        let pairs = pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_string()));
-        let Limits { rows_per_job, bytes, age } = self.history;
-        let history = format!("rows={rows_per_job} bytes={bytes} age={}", age.as_secs());
-        let is_set = self.history != Limits::default();
-        let pairs = pairs.chain(is_set.then(|| ("history".to_owned(), history)));
-        let timed = ("timed-pauses".to_owned(), self.timed_pauses.to_string());
-        let pairs = pairs.chain((self.timed_pauses > 0).then_some(timed));
-        let workflows = ("workflows".to_owned(), self.workflows.to_string());
-        let pairs = pairs.chain((self.workflows > 0).then_some(workflows));
-        let deferrals = ("deferrals".to_owned(), self.deferrals.to_string());
-        let pairs = pairs.chain((self.deferrals > 0).then_some(deferrals));
-        pairs.chain(self.mutant.iter().map(|name| ("mutant".to_owned(), name.clone()))).collect()
-    }
-
-    fn set(&mut self, line: &str) -> Result<(), String> {
-        let (name, value) = line
-            .split_once(' ')
-            .map(|(name, value)| (name, value.trim()))
-            .ok_or_else(|| format!("{line:?} is not an option with a value"))?;
-        let told = |reason: String| format!("option {name}: {reason}");
-        match name {
-            "seed" => self.seed = number(value).map_err(told)?,
-            "servers" => self.servers = number(value).map_err(told)?,
-            "agents" => self.agents = number(value).map_err(told)?,
-            "spares" => self.spares = number(value).map_err(told)?,
-            "raft-multiplier" => self.raft_multiplier = number(value).map_err(told)?,
-            "latency" => self.latency = value.parse().map_err(told)?,
-            "regions" => self.regions = number(value).map_err(told)?,
-            "round-trip" => self.round_trip = number(value).map_err(told)?,
-            "loss" => self.loss = number(value).map_err(told)?,
-            "duplicate" => self.duplicate = number(value).map_err(told)?,
-            "tail" => self.tail = number(value).map_err(told)?,
-            "sync" => self.sync = value.parse().map_err(told)?,
-            "turn" => self.turn = value.parse().map_err(told)?,
-            "skew" => self.skew = number(value).map_err(told)?,
-            "clients" => self.clients = number(value).map_err(told)?,
-            "rest" => self.rest = value.parse().map_err(told)?,
-            "jobs" => self.jobs = number(value).map_err(told)?,
-            "stock" => self.stock = number(value).map_err(told)?,
-            "reads" => self.reads = number(value).map_err(told)?,
-            "job-bytes" => self.job_bytes = number(value).map_err(told)?,
-            "period" => self.period = number(value).map_err(told)?,
-            "run" => self.run = value.parse().map_err(told)?,
-            "fails" => self.fails = number(value).map_err(told)?,
-            "snapshot-kb" => self.snapshot_kb = number(value).map_err(told)?,
-            "segment-kb" => self.segment_kb = number(value).map_err(told)?,
-            "grace" => self.grace = number(value).map_err(told)?,
-            "lost-after" => self.lost_after = number(value).map_err(told)?,
-            "level" => self.level = number(value).map_err(told)?,
-            "variety" => self.variety = number(value).map_err(told)?,
-            "rules" => self.rules = number(value).map_err(told)?,
-            "timed-pauses" => self.timed_pauses = number(value).map_err(told)?,
-            "workflows" => self.workflows = number(value).map_err(told)?,
-            "secrets" => self.secrets = number(value).map_err(told)?,
-            "deferrals" => self.deferrals = number(value).map_err(told)?,
-            "crowd" => self.crowd = number(value).map_err(told)?,
-            "leave-drain" => self.leave_drain = number(value).map_err(told)?,
-            "bootstrap-expect" => self.bootstrap_expect = number(value).map_err(told)?,
-            "history" => self.history = history(value).map_err(told)?,
-            "mutant" => self.mutant = Some(value.to_owned()),
-            _ => return Err(format!("{name:?} is not a known option")),
-        }
-        Ok(())
-    }
-}
-
 impl Plan {
     /// Checks everything that the text format allows but a plan must not have.
     fn check(&self) -> Result<(), String> {
@@ -557,7 +429,11 @@ impl Plan {
         if !(1..=10).contains(&options.raft_multiplier) {
             return Err("raft-multiplier: 1 to 10".to_owned());
         }
-        for (name, value) in [("loss", options.loss), ("duplicate", options.duplicate)] {
+        if options.alerts > ALERTS_MAX || options.slow_receivers > 100 {
+            return Err(format!("alerts: at most {ALERTS_MAX}; slow-receivers: at most 100"));
+        }
+        let (loss, duplicate, echo) = (options.loss, options.duplicate, options.echo);
+        for (name, value) in [("loss", loss), ("duplicate", duplicate), ("echo", echo)] {
             if value > 1_000_000 {
                 return Err(format!("{name} {value}: at most 1000000, parts in a million"));
             }

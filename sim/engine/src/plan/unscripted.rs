@@ -27,11 +27,11 @@ const CALM_MIN: Duration = Duration::from_secs(20);
 /// A plan has at most this many steps, so that mutations do not grow it for ever.
 const STEPS_MAX: usize = 150;
 
-/// The oldest level that has all rules of the simulated jobs.
-const LEVEL_MIN: u32 = 7;
+/// The oldest level that can set its clock, as outages of clocks require.
+const LEVEL_MIN: u32 = Level::CLOCK.0;
 
 /// Number of the kinds of [`outage`].
-const KINDS: usize = 22;
+const KINDS: usize = 23;
 
 /// Draws a number whose order of magnitude is uniform.
 fn wide(rng: &mut StdRng, from: u64, to: u64) -> u64 {
@@ -81,6 +81,8 @@ fn options(seed: u64, rng: &mut StdRng, span: Duration) -> Options {
             Level::KNOWN.0
         },
         workflows: pick(rng, &[0, 0, 1]) * u8::from(period <= 2),
+        rules: pick(rng, &[0, 40, 90, 90]),
+        secrets: pick(rng, &[0, 40]),
         stock: 0,
         crowd: 0,
         job_bytes: 0,
@@ -89,6 +91,7 @@ fn options(seed: u64, rng: &mut StdRng, span: Duration) -> Options {
         ..drawn
     };
     options.draw_regions();
+    options.draw_stress();
     options
 }
 
@@ -166,6 +169,11 @@ fn outage(
         18 => once(Action::Lead(server)),
         19 => once(Action::Burst(server, count * 3)),
         20 => once(Action::Admin(count)),
+        21 => {
+            let upgrade =
+                |it| [Action::Stop(it), Action::Config(it, Setting::Level(Level::KNOWN.0))];
+            (all().flat_map(upgrade).collect(), all().map(Action::Restart).collect())
+        }
         _ => {
             let changes = [Rollout::Transactions(count), Rollout::Random(count.min(20))];
             once(Action::Apply(changes[usize::from(options.period == 1 && rng.random())]))
@@ -215,6 +223,7 @@ pub fn mutate(plan: &Plan, seed: u64) -> Plan {
         return plan;
     }
     plan.steps.retain(|step| !matches!(step.action, Action::Expect(_)));
+    plan.options.has_operator = true;
     let last = plan.steps.last().map_or(BEGIN, |step| step.at);
     let span = last.saturating_sub(BEGIN).max(Duration::from_millis(SPAN.0));
     for _ in 0..wide(rng, 1, 6) {

@@ -120,12 +120,13 @@ impl Mutant {
     }
 }
 
-/// Plants the fault that a plan names in this thread, if it is in the node. It is removed when the
-/// result is dropped, also by a run that unwinds.
+/// Applies the small limits of a plan to this thread, and plants its fault if that is in the node.
+/// Both end when the result is dropped, also by a run that unwinds.
 #[cfg(feature = "planted-faults")]
 pub(crate) fn plant(plan: &Plan) -> Planted {
     let name = plan.options.mutant.as_deref();
     let fault = Fault::ALL.iter().copied().find(|fault| Some(fault.name()) == name);
+    cronclave_core::planted::stress::apply(&plan.options.stress, plan.options.seed);
     cronclave_core::planted::plant(fault)
 }
 

@@ -268,9 +268,8 @@ impl Hunt {
         reached.extend(report.branches.keys());
         if self.record {
             let (plan, world) = (file.to_owned(), format!("{world:?}").to_lowercase());
-            let at = core_time(ClockId::ProcessCPUTime);
             let branches = report.branches.keys().copied().collect();
-            RecordedRun { plan, world, at, cost, branches }.append(&self.directory)?;
+            RecordedRun { plan, world, cost, branches }.append(&self.directory)?;
         }
         shared.search().add(plan, &self.feedback.of(report), report.counts.events)
     }

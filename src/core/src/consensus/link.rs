@@ -31,6 +31,7 @@ use super::sending::Sending;
 use super::types::{LogId, Peer, Snapshot, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
+use crate::planted::stress::{Limit, limit};
 
 /// Maximum number of appends to one follower that may be unanswered.
 const APPEND_WINDOW: usize = 16;
@@ -219,7 +220,7 @@ where
 {
     /// Sends the requests that are ready, as long as the window has room.
     fn fill(&mut self, cx: &mut Context<'_>) -> Result<(), RPCError<C>> {
-        while self.window.len() < APPEND_WINDOW
+        while self.window.len() < limit(Limit::Appends, APPEND_WINDOW)
             && let Some(input) = &mut self.input
         {
             match input.poll_next_unpin(cx) {

@@ -27,6 +27,7 @@ use super::snapshots::SnapshotTask;
 use super::types::{Snapshot, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 
 /// Size of a chunk: bytes of a snapshot in one message.
@@ -120,12 +121,13 @@ impl Sending {
     /// Requests the next chunk from the disk if the window has room for it.
     fn read_ahead(&mut self) {
         let Some(sent) = self.sent else { return };
-        let has_room = sent.saturating_sub(self.received) < CHUNK_WINDOW * CHUNK_BYTES as u64;
+        let len = limit(Limit::ChunkBytes, CHUNK_BYTES);
+        let has_room = sent.saturating_sub(self.received) < CHUNK_WINDOW * len as u64;
         if self.reading != Reading::Idle || sent >= self.file.len || !has_room {
             return;
         }
         self.reading = Reading::UnderWay;
-        let task = SnapshotTask::Read { file: self.file, offset: sent, len: CHUNK_BYTES };
+        let task = SnapshotTask::Read { file: self.file, offset: sent, len };
         self.net.read_for((self.peer, self.rpc), task);
     }
 

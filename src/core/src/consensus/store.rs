@@ -32,6 +32,7 @@ use super::types::{Entry, LogId, Payload, Peer, TypeConfig, Vote, index_of, term
 use crate::codec::record::{Doubt, Record, Recovered};
 use crate::codec::{DecodeError, decode, encode};
 use crate::id::{LogIndex, NodeId, Term, WriteId};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 
 /// Number of packs that together hold as many bytes as the uncompressed part of the log.
@@ -537,7 +538,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (begin, mut opened) = (inner.end_before(start), Opened::default());
         let mut entries = Vec::new();
         for stored in inner.entries.range(start..end) {
-            if stored.end - begin > inner.limits.batch_bytes && !entries.is_empty() {
+            if stored.end - begin > limit(Limit::AppendBytes, inner.limits.batch_bytes)
+                && !entries.is_empty()
+            {
                 break;
             }
             entries.push(stored.entry(&mut opened));

@@ -18,6 +18,7 @@ use super::runtime::Host;
 use super::status::{Follower, Role, Status};
 use super::types::{LogId, index_of};
 use crate::id::{LogIndex, NodeId, Term};
+use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
@@ -203,6 +204,7 @@ impl<M: Machine> Engine<M> {
             self.store.bytes_above(covered) > bound && Some(index_of(&applied)) > covered;
         // Whatever is wrong with the current file, the next snapshot is a new one.
         let is_suspect = self.net.take_suspect().is_some_and(|file| current == Some(file));
+        let is_suspect = is_suspect || (is_provoked(Rare::RewrittenSnapshot) && current.is_some());
         let is_rewritten = is_suspect && self.now >= self.upkeep.next_rewrite;
         if !is_grown && !is_rewritten {
             return;

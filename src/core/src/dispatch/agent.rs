@@ -29,6 +29,7 @@ use super::message::{Order, Progress, Report};
 use super::outbox::Outbox;
 use crate::id::{ExecutionId, Term};
 use crate::jobs::execution::{Outcome, RunResult};
+use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
 use crate::time::{Mono, Wall};
 
@@ -239,6 +240,9 @@ impl Agent {
         };
         self.journal.insert(execution, Entry { at: now, stage });
         self.effects.push_back(Effect::Persist(fact));
+        if is_provoked(Rare::RepeatedReports) {
+            self.report_all();
+        }
     }
 
     /// Handles a leader's order to end an execution. An execution that was never ordered here has

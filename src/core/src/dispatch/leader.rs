@@ -18,6 +18,7 @@ mod entry_size;
 mod pauses;
 mod place;
 mod tell;
+mod young;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,6 +41,7 @@ use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
 use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::Job;
+use crate::planted::stress::{Limit, Rare, is_provoked, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
@@ -278,7 +280,7 @@ impl Leader {
         self.sent.retain(|id, _| state.open_execution(*id).is_some());
         self.cancelled.retain(|id, _| state.open_execution(*id).is_some());
         for execution in state.assigned() {
-            if step.orders.len() >= ORDERS_MAX || step.lost.len() >= ORDERS_MAX {
+            if step.orders.len().max(step.lost.len()) >= limit(Limit::Orders, ORDERS_MAX) {
                 wake_at(step, now.mono);
                 return;
             }
@@ -313,6 +315,7 @@ impl Leader {
         if let Some(&(to, at)) = self.sent.get(&execution.id)
             && to == session
             && now.mono < at + ORDER_REPEAT
+            && !is_provoked(Rare::RepeatedOrder)
         {
             wake_at(step, at + ORDER_REPEAT);
             return;

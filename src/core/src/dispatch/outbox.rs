@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::id::ExecutionId;
 use crate::jobs::execution::RunResult;
+use crate::planted::stress::{Limit, limit};
 
 /// Maximum number of bytes of results on their way to the leader. More follow when these are
 /// acknowledged.
@@ -74,7 +75,7 @@ impl Outbox {
 
     /// Returns the next result to report, if there is one and not too much is on its way.
     pub(super) fn report(&mut self) -> Option<ExecutionId> {
-        while self.reported_len < REPORTED_LEN_MAX {
+        while self.reported_len < limit(Limit::ReportedBytes, REPORTED_LEN_MAX) {
             let execution = self.waiting.pop_front()?;
             if let Some(len) = self.lens.get(&execution)
                 && self.reported.insert(execution)

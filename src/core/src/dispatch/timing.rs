@@ -11,6 +11,7 @@ use crate::id::{JobName, Revision};
 use crate::jobs::calendars::Calendar;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::late_times::Span;
+use crate::planted::stress::{Limit, limit};
 use crate::schedule::{ClockChange, Schedule, ScheduleError, Series, Zone, Zones, is_default_zone};
 use crate::state::State;
 use crate::time::{TICK, Wall};
@@ -306,7 +307,8 @@ impl Schedules {
 
     fn parsed(&mut self, state: &State, job: &Job) -> Option<&Schedule> {
         let has_rules = self.zones.as_ref().is_some_and(|zones| Arc::ptr_eq(zones, state.zones()));
-        if !has_rules || self.zone != state.timezone() || self.parsed.len() > CACHE_LEN_MAX {
+        let is_full = self.parsed.len() > limit(Limit::Schedules, CACHE_LEN_MAX);
+        if !has_rules || self.zone != state.timezone() || is_full {
             self.zones = Some(Arc::clone(state.zones()));
             self.zone = state.timezone().to_owned();
             self.parsed.clear();

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::jobs::job::Job;
 use crate::jobs::pause_scope::Scope;
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::level::Level;
@@ -29,7 +30,7 @@ impl State {
             let needed = self.needed_pauses();
             let mut older =
                 self.pauses.older.filtered(|it| needed.contains(&(&it.scope, it.until)));
-            older.sweep_above = older.len * 2 + SWEEP_EVERY;
+            older.sweep_above = older.len * 2 + limit(Limit::EndedPauses, SWEEP_EVERY);
             self.pauses.older = older;
         }
     }

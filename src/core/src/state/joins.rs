@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::lineage::{Lineage, Origins, Rename};
 use crate::jobs::options::RunOn;
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
@@ -396,13 +397,14 @@ impl Join {
 
     /// Returns the oldest run of a parent of which more than [`OPEN_RUNS_MAX`] wait.
     pub(crate) fn surplus(&self, parents: &Parents) -> Option<Origins> {
-        if self.ends.len() <= OPEN_RUNS_MAX {
+        let most = limit(Limit::JoinRuns, OPEN_RUNS_MAX);
+        if self.ends.len() <= most {
             return None;
         }
         parents.all.iter().find_map(|(parent, _)| {
             let of_parent = || self.open().filter(|held| held.end.job == *parent);
             let oldest = of_parent().map(|held| &held.key).filter(|key| !key.is_empty()).min();
-            oldest.filter(|_| of_parent().count() > OPEN_RUNS_MAX).cloned()
+            oldest.filter(|_| of_parent().count() > most).cloned()
         })
     }
 

@@ -113,6 +113,11 @@ impl Level {
     /// The first level at which the state has the mail that waits for deferred recipients, and
     /// counts the mail that was given up for a recipient.
     pub const DEFERRED_MAIL: Self = Self(9);
+
+    /// The first level at which a lost execution that has succeeded after all causes a notification
+    /// only if its whole run has succeeded with it.
+    pub(super) const QUIET_CORRECTIONS: Self = Self(9);
+
     /// The first level with [transactions](super::transactions) of any size, with renames, and at
     /// which the [role of a client](super::permissions) is checked when its write is applied.
     pub const TRANSACTIONS: Self = Self(9);

@@ -15,6 +15,7 @@ use crate::jobs::execution::{Outcome, Target, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::Group;
 use crate::jobs::text_ends::head;
+use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -93,7 +94,7 @@ impl State {
 
     fn open_all(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
         let open = self.open_by_job.len_of(&job.spec.name);
-        if open.saturating_add(targets.len()) > OPEN_PER_JOB_MAX {
+        if open.saturating_add(targets.len()) > limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX) {
             let reason = format!(
                 "{open} executions are still open, with {} more there would be over \
                  {OPEN_PER_JOB_MAX}",

@@ -17,6 +17,7 @@ use imbl::Vector;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::notifications::{Notice, Notify};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, shortened};
 use crate::state::level::Level;
@@ -40,6 +41,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 /// so that a full mailbox leaves room for others. Further ones are dropped and counted.
 pub(super) const DEFERRED_MAX: usize = 10_000;
 pub(super) const DEFERRED_PER_RECIPIENT_MAX: usize = 1_000;
+
+/// Returns the most notifications in one message.
+pub(crate) fn notices_max() -> usize {
+    limit(Limit::MessageNotices, NOTICES_MAX)
+}
 
 /// A notification rule with its unsent notifications and the state of their delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -229,12 +235,12 @@ impl NotificationQueue {
     }
 
     pub(super) fn push(&mut self, notice: Arc<Notice>, level: Level) {
-        if self.waiting.len() >= WAITING_MAX {
+        if self.waiting.len() >= limit(Limit::QueuedNotices, WAITING_MAX) {
             if level < Level::NO_SILENT_LIMITS {
                 self.drop_first(1);
             } else if let Some(mut moved) = self.waiting.pop_front() {
                 // Moves the next message back by one place, over the notification after it.
-                for place in self.waiting.iter_mut().take(NOTICES_MAX) {
+                for place in self.waiting.iter_mut().take(notices_max()) {
                     std::mem::swap(place, &mut moved);
                 }
                 self.dropped_at = Some(notice.at);

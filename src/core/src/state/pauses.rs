@@ -19,6 +19,7 @@ use crate::id::JobName;
 use crate::jobs::job::JobSpec;
 use crate::jobs::lineage::Rename;
 use crate::jobs::pause_scope::Scope;
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
@@ -137,7 +138,8 @@ impl Pauses {
         let is_done = |pause: &&Pause| undecided.is_none() || pause.until <= undecided;
         let needed = self.past.iter().skip_while(is_done).count();
         let by_end = self.ends.iter().filter_map(|(_, scope)| self.open.get(scope));
-        by_end.take_while(is_over).take((PAST_MAX / 2).saturating_sub(needed)).collect()
+        let room = limit(Limit::EndedPauses, PAST_MAX) / 2;
+        by_end.take_while(is_over).take(room.saturating_sub(needed)).collect()
     }
 
     /// Returns the pause of the whole cluster.
@@ -239,7 +241,11 @@ impl Pauses {
 
     /// Removes the oldest pause from `past` and returns it, if there are too many.
     pub(super) fn take_surplus(&mut self) -> Option<Pause> {
-        if self.past.len() > PAST_MAX { self.past.pop_front() } else { None }
+        if self.past.len() > limit(Limit::EndedPauses, PAST_MAX) {
+            self.past.pop_front()
+        } else {
+            None
+        }
     }
 
     /// Removes the pauses of a deleted job, so that they do not apply to a later job of the same

@@ -158,7 +158,10 @@ impl State {
         if let (true, Some(group)) = (over, job.last_group) {
             job.status = group.status();
         }
-        if job.status != before {
+        // A run that still counts as failed on another node was announced already.
+        let is_quiet =
+            self.level >= Level::QUIET_CORRECTIONS && !is_planted(Fault::SuccessAnnouncedAsFailure);
+        if job.status != before && (job.status == JobStatus::Success || !is_quiet) {
             self.notice_end(turn.stamp, &job, before, &record);
         }
         let last = job.last_group;

@@ -17,6 +17,7 @@ use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::run_status::Group;
+use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::command::Placement;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -89,7 +90,7 @@ impl State {
         let mut record = turn.new_row(job, id, trigger, due);
         (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
         let open = self.open_by_job.len_of(&job.spec.name);
-        if open >= OPEN_PER_JOB_MAX {
+        if open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX) {
             record.outcome = Outcome::Skipped;
             record.reason = format!("{open} executions of the job are still open");
             turn.put_row(record);

@@ -13,6 +13,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Boot, CommandId, LogIndex, NodeId};
+use crate::planted::stress::{Limit, limit};
 use crate::state::command_result::{Applied, Reject, Rows};
 use crate::state::level::Level;
 
@@ -121,7 +122,7 @@ impl WriteDedup {
         }
         client.used = index;
         client.done.insert(id.seq, answer);
-        if client.done.len() > WINDOW
+        if client.done.len() > limit(Limit::Writes, WINDOW)
             && let Some(oldest) = client.done.get_min().map(|(seq, _)| *seq)
         {
             client.done.remove(&oldest);

@@ -13,6 +13,11 @@ impl Checkers {
         }
     }
 
+    /// Notes whether all nodes that run are well and reach each other.
+    pub(crate) fn on_network(&mut self, at: Mono, is_sound: bool) {
+        self.availability.set_sound(at, is_sound);
+    }
+
     /// Checks what users wait for at this moment.
     pub(crate) fn on_service(&mut self, (at, wall): (Mono, Wall), in_service: &InService) {
         (self.judge.at, self.judge.wall) = (at, wall);

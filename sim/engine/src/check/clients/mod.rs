@@ -8,6 +8,7 @@
 //! | `access` | tokens, roles and expelled agents |
 //! | `audit_log` | records of what clients have changed |
 //! | `transactions` | changes of many jobs and settings, undo, restore, rename, roles |
+//! | `views` | jobs as JSON, the forecast, explanations and problems |
 //! | `liveness` | servers answer, or do not, as a plan expects |
 
 pub(crate) mod access;
@@ -19,3 +20,4 @@ pub(crate) mod liveness;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transactions;
+pub(crate) mod views;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::options::RunOn;
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
@@ -257,10 +258,9 @@ impl Model {
             let parents = self.parents(&job);
             let mut incomplete = self.workflows.join(&job).incomplete(changed.remove(&job));
             incomplete.retain(|runs| !runs.values().any(|run| self.goes_on_before(&job, *run)));
-            while let Some(runs) = incomplete
-                .pop_first()
-                .or_else(|| self.workflows.join(&job).beyond(&parents, OPEN_MAX))
-            {
+            while let Some(runs) = incomplete.pop_first().or_else(|| {
+                self.workflows.join(&job).beyond(&parents, limit(Limit::JoinRuns, OPEN_MAX))
+            }) {
                 let decision = self.workflows.join(&job).give_up(&parents, &runs);
                 self.decide_child(context, &job, decision);
             }

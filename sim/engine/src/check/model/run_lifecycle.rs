@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Target};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::Placement;
 use cronclave_core::state::level::Level;
@@ -66,14 +67,14 @@ impl Model {
     }
 
     fn begun_on(&self, job: &JobName, targets: &[Target]) -> (Outcome, &'static str) {
-        if self.executions.open_named(job) + targets.len() > OPEN_MAX {
+        if self.executions.open_named(job) + targets.len() > limit(Limit::OpenPerJob, OPEN_MAX) {
             return (Outcome::Skipped, CROWDED);
         }
         if targets.is_empty() { (Outcome::Missed, "no node") } else { (Outcome::Claimed, "") }
     }
 
     pub(super) fn queued(&self, job: &JobName) -> (Outcome, &'static str) {
-        let is_full = self.executions.open_named(job) >= OPEN_MAX;
+        let is_full = self.executions.open_named(job) >= limit(Limit::OpenPerJob, OPEN_MAX);
         if is_full { (Outcome::Skipped, CROWDED) } else { (Outcome::Waiting, "") }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::id::{CommandId, NodeId};
+use cronclave_core::planted::stress::{Limit, limit};
 
 use super::steps::WriteResult;
 
@@ -43,7 +44,7 @@ impl WriteDedup {
             *client = Client { boot: id.boot.0, ..Client::default() };
         }
         client.done.insert(id.seq);
-        if client.done.len() > WINDOW
+        if client.done.len() > limit(Limit::Writes, WINDOW)
             && let Some(oldest) = client.done.pop_first()
         {
             client.forgotten = client.forgotten.max(oldest);

@@ -41,6 +41,8 @@ pub(crate) struct Availability {
     downs: BTreeMap<usize, Vec<Mono>>,
     /// When the disk of each machine was lost, ascending.
     wipes: BTreeMap<usize, Vec<Mono>>,
+    /// Since when all nodes that run are well and reach each other, if they do.
+    sound_since: Option<Mono>,
     /// The leader of each term, and when it became the leader.
     leaders: BTreeMap<Term, (NodeId, Mono)>,
 }
@@ -75,6 +77,17 @@ impl Availability {
         self.trouble.insert(host, at);
         self.troubled.remove(&host);
         self.look_after(at, host);
+    }
+
+    /// Notes whether all nodes that run are well and reach each other.
+    pub(crate) fn set_sound(&mut self, at: Mono, is_sound: bool) {
+        self.sound_since = is_sound.then(|| self.sound_since.unwrap_or(at));
+    }
+
+    /// Returns whether nothing but ends and starts of nodes has happened for some time. Then even a
+    /// leader that has just started can know the nodes that are surely there.
+    pub(crate) fn is_sound(&self, at: Mono) -> bool {
+        self.sound_since.is_some_and(|since| since + KNOWN_AFTER <= at)
     }
 
     /// Returns whether a fault may still affect a machine.

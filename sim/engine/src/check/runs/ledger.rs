@@ -71,6 +71,19 @@ impl Plan {
         plan
     }
 
+    /// Returns the scheduled times after `now` and up to `until`; `None` if they are not known, or
+    /// an earlier one is not decided yet.
+    pub(crate) fn upcoming(&self, now: Wall, until: Wall) -> Option<Vec<Wall>> {
+        let (mut times, mut next) = (Vec::new(), self.next);
+        while let Next::At(at) = next
+            && at <= until
+        {
+            times.push(Some(at).filter(|at| *at > now)?);
+            next = self.next_after(at);
+        }
+        (next != Next::Unjudged).then_some(times)
+    }
+
     /// Returns the first scheduled time after `after` that has not run.
     fn next_after(&self, after: Wall) -> Next {
         let mut next = self.oracle.next(after, self.anchor);

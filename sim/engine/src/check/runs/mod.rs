@@ -12,13 +12,15 @@
 //! | `planned_runs` | batches, and the runs that their plans promise |
 //! | `started_commands` | the command and the secrets of a process |
 //! | `job_counters` | counters and status of a job |
-//! | `notifications` | notifications about runs |
+//! | `promises` | what is paused never runs, and a failed attempt is retried |
+//! | `notifications`, `happenings` | notifications about the events of runs |
 //! | `retention` | the limits of the execution history |
 //! | `clock_changes` | pauses and retries when the clock is set |
 //! | `decision_context` | which nodes a leader knew when it decided about a run |
 
 pub(crate) mod clock_changes;
 pub(crate) mod decision_context;
+pub(crate) mod happenings;
 pub(crate) mod job_counters;
 pub(crate) mod job_rules;
 pub(crate) mod ledger;
@@ -26,6 +28,7 @@ pub(crate) mod ledger_end;
 pub(crate) mod next_run_times;
 pub(crate) mod notifications;
 pub(crate) mod planned_runs;
+pub(crate) mod promises;
 pub(crate) mod reasons;
 pub(crate) mod retention;
 pub(crate) mod service;

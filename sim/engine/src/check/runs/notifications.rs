@@ -1,30 +1,43 @@
-//! The checker `notices`: notifications about runs arrive, even if leaders die.
+//! The checker `notices`: each event of a run reaches each rule that asks for it once, even if
+//! leaders die.
 //!
-//! The simulated cluster has one notification rule, for all results and all missed runs. Each of
-//! these notifications has to be sent. None may be invented, and none may be repeated, except by a
-//! new leader that cannot know that it arrived, or after a change of the rule. Unsent notifications
-//! outlive a change of the rule, and are deleted with it.
+//! None may be invented. One may be repeated only by a new leader, after a change of its rule, or
+//! if its sender never learned that it arrived. Unsent notifications outlive a change of the rule,
+//! and are deleted with it. Only a full queue drops one, and then counts it.
 //!
 //! This holds for each recipient of mail: one that accepts mail in the end gets each notification,
 //! and none gets it again only because another was deferred.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
-use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::Outcome;
-use cronclave_core::jobs::notifications::{Notice, Occasion};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::State;
+use cronclave_core::state::command::{ClusterRule, Command};
+use cronclave_core::state::outlet::NotificationQueue;
+use cronclave_core::time::Mono;
 
+use super::happenings::Happening;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
-use crate::check::model::state::Model;
-use crate::check::model::steps::{RuleEffect, Step};
+use crate::check::model::cluster_rules::has_label;
 use crate::check::observations::Receipt;
 use crate::check::violations::{Count, Judge, Verdict};
 
-/// An execution and the event that the rule reports.
+/// The most notifications that a rule queues.
+const QUEUED_MAX: usize = 10_000;
+
+/// A leader whose result is not in the log after this time may send its message again.
+const RESULT_WAIT: Duration = Duration::from_secs(80);
+
+/// An election this long before an event is known to be committed can still repeat its message.
+const ELECTION_BEFORE: Duration = Duration::from_secs(10);
+
+/// An execution and the event that a rule reports.
 type Key = (ExecutionId, Occasion);
 
 /// The replies of one recipient to one notification.
@@ -34,158 +47,176 @@ struct Replies {
     is_rejected: bool,
 }
 
+/// A notification that was sent.
+#[derive(Debug)]
+struct Sent {
+    job: JobName,
+    last_at: Mono,
+    /// The number of messages with it whose sender has not learned the result in time.
+    unconfirmed: usize,
+    replies: Vec<Replies>,
+}
+
+/// The notifications of the rules with one name.
+#[derive(Debug, Default)]
+struct Deliveries {
+    /// Those that have to be sent, each with its job and the time at which it came up.
+    due: BTreeMap<Key, (JobName, Mono)>,
+    /// Those of them that were not sent at the last check.
+    unsent: BTreeSet<Key>,
+    /// Those that may be sent and need not be: their job or rule was deleted, or they were dropped.
+    optional: BTreeSet<Key>,
+    sent: BTreeMap<Key, Sent>,
+    /// When the rule was changed while it had notifications.
+    changes: Vec<Mono>,
+}
+
+impl Deliveries {
+    fn is_settled(&self, key: &Key) -> bool {
+        let is_over = |it: &Replies| it.accepted > 0 || it.is_rejected;
+        self.sent.get(key).is_some_and(|sent| sent.replies.iter().all(is_over))
+    }
+
+    /// Returns the unsent notifications that are not in the queue.
+    fn take_lost(&mut self, queue: Option<&NotificationQueue>) -> BTreeSet<Key> {
+        let waiting: BTreeSet<Key> = queue.into_iter().flat_map(queued).collect();
+        let unsent = std::mem::take(&mut self.unsent).into_iter();
+        let (kept, lost) =
+            unsent.filter(|key| !self.is_settled(key)).partition(|key| waiting.contains(key));
+        self.unsent = kept;
+        for key in &lost {
+            self.due.remove(key);
+        }
+        self.optional.extend(&lost);
+        lost
+    }
+
+    /// Returns those that came up by `until` and have not reached all recipients.
+    fn missing(&self, until: Option<Mono>) -> impl Iterator<Item = (&Key, &JobName)> {
+        let old =
+            self.due.iter().filter(move |(_, (_, at))| until.is_none_or(|until| *at <= until));
+        old.filter(|(key, _)| !self.is_settled(key)).map(|(key, (job, _))| (key, job))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Notifications {
     count: Count,
-    /// Notifications that have to be sent, each with its job.
-    due: BTreeMap<Key, JobName>,
-    /// Notifications that were sent, each with its job and the replies of each recipient.
-    taken: BTreeMap<Key, (JobName, Vec<Replies>)>,
-    /// The last ended run of each job, and whether it succeeded.
-    over: BTreeMap<JobName, (ExecutionId, bool)>,
-    /// Executions whose end deleted their job. The reference model does not know their result.
-    last: BTreeSet<ExecutionId>,
-    /// How often a server has become the leader.
-    leaders: usize,
-    /// How often the rule was changed.
-    changes: usize,
-    /// Notifications that were deleted with their rule. They may have been on their way.
-    deleted: BTreeSet<Key>,
-    /// Notifications that were not sent at the last check.
-    unsent: BTreeSet<Key>,
+    rules: BTreeMap<String, Deliveries>,
+    /// When servers have become the leader.
+    elections: Vec<Mono>,
 }
 
 impl Notifications {
     pub(crate) fn new() -> Self {
-        Self {
-            count: Count::new("notices"),
-            due: BTreeMap::new(),
-            taken: BTreeMap::new(),
-            over: BTreeMap::new(),
-            last: BTreeSet::new(),
-            leaders: 0,
-            changes: 0,
-            deleted: BTreeSet::new(),
-            unsent: BTreeSet::new(),
-        }
+        Self { count: Count::new("notices"), rules: BTreeMap::new(), elections: Vec::new() }
     }
 
-    /// The entry was applied. `made` is the result of the product.
-    pub(crate) fn on_entry(&mut self, applied: &AppliedEntry<'_>, model: &Model, steps: &[Step]) {
-        let is_on = applied.state.outlets().next().is_some();
-        for step in steps {
-            if let Step::RuleEffect(RuleEffect::Renamed(from, to)) = step {
-                let last = self.over.remove(from);
-                self.over.extend(last.map(|last| (to.clone(), last)));
+    /// An entry with these events was applied to the state `before`.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        coverage: &mut Coverage,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        (command, happenings): (&Command, &[Happening]),
+    ) {
+        for (name, old) in before.outlets() {
+            let deliveries = self.rules.entry(name.clone()).or_default();
+            let new = applied.state.outlet(name).map(Arc::as_ref);
+            for Happening { execution, job, occasions } in happenings {
+                let mut keys = occasions.iter().filter(|it| old.rule.on.contains(it));
+                let Some(job) = job.as_ref().and_then(|job| applied.state.job(job)) else {
+                    deliveries.optional.extend(keys.map(|occasion| (*execution, *occasion)));
+                    continue;
+                };
+                if let Some(occasion) = keys.next().filter(|_| covers(&old.rule, &job.spec)) {
+                    let key = (*execution, *occasion);
+                    deliveries.due.insert(key, (job.spec.name.clone(), judge.at));
+                    deliveries.unsent.insert(key);
+                }
             }
-            let Step::Closed { id, has_row: true, is_corrected } = step else { continue };
-            let Some(row) = model.executions.get(*id) else { continue };
-            let Some(job) = model.jobs.get(&row.job) else {
-                self.last.insert(*id);
+            let is_saved = matches!(command, Command::Rule(ClusterRule::Notify { name: of, .. }) if of == name);
+            if is_saved && queued(old).next().is_some() {
+                deliveries.changes.push(judge.at);
+                coverage.note(match new {
+                    Some(_) => Situation::RuleChangedWithNotices,
+                    None => Situation::RuleDeletedWithNotices,
+                });
+            }
+            let Some(new) = new else {
+                deliveries.take_lost(None);
                 continue;
             };
-            let corrected =
-                job.last_group.filter(|(group, _)| *is_corrected && *group == row.group);
-            let ended = model.ended_runs.get(id).copied();
-            let Some(ends) = ended.or(corrected.map(|(_, ends)| ends)) else { continue };
-            let now = (row.group, ends.succeeded > 0 && ends.failed == 0);
-            // A corrected result is only news if it changes the result of the run.
-            if self.over.insert(row.job.clone(), now) == Some(now)
-                || row.outcome == Outcome::Cancelled
+            let is_full = new.waiting.len() >= limit(Limit::QueuedNotices, QUEUED_MAX);
+            if is_saved || is_full || matches!(command, Command::Told { .. } | Command::Delivery(_))
             {
-                continue;
-            }
-            let occasion = if now.1 { Occasion::Success } else { Occasion::Failure };
-            if is_on {
-                self.due.insert((*id, occasion), row.job.clone());
-                self.unsent.insert((*id, occasion));
-            }
-        }
-        for change in applied.changes.iter().filter(|_| is_on) {
-            if let Change::Put(row) = change
-                && row.outcome == Outcome::Missed
-                && model.jobs.contains_key(&row.job)
-            {
-                self.due.insert((row.id, Occasion::Missed), row.job.clone());
-                self.unsent.insert((row.id, Occasion::Missed));
+                let lost = deliveries.take_lost(Some(new));
+                let counted = if is_full { new.dropped.saturating_sub(old.dropped) } else { 0 };
+                self.count.check(judge, lost.len() as u64 <= counted, || {
+                    format!(
+                        "entry {} drops {lost:?} of {name}, and counts {counted}",
+                        applied.index
+                    )
+                });
             }
         }
-    }
-
-    /// The rule was saved or deleted.
-    pub(crate) fn on_rule(&mut self, coverage: &mut Coverage, before: &State, is_deleted: bool) {
-        if queued(before).next().is_some() {
-            self.changes += 1;
-            coverage.note(match is_deleted {
-                true => Situation::RuleDeletedWithNotices,
-                false => Situation::RuleChangedWithNotices,
-            });
-        }
-        if is_deleted {
-            self.due.retain(|key, _| !self.unsent.contains(key));
-            self.deleted.append(&mut self.unsent);
-        }
-    }
-
-    /// Checks that the cluster still has every notification that a recipient has yet to get.
-    pub(crate) fn check_unsent(&mut self, judge: &mut Judge, applied: &AppliedEntry<'_>) {
-        self.unsent.retain(|key| !is_settled(self.taken.get(key)));
-        let waiting: BTreeSet<Key> = queued(applied.state).collect();
-        let lost = self.unsent.difference(&waiting).next();
-        self.count.check(judge, lost.is_none(), || {
-            format!(
-                "entry {} drops the notification {lost:?}, which a recipient lacks",
-                applied.index
-            )
-        });
     }
 
     /// A server becomes the leader. It knows only from the log what was sent.
-    pub(crate) fn on_leader(&mut self) {
-        self.leaders += 1;
+    pub(crate) fn on_leader(&mut self, at: Mono) {
+        self.elections.push(at);
     }
 
-    /// The receiver has accepted a message.
-    pub(crate) fn on_taken(&mut self, notices: &[Arc<Notice>], receipts: &[Receipt]) {
+    /// The receiver of a rule has accepted a message.
+    pub(crate) fn on_taken(
+        &mut self,
+        (at, rule): (Mono, &str),
+        (notices, receipts): (&[Arc<Notice>], &[Receipt]),
+        is_confirmed: bool,
+    ) {
+        let deliveries = self.rules.entry(rule.to_owned()).or_default();
         for notice in notices {
-            let first = || (notice.job.clone(), vec![Replies::default(); receipts.len()]);
-            let (_, all) = self.taken.entry(notice.id()).or_insert_with(first);
-            for (replies, receipt) in all.iter_mut().zip(receipts) {
+            let sent = deliveries.sent.entry(notice.id()).or_insert_with(|| {
+                let replies = vec![Replies::default(); receipts.len()];
+                Sent { job: notice.job.clone(), last_at: at, unconfirmed: 0, replies }
+            });
+            sent.unconfirmed += usize::from(!is_confirmed || sent.last_at + RESULT_WAIT < at);
+            sent.last_at = at;
+            for (replies, receipt) in sent.replies.iter_mut().zip(receipts) {
                 replies.accepted += usize::from(*receipt == Receipt::Accepted);
                 replies.is_rejected |= *receipt == Receipt::Rejected;
             }
         }
     }
 
-    /// Returns a notification that was not sent yet.
-    pub(crate) fn overdue(&self) -> Option<String> {
-        let missing = self.due.iter().find(|(key, _)| !is_settled(self.taken.get(key)));
-        missing.map(|((id, occasion), job)| {
-            format!("a recipient got no notification about {id} of {job}: {occasion}")
+    /// Returns a notification that came up by `until` and was not sent yet.
+    pub(crate) fn overdue(&self, until: Option<Mono>) -> Option<String> {
+        self.rules.iter().find_map(|(name, deliveries)| {
+            let ((id, occasion), job) = deliveries.missing(until).next()?;
+            Some(format!(
+                "a recipient of {name} got no notification about {id} of {job}: {occasion}"
+            ))
         })
     }
 
-    /// The run is over.
-    pub(crate) fn on_end(&mut self, judge: &mut Judge) {
-        for (key, job) in &self.due {
-            self.count.check(judge, is_settled(self.taken.get(key)), || {
-                format!("a recipient got no notification about {key:?} of {job}")
-            });
-        }
-        for (key, (job, replies)) in &self.taken {
-            let is_known = self.due.contains_key(key)
-                || self.last.contains(&key.0)
-                || self.deleted.contains(key);
-            self.count.check(judge, is_known, || {
-                format!("the notification {key:?} of {job} was invented")
-            });
-            let count = replies.iter().map(|it| it.accepted).max().unwrap_or(0);
-            self.count.check(judge, count <= self.leaders.max(1) + self.changes, || {
-                format!(
-                    "a recipient got {key:?} of {job} {count} times from {} leaders",
-                    self.leaders
-                )
-            });
+    /// The run is over. All that came up by `until` has to be sent.
+    pub(crate) fn on_end(&mut self, judge: &mut Judge, until: Option<Mono>) {
+        let overdue = self.overdue(until);
+        self.count.check(judge, overdue.is_none(), || overdue.unwrap_or_default());
+        for (name, deliveries) in &self.rules {
+            for (key, Sent { job, last_at, unconfirmed, replies }) in &deliveries.sent {
+                let due = deliveries.due.get(key).map(|(_, at)| *at);
+                self.count.check(judge, due.is_some() || deliveries.optional.contains(key), || {
+                    format!("the notification {key:?} of {job} was invented for {name}")
+                });
+                let explains = |at: &&Mono| Some(**at + ELECTION_BEFORE) >= due && *at <= last_at;
+                let causes = self.elections.iter().skip(1).chain(&deliveries.changes);
+                let most = 1 + unconfirmed + causes.filter(explains).count();
+                let count = replies.iter().map(|it| it.accepted).max().unwrap_or(0);
+                self.count.check(judge, count <= most, || {
+                    format!("a recipient of {name} got {key:?} of {job} {count} times, not {most}")
+                });
+            }
         }
     }
 
@@ -194,15 +225,18 @@ impl Notifications {
     }
 }
 
-/// Returns whether each recipient has accepted or rejected a notification.
-fn is_settled(taken: Option<&(JobName, Vec<Replies>)>) -> bool {
-    taken.is_some_and(|(_, all)| all.iter().all(|it| it.accepted > 0 || it.is_rejected))
+/// Returns whether a rule is for a job. Simulated patterns have `*` only at their end.
+fn covers(rule: &Notify, spec: &JobSpec) -> bool {
+    let is_named = |pattern: &String| match pattern.strip_suffix('*') {
+        Some(prefix) => spec.name.as_str().starts_with(prefix),
+        None => spec.name.as_str() == pattern,
+    };
+    (rule.jobs.is_empty() || rule.jobs.iter().any(is_named))
+        && (rule.labels.is_empty() || rule.labels.iter().any(|label| has_label(spec, label)))
 }
 
 /// Returns the notifications that wait, for all recipients or for a deferred one.
-fn queued(state: &State) -> impl Iterator<Item = Key> {
-    state.outlets().flat_map(|(_, outlet)| {
-        let deferred = outlet.deferred.values().flat_map(|mail| &mail.notices);
-        outlet.waiting.iter().chain(deferred).map(|notice| notice.id())
-    })
+fn queued(queue: &NotificationQueue) -> impl Iterator<Item = Key> {
+    let deferred = queue.deferred.values().flat_map(|mail| &mail.notices);
+    queue.waiting.iter().chain(deferred).map(|notice| notice.id())
 }

@@ -14,6 +14,7 @@ use cronclave_core::id::JobName;
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::jobs::options::CatchUp;
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Wall;
 
@@ -220,9 +221,8 @@ fn wrong_in(context: &DecisionContext<'_>, decision: &Decision) -> Option<&'stat
             Cause::NoNode if is_met(context, decision) => Some("a node matches"),
             Cause::NoNode => (!has_waited(context, decision))
                 .then_some("it has not waited long enough for a node"),
-            Cause::TooManyWait => {
-                (decision.ranges_late < RANGES_MAX).then_some("it could still wait")
-            }
+            Cause::TooManyWait => (decision.ranges_late < limit(Limit::LateRanges, RANGES_MAX))
+                .then_some("it could still wait"),
             Cause::Changed => decision.knows_late.then_some("the change of the job records it"),
             Cause::Misfire => (!gives_way).then_some("no later one runs instead"),
             Cause::TooManyLate => (!too_many).then_some("misfire_max is not exceeded"),

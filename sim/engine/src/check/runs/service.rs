@@ -33,6 +33,8 @@ pub(crate) struct InService {
     pub(crate) slowness: u32,
     /// Time without an answer of its node after which an execution is lost.
     pub(crate) lost_after: Duration,
+    /// Since when nothing at all is wrong with the cluster, and the bound that applies then.
+    pub(crate) calm: Option<(Mono, Duration)>,
 }
 
 /// Something that a user waits for.
@@ -42,6 +44,8 @@ pub(crate) enum Duty {
     Claim(JobName, Wall),
     /// A waiting execution may start, and a node matches.
     Place(ExecutionId),
+    /// The same for the retry of a lost execution, which first waits for a report of its node.
+    Recover(ExecutionId),
     /// An execution is claimed for a node that is well.
     Start(ExecutionId),
     /// The process of an execution has ended on a node that is well.
@@ -57,7 +61,7 @@ impl Duty {
         election
             + match self {
                 Self::Claim(..) | Self::Start(_) | Self::Record(_) => BOOKED_MAX,
-                Self::Place(_) => PLACED_MAX,
+                Self::Place(_) | Self::Recover(_) => PLACED_MAX,
                 // A new leader waits again.
                 Self::GiveUp(_) => in_service.lost_after * 2 + PLACED_MAX,
             }
@@ -68,7 +72,7 @@ impl fmt::Display for Duty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Claim(job, due) => write!(f, "{job} has no execution for {due}"),
-            Self::Place(id) => write!(f, "{id} may start, but gets no node"),
+            Self::Place(id) | Self::Recover(id) => write!(f, "{id} may start, but gets no node"),
             Self::Start(id) => write!(f, "{id} is claimed, but does not start"),
             Self::Record(id) => write!(f, "{id} has ended, but has no result"),
             Self::GiveUp(id) => write!(f, "{id} stays open on a node that is down"),
@@ -105,7 +109,10 @@ impl Service {
         let before = std::mem::take(&mut self.duties);
         for duty in all {
             let since = before.get(&duty).copied().unwrap_or(now);
-            self.count.check(judge, now <= since + duty.bound(in_service), || {
+            let calm =
+                in_service.calm.filter(|_| !matches!(duty, Duty::Recover(_) | Duty::GiveUp(_)));
+            let is_prompt = calm.is_none_or(|(calm, bound)| now <= since.max(calm) + bound);
+            self.count.check(judge, is_prompt && now <= since + duty.bound(in_service), || {
                 let names: Vec<String> = hosts.iter().map(|it| format!("n{}", it + 1)).collect();
                 format!("{duty} since {since}, though {} are well", names.join(","))
             });
@@ -159,7 +166,10 @@ pub(crate) fn duties(
             (true, false) => None,
         }
     });
-    let placements = rules.placeable(model, availability, is_well).map(Duty::Place);
+    let placements = rules.placeable(model, availability, is_well).map(|id| {
+        let is_after_loss = model.executions.get(id).is_some_and(|row| row.lost_first.is_some());
+        if is_after_loss { Duty::Recover(id) } else { Duty::Place(id) }
+    });
     claims.chain(executions).chain(placements).collect()
 }
 
@@ -168,7 +178,8 @@ mod tests {
     use super::*;
 
     fn in_service(hosts: &[usize]) -> InService {
-        InService { hosts: hosts.to_vec(), slowness: 1, lost_after: Duration::from_secs(60) }
+        let lost_after = Duration::from_secs(60);
+        InService { hosts: hosts.to_vec(), slowness: 1, lost_after, calm: None }
     }
 
     /// Returns the first of 100 seconds with a violation.

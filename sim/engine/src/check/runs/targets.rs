@@ -4,16 +4,19 @@
 //! Dkron's rule is applied to the tags of the machines. `key: value:2` requires two nodes whose tag
 //! `key` is `value`; if there are several counts, the smallest applies. The leader chooses among
 //! the nodes that it has a session with. So nodes that have been available for a while must be
-//! among them, and nodes that have been down for long must not.
+//! among them, and nodes that have been down for long must not. A leader that has just started has
+//! to wait for the nodes that its cluster knows.
 //!
 //! **Left out on purpose**
 //! - Regions, because all simulated nodes are in the same one.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use cronclave_core::id::NodeId;
-use cronclave_core::jobs::execution::Target;
+use cronclave_core::jobs::execution::{Target, Trigger};
 use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::state::State;
 use cronclave_core::state::claim::Plan;
 
 use super::decision_context::DecisionContext;
@@ -25,6 +28,12 @@ use crate::check::violations::{Count, Judge, Verdict};
 
 /// Values of the tag `role` that match every node.
 const ROLES_OF_ALL: [&str; 2] = ["dkron", "cronclave"];
+
+/// A run that would be missed within this time need not wait for nodes.
+const URGENT: Duration = Duration::from_secs(2);
+
+/// A claim that is committed later than this may come from a time with other nodes.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Targets {
@@ -98,6 +107,33 @@ impl Targets {
                 "{name}, scheduled for {due}, with the tags {tags:?}, gets the nodes \
                      {names:?}: {why}"
             )
+        });
+    }
+
+    /// Checks that a leader that has not been available for long leaves no node out.
+    pub(crate) fn on_young_decision(
+        &mut self,
+        judge: &mut Judge,
+        context: &DecisionContext<'_>,
+        state: &State,
+        decision: &Decision,
+    ) {
+        let (Plan::Run(targets), spec) = (&decision.claim.plan, &decision.spec) else { return };
+        let can_wait = decision.knows_late
+            && decision.claim.trigger == Trigger::Schedule
+            && decision.late_by() + URGENT < decision.lateness.grace;
+        let is_fresh =
+            (judge.wall - COMMITTED_WITHIN..judge.wall + URGENT).contains(&decision.stamp);
+        let is_judged = !context.is_clear() && context.availability.is_sound(context.at);
+        let Some(wants) = Wants::of(spec).filter(|_| can_wait && is_fresh && is_judged) else {
+            return;
+        };
+        let there = context.availability.surely_there(context.at);
+        let known = there.filter(|(_, node)| wants.fits(node) && state.node(&node.name).is_some());
+        let least = known.count().min(wants.most.unwrap_or(usize::MAX));
+        self.count.check(judge, targets.len() >= least, || {
+            let (name, due, count) = (&spec.name, decision.claim.due, targets.len());
+            format!("a new leader runs {name} for {due} on {count} nodes, though {least} match")
         });
     }
 

@@ -124,7 +124,8 @@ fn notice_violations(messages: &[(Occasion, &[Receipt])]) -> usize {
     let known = waiting.front().unwrap().clone();
     for (occasion, receipts) in messages {
         let notice = Arc::new(Notice { occasion: *occasion, ..(*known).clone() });
-        run.cluster.see(&Observation::Taken { notices: &[notice], receipts });
+        let (rule, notices) = ("all", &[notice]);
+        run.cluster.see(&Observation::Taken { rule, is_confirmed: true, notices, receipts });
     }
     run.cluster.finish(FinalState::default());
     run.cluster.found("notices").len()

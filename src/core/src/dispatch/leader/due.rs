@@ -21,6 +21,7 @@ use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::late_times::{SPANS_MAX, Span};
 use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
@@ -61,7 +62,7 @@ impl Leader {
         let knows_late = state.level() >= Level::LATE;
         let (mut claims, mut size, mut catch_ups) = (Vec::new(), EntrySize::default(), 0);
         for (_, name) in state.due_until(now.wall) {
-            if size.is_full(&claims) || catch_ups >= CATCH_UPS_MAX {
+            if size.is_full(&claims) || catch_ups >= limit(Limit::CatchUps, CATCH_UPS_MAX) {
                 break;
             }
             if let Some(job) = state.job(name) {
@@ -176,9 +177,11 @@ impl Leader {
             claims.push(claim(job, first, next, Plan::MissAll { last, count, reason }));
             return Some(span);
         }
-        if next.is_some_and(|next| next <= now.wall) {
-            // The times after this span have already run (if the clock was set back), or are
-            // skipped because of a pause. The newest due time follows in the next step.
+        // The times after this span may have run already (if the clock was set back), or be
+        // skipped because of a pause. Then the newest due time follows in the next step.
+        if next.is_some_and(|next| next <= now.wall)
+            || self.awaits_nodes(now, state, (&job.spec, span.last + rule.grace), nodes).is_some()
+        {
             claims.push(claim(job, first, next, put_off(job, span, String::new())));
             return Some(span);
         }
@@ -213,7 +216,7 @@ impl Leader {
         let newer: BTreeSet<JobName> = claims.iter().map(|claim| claim.job.clone()).collect();
         let from = std::mem::replace(&mut self.late_next, JobName::least());
         for (looks, job) in state.late_from(&from).enumerate() {
-            if size.is_full(claims) || looks >= LATE_LOOKS_MAX {
+            if size.is_full(claims) || looks >= limit(Limit::Looks, LATE_LOOKS_MAX) {
                 self.late_next = job.spec.name.clone();
                 wake_at(step, now.mono + LATE_LOOKS_EVERY);
                 return;
@@ -273,18 +276,8 @@ impl Leader {
             // After that decision more times may be late, and then this one may not run any more.
             return None;
         }
-        let excess = rule.max.map_or(0, |max| job.late.count().saturating_sub(max.into()));
-        if excess > 0 {
-            let (span, next) = match oldest.count <= excess {
-                true => self.part(state, job, oldest, oldest.last),
-                false => self.schedules.first_of(state, job, oldest, excess),
-            };
-            let max = rule.max.unwrap_or(0);
-            let why = Why::Missed(match max {
-                1 => "misfire_max 1: only the newest late run starts".to_owned(),
-                _ => format!("misfire_max {max}: only the newest {max} late runs start"),
-            });
-            return Some(claim(job, oldest.first, next, why.plan(span)));
+        if let Some(max) = rule.max.filter(|max| job.late.count() > u64::from(*max)) {
+            return Some(self.miss_excess(state, job, oldest, max));
         }
         let too_late = oldest.first + grace + TICK;
         // At the last time that a clock can show, the sum is not in the future.
@@ -294,6 +287,10 @@ impl Leader {
         if state.runs_late(job) {
             return None;
         }
+        if let Some(until) = self.awaits_nodes(now, state, (&job.spec, too_late), nodes) {
+            wake_at(step, until);
+            return None;
+        }
         let targets = self.choose(&job.spec.tags, nodes);
         if !targets.is_empty() {
             self.unmatched.remove(&job.spec.name);
@@ -301,6 +298,20 @@ impl Leader {
             return Some(claim(job, oldest.first, next, Plan::Run(targets)));
         }
         self.miss_without_node(now, state, job, nodes, step)
+    }
+
+    /// Misses those of the `oldest` late times that are too many for `misfire_max`.
+    fn miss_excess(&mut self, state: &State, job: &Job, oldest: Span, max: u32) -> Claim {
+        let excess = job.late.count() - u64::from(max);
+        let (span, next) = match oldest.count <= excess {
+            true => self.part(state, job, oldest, oldest.last),
+            false => self.schedules.first_of(state, job, oldest, excess),
+        };
+        let why = Why::Missed(match max {
+            1 => "misfire_max 1: only the newest late run starts".to_owned(),
+            _ => format!("misfire_max {max}: only the newest {max} late runs start"),
+        });
+        claim(job, oldest.first, next, why.plan(span))
     }
 
     /// Misses the late times of `job` that have waited for a node for longer than `node_wait`.
@@ -416,7 +427,7 @@ fn with_absence(reason: String, job: &Job, nodes: &[NodeView]) -> String {
 /// Returns a plan that lets the times wait, or marks them as missed if the job already has too many
 /// late ranges.
 fn put_off(job: &Job, Span { first, last, count }: Span, reason: String) -> Plan {
-    if job.late.spans.len() < SPANS_MAX || job.joins_late(first) {
+    if job.late.spans.len() < limit(Limit::LateRanges, SPANS_MAX) || job.joins_late(first) {
         return Plan::Wait { last, count, reason };
     }
     let reason = format!("too many late runs: {SPANS_MAX} earlier ranges are waiting");

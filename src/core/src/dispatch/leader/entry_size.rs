@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::CLAIMS_MAX;
 use crate::codec::encode;
+use crate::planted::stress::{Limit, limit};
 use crate::state::claim::Claim;
 
 /// Number of bytes from which on an entry gets no more claims or placements. The rest of a frame
@@ -25,7 +26,7 @@ impl EntrySize {
     pub(super) fn is_full<T: Serialize>(&mut self, items: &[T]) -> bool {
         self.bytes += items[self.count..].iter().map(|item| encode(item).len()).sum::<usize>();
         self.count = items.len();
-        self.count >= CLAIMS_MAX || self.bytes >= ENTRY_LEN_MAX
+        self.count >= limit(Limit::Claims, CLAIMS_MAX) || self.bytes >= ENTRY_LEN_MAX
     }
 }
 

@@ -12,6 +12,7 @@ use super::{CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, matching, no_match
 use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::{Execution, Target, Trigger};
 use crate::jobs::job::{Concurrency, Job};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::Placement;
@@ -39,7 +40,11 @@ const LOOKS_ALWAYS: u32 = 256;
 /// Returns the pause after a check of this many executions. Only the passing time can change its
 /// result.
 fn pause_after(looks: u32) -> Duration {
-    if looks <= LOOKS_ALWAYS { Duration::ZERO } else { Duration::from_micros(100) * looks }
+    if looks <= limit(Limit::Looks, LOOKS_ALWAYS) {
+        Duration::ZERO
+    } else {
+        Duration::from_micros(100) * looks
+    }
 }
 
 impl Leader {
@@ -70,7 +75,7 @@ impl Leader {
             if size.is_full(&step.placements) {
                 break;
             }
-            if looks >= LOOKS_MAX {
+            if looks >= limit(Limit::Looks, LOOKS_MAX) {
                 self.place_next = record.id;
                 wake_at(step, now.mono + LOOKS_EVERY);
                 break;
@@ -165,6 +170,11 @@ impl Leader {
             }
             let left = (ready + grace).saturating_since(now.wall);
             wake_at(step, now.mono + left + Duration::from_millis(1));
+            return None;
+        }
+        let awaited = self.awaits_nodes(now, state, (&job.spec, ready + grace), nodes);
+        if let Some(until) = awaited.filter(|_| record.attempt < 2) {
+            wake_at(step, until);
             return None;
         }
         let targets = match record.attempt {
@@ -334,7 +344,7 @@ impl Leader {
             looks += 1;
             let (expect, marked) = (&record.course.expect, record.course.marks);
             let marks = marked.and(expect.marks(record, now.wall));
-            if marks != marked && step.marks.len() < CLAIMS_MAX {
+            if marks != marked && step.marks.len() < limit(Limit::Claims, CLAIMS_MAX) {
                 step.marks.push((record.id, marks));
             } else if let Some(at) = expect.next_look(record, now.wall) {
                 wake_at(step, now.mono + at.saturating_since(now.wall));
@@ -355,10 +365,10 @@ impl Leader {
     }
 }
 
-/// Returns the reason for giving up an execution that has waited for `limit`, a setting called
+/// Returns the reason for giving up an execution that has waited for `wait`, a setting called
 /// `name`.
-pub(super) fn waited(limit: Duration, name: &str, why: &str) -> String {
-    format!("it could not start within {} s ({name}): {why}", limit.as_secs())
+pub(super) fn waited(wait: Duration, name: &str, why: &str) -> String {
+    format!("it could not start within {} s ({name}): {why}", wait.as_secs())
 }
 
 /// Returns the node where the previous attempt was lost, if this one has to run there, too.

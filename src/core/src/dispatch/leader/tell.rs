@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::state::command::Command;
 use crate::state::delivery::{DeliveryResult, NoticeId, SentMessage};
 use crate::state::level::Level;
-use crate::state::outlet::{NOTICES_MAX, NotificationQueue, Trouble};
+use crate::state::outlet::{NotificationQueue, Trouble, notices_max};
 use crate::time::{Mono, Now, Wall};
 
 /// A message without a delivery result after this time is sent again.
@@ -213,7 +213,7 @@ impl Leader {
                 continue;
             }
             let notices: Vec<Arc<Notice>> =
-                outlet.waiting.iter().take(outlet.batch(NOTICES_MAX)).cloned().collect();
+                outlet.waiting.iter().take(outlet.batch(notices_max())).cloned().collect();
             let upto = outlet.begin + notices.len() as u64;
             let flight = Flight {
                 upto,
@@ -264,7 +264,7 @@ impl Leader {
             };
             wake_at(step, retry.until);
             self.retrying.insert(name.clone(), retry);
-            let most = if outlet.rule.gap.is_zero() { 1 } else { NOTICES_MAX };
+            let most = if outlet.rule.gap.is_zero() { 1 } else { notices_max() };
             let notices = mail.notices.iter().take(most);
             step.tellings.push(OutgoingMessage {
                 recipient: Some(recipient.clone()),

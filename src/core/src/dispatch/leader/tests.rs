@@ -5,6 +5,7 @@ mod pauses;
 mod rules;
 mod sizes;
 mod tell;
+mod young;
 mod zone_rules;
 
 use super::*;

@@ -30,6 +30,7 @@ use crate::codec;
 use crate::history::audit_entry::AuditEntry;
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::execution::Execution;
+use crate::planted::stress::{Limit, limit};
 use crate::time::Wall;
 
 /// The most bytes of a block. Most blocks have a quarter of it. A record is much smaller, and is
@@ -235,7 +236,8 @@ impl Blocks {
 
     /// Adds a record. Returns the previous block if the record does not fit into it.
     fn push(&mut self, record: &[u8], end: &mut End) -> Option<Bytes> {
-        let fits = self.open.len() + record.len() <= PREFIX_LEN + BLOCK_LEN;
+        let fits =
+            self.open.len() + record.len() <= PREFIX_LEN + limit(Limit::BlockBytes, BLOCK_LEN);
         let full = if fits { None } else { self.finish(end) };
         if self.open.is_empty() {
             self.open.reserve_exact(PREFIX_LEN + BLOCK_LEN.max(record.len()) + CRC_LEN);

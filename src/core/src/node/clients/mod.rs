@@ -23,6 +23,7 @@ use crate::consensus::ProposeError;
 use crate::history::query::{Page, Query, Select};
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId};
 use crate::jobs::access::Credential;
+use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -346,6 +347,10 @@ impl Clients {
         if leader != self.me && !peers.is_linked(leader) {
             open.give_up_attempt();
             return false;
+        }
+        if is_provoked(Rare::RepeatedWrite) && matches!(message, Message::Forward { .. }) {
+            open.begin_attempt(leader);
+            self.effects.push_back(ClientsEffect::Send { to: leader, message: message.clone() });
         }
         self.effects.push_back(ClientsEffect::Send { to: leader, message });
         true

@@ -13,6 +13,7 @@ use crate::history::query::Select;
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, RequestId};
 use crate::jobs::access::Role;
 use crate::node::request::{OPEN_MAX, PART_TIMEOUT, REQUEST_TIMEOUT, RequestError, Write};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
@@ -320,7 +321,7 @@ impl Requests {
     /// no free place, or has the read already.
     pub(super) fn begin_reading(&mut self, request: RequestId) -> bool {
         let Some(open) = self.open.get_mut(&request) else { return false };
-        if self.reading.len() >= READING_MAX || open.stage == Stage::Reading {
+        if self.reading.len() >= limit(Limit::Reads, READING_MAX) || open.stage == Stage::Reading {
             return false;
         }
         open.stage = Stage::Reading;

@@ -9,6 +9,7 @@ use crate::id::{NodeId, NodeName};
 use crate::node::io::Event;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::request::RequestError;
+use crate::planted::{Fault, is_planted};
 use crate::quorum;
 use crate::time::Mono;
 
@@ -35,7 +36,8 @@ impl Lead {
 
     /// Hands over leadership to the best other voter, if this node is the leader.
     pub(in crate::node) fn hand_over(&mut self, context: &Context<'_>) {
-        if let (true, Some(to)) = (self.is_elected(), self.heir(context)) {
+        let is_due = self.is_elected() && !is_planted(Fault::StopWithoutHandOver);
+        if let (true, Some(to)) = (is_due, self.heir(context)) {
             self.transfer(to);
         }
     }

@@ -328,7 +328,8 @@ impl Peers {
                  waits for {waits}"
             ));
         }
-        for (_, peer) in self.linked() {
+        // Only servers are told when such a server votes again.
+        for (_, peer) in self.linked().filter(|_| self.config.is_server()) {
             if peer.hello.standing.trust == Trust::InDoubt {
                 let name = &peer.hello.name;
                 texts.push(format!(

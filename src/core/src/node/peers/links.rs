@@ -35,6 +35,7 @@ use crate::jobs::access::Access;
 use crate::node::io::{DialId, Identity, Output};
 use crate::node::replica::{Admitted, Known};
 use crate::node::storage::{Met, remember};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
@@ -776,7 +777,7 @@ impl Links {
 /// Encodes the messages as one frame, or as several if they are too long.
 fn frames(mut envelope: Envelope) -> Vec<bytes::Bytes> {
     let whole = encode(&envelope);
-    if whole.len() <= FRAME_LEN_SOFT || envelope.messages.len() < 2 {
+    if whole.len() <= limit(Limit::FrameBytes, FRAME_LEN_SOFT) || envelope.messages.len() < 2 {
         return vec![whole];
     }
     let rest = envelope.messages.split_off(envelope.messages.len() / 2);

@@ -19,6 +19,7 @@ use crate::history::query::Query;
 use crate::id::{LogIndex, RequestId};
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, RunResult};
 use crate::node::io::{Event, Output};
+use crate::planted::stress::{Limit, limit};
 
 /// Maximum number of bytes of changes on their way to the store before a leader waits for it.
 pub(crate) const BACKLOG_MAX: u64 = 64 << 20;
@@ -115,7 +116,7 @@ impl HistoryQueue {
     /// Returns whether there is room for this many bytes of results that a leader has proposed or
     /// wants to propose.
     pub(crate) fn fits(&self, proposed: u64) -> bool {
-        self.bytes + proposed <= BACKLOG_MAX
+        self.bytes + proposed <= limit(Limit::BacklogBytes, BACKLOG_MAX)
     }
 
     /// Has new runs and results wait until the store has caught up.
@@ -130,7 +131,7 @@ impl HistoryQueue {
 
     /// Returns whether even a follower has to reject more entries.
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes > 2 * BACKLOG_MAX
+        self.bytes > 2 * limit(Limit::BacklogBytes, BACKLOG_MAX)
     }
 
     /// Returns an event once when the store falls behind, and once when it has caught up.
@@ -147,7 +148,7 @@ impl HistoryQueue {
     fn look(&mut self, proposed: u64) -> Option<Pace> {
         if !self.fits(proposed) {
             self.pace = Pace::Behind;
-        } else if self.bytes + proposed <= BACKLOG_MAX / 2 {
+        } else if self.bytes + proposed <= limit(Limit::BacklogBytes, BACKLOG_MAX) / 2 {
             self.pace = Pace::KeepsUp;
         }
         let before = std::mem::replace(&mut self.told, self.pace);

@@ -9,6 +9,7 @@ use crate::codec::record::{Record, Recovered};
 use crate::dispatch::agent;
 use crate::id::{ClusterId, WriteId};
 use crate::node::io::Output;
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 
 /// A group of records that nothing waits for is written once it has this many.
@@ -114,7 +115,8 @@ impl WriteQueue {
     /// number of bytes of results that are not acknowledged.
     pub(super) fn wants_checkpoint(&self, results_len: u64) -> bool {
         let is_long = self.locals_len > 2 * results_len + VOID_LEN_MAX;
-        let is_due = self.locals >= CHECKPOINT_EVERY || (is_long && self.locals > 0);
+        let is_due = self.locals >= limit(Limit::CheckpointEvery, CHECKPOINT_EVERY)
+            || (is_long && self.locals > 0);
         is_due && results_len <= CHECKPOINT_RESULTS_MAX
     }
 
@@ -136,7 +138,9 @@ impl WriteQueue {
     pub(super) fn flush(&mut self) -> Option<Output> {
         let group = &self.waiting;
         let waits = !group.after.is_empty() || !self.unsealed.is_empty();
-        if self.in_flight.is_some() || !(waits || group.records.len() >= LAZY_LEN_MAX) {
+        if self.in_flight.is_some()
+            || !(waits || group.records.len() >= limit(Limit::LazyRecords, LAZY_LEN_MAX))
+        {
             return None;
         }
         self.last += 1;

@@ -140,6 +140,12 @@ fn each_workflow_of_three_jobs_keeps_three_nights_apart() {
 }
 
 #[test]
+#[ignore = "long: make soak"]
+fn each_workflow_of_four_jobs_keeps_three_nights_apart() {
+    assert!(explore_all(&graphs(4, &[RunOn::Success]), 3, &BOTH) > 100_000);
+}
+
+#[test]
 fn independent_parents_start_their_child_as_they_did_before_the_upgrade() {
     for (run_on, ends) in RunOn::ALL.into_iter().flat_map(|on| (0..256).map(move |it| (on, it))) {
         let first = (Vec::new(), RunOn::Success);

@@ -253,3 +253,21 @@ fn deferred_mail_beyond_its_limits_is_dropped_and_counted() {
     many.defer(1, &["new", "r0"].map(str::to_owned));
     assert_eq!(many.losses(), format!("{} 2 to new: {full}", RECIPIENTS_MAX + 1));
 }
+
+#[test]
+fn lost_execution_that_has_succeeded_announces_no_failure() {
+    let announced = |level: Level| {
+        let mut bench = Bench::default();
+        bench.raise_to(level);
+        bench.put(spec("web"));
+        bench.notify("a", Some(rule(&ALL, &[])));
+        let ids = bench.fire("web", &["n1", "n2"]);
+        for outcome in [Outcome::Lost, Outcome::Succeeded] {
+            bench.finish(ids[0], outcome);
+            bench.finish(ids[1], outcome);
+        }
+        bench.untold("a")
+    };
+    assert_eq!(announced(Level::KNOWN), ["web lost", "web recovery"]);
+    assert_eq!(announced(Level(8)), ["web lost", "web failure", "web recovery"], "as in 0.4");
+}

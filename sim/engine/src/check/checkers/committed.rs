@@ -1,0 +1,95 @@
+//! Applies each committed entry to the reference model, and shows it to the checkers.
+
+use cronclave_core::codec::decode;
+use cronclave_core::id::{LogIndex, Term};
+use cronclave_core::state::command::{Command, Stamped};
+
+use super::Checkers;
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::coverage::Situation;
+use crate::check::model::history::Bound;
+use crate::check::model::steps::{RuleEffect, Step};
+use crate::check::raft::log_entries::Work;
+use crate::check::runs::decision_context::DecisionContext;
+
+impl Checkers {
+    /// The entry at `index` has just been committed: applies it to the reference model.
+    pub(super) fn replay(&mut self, index: LogIndex) {
+        let Some(mark) = self.commits.at(index) else { return };
+        let work = self.entries.content(index, mark);
+        if self.commits.is_whole()
+            && let Some(Work::Command(bytes)) = work
+            && let Ok(entry) = decode::<Stamped>("log entry", &bytes)
+        {
+            let mut steps = std::mem::take(&mut self.steps);
+            steps.clear();
+            self.model.rules.at = self.judge.at;
+            self.model.apply(index, &entry, &mut steps);
+            let judge = &mut self.judge;
+            self.equal_states.on_entry(judge, (index, &entry), &self.model, &steps);
+            self.durability.on_steps(judge, index, &steps);
+            self.linearizability.on_steps(judge, index, &steps);
+            self.ledger.on_steps(judge, (&self.model, &self.availability), &steps);
+            self.next_run_times.on_steps(judge, &self.model, &self.ledger, &steps);
+            self.started_commands.on_steps(&self.model, index, &steps);
+            self.execution_lists.on_steps(&self.model, index, &steps);
+            if let Some((state, changes)) = self.equal_states.newest() {
+                self.job_counters.on_steps(judge, state, &self.model, &steps);
+                let made = AppliedEntry { index, term: mark.term, state, changes };
+                self.job_rules.on_entry(judge, &made, &self.model, &steps);
+                self.audit_log.on_entry(judge, &made, &entry, (&self.model, &steps));
+                self.views.on_entry(judge, &made, (&self.ledger, &steps));
+            }
+            let context =
+                DecisionContext { at: judge.at, term: mark.term, availability: &self.availability };
+            for step in &steps {
+                if let Step::Decided(decision) = step {
+                    self.targets.on_decision(judge, &context, decision);
+                    self.reasons.on_decision(judge, &context, decision);
+                    if let Some((state, _)) = self.equal_states.newest() {
+                        self.targets.on_young_decision(judge, &context, state, decision);
+                    }
+                }
+                if let Step::RuleEffect(RuleEffect::Placed(placed)) = step {
+                    self.targets.on_placed(judge, &context, &self.model, placed);
+                }
+                if let Step::RuleEffect(RuleEffect::GivenUp(given)) = step {
+                    self.reasons.on_given_up(judge, &context, given);
+                }
+            }
+            self.situations.on_steps((&self.model, &self.availability), mark.term, &steps);
+            self.steps = steps;
+            self.check_command(index, mark.term, &entry);
+        }
+        self.durability.on_replayed(&mut self.judge, index);
+        self.linearizability.on_replayed(&mut self.judge, index);
+    }
+
+    /// Follows the history after an entry, and runs the checkers of single commands.
+    fn check_command(&mut self, index: LogIndex, term: Term, entry: &Stamped) {
+        let states = self.equal_states.previous().zip(self.equal_states.newest());
+        let Some((before, (state, changes))) = states else { return };
+        let (judge, coverage) = (&mut self.judge, &mut self.situations.coverage);
+        for bound in self.model.history.apply(self.setup.history, index, changes) {
+            coverage.note(match bound {
+                Bound::Rows => Situation::HistoryAtRows,
+                Bound::Bytes => Situation::HistoryAtBytes,
+                Bound::Age => Situation::HistoryAtAge,
+            });
+        }
+        let made = AppliedEntry { index, term, state, changes };
+        self.transactions.on_entry(judge, (before, &made), entry);
+        self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
+        let (command, world) = (&entry.command, (&self.model, &self.steps[..]));
+        let happenings = self.happenings.of_entry((before, &made), command, world);
+        self.notifications.on_entry(judge, coverage, (before, &made), (command, &happenings));
+        self.promises.on_entry(judge, before, &made);
+        self.event_streams.on_entry((before, &made), (command, &self.steps));
+        if let Command::SetClock { to } = entry.command {
+            let from = entry.stamp.max(before.last_stamp());
+            self.clock_changes.on_set(judge, coverage, (before, state), (from, to));
+        } else if let Command::Access(change) = &entry.command {
+            self.access.on_change(judge, coverage, (&made, change), &self.model.access);
+        }
+    }
+}

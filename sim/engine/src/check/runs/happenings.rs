@@ -1,0 +1,127 @@
+//! The events of runs in a log entry, as `docs/notifications.md` defines them: [`Happenings`].
+
+use std::collections::BTreeMap;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Marks, Outcome};
+use cronclave_core::jobs::notifications::Occasion;
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::state::State;
+use cronclave_core::state::command::Command;
+use cronclave_core::state::level::Level;
+
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::state::Model;
+use crate::check::model::steps::{RuleEffect, Step};
+
+/// An event of a run.
+#[derive(Debug)]
+pub(crate) struct Happening {
+    pub(crate) execution: ExecutionId,
+    /// Its job; `None` if that is gone, so that any rule may report it and none has to.
+    pub(crate) job: Option<JobName>,
+    /// The names under which rules can ask for it, the most specific one first.
+    pub(crate) occasions: &'static [Occasion],
+}
+
+/// Finds the events of one entry after the other.
+#[derive(Debug, Default)]
+pub(crate) struct Happenings {
+    /// The last ended run of each job, and whether it succeeded.
+    over: BTreeMap<JobName, (ExecutionId, bool)>,
+}
+
+impl Happenings {
+    /// Returns the events of an entry that was applied to the state `before`, and to the model.
+    pub(crate) fn of_entry(
+        &mut self,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        command: &Command,
+        (model, steps): (&Model, &[Step]),
+    ) -> Vec<Happening> {
+        let mut all = self.ends(before, model, steps);
+        let job_of = |id| {
+            let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs));
+            row.map(|row| row.job.clone())
+        };
+        let mut add = |execution, occasions| {
+            all.push(Happening { execution, job: job_of(execution), occasions });
+        };
+        let mut reported = Vec::new();
+        if let Command::Started { execution, .. } | Command::Finished { execution, .. } = command {
+            reported.push(*execution);
+        } else if let Command::Mark(marked) = command {
+            reported.extend(marked.iter().map(|(id, _)| *id));
+        }
+        for old in reported.into_iter().filter_map(|id| before.open_execution(id)) {
+            if old.outcome == Outcome::Claimed && matches!(command, Command::Started { .. }) {
+                add(old.id, &[Occasion::Start]);
+            }
+            let unknown = Marks { is_late: true, is_overdue: true };
+            let marks = applied.find(old.id).map_or(unknown, |new| new.course.marks);
+            if marks.is_late && !old.course.marks.is_late {
+                add(old.id, &[Occasion::Late]);
+            }
+            if marks.is_overdue && !old.course.marks.is_overdue {
+                add(old.id, &[Occasion::Overdue]);
+            }
+        }
+        for change in applied.changes {
+            if let Change::Put(row) = change
+                && row.outcome == Outcome::Missed
+            {
+                let job = model.jobs.contains_key(&row.job).then(|| row.job.clone());
+                all.push(Happening { execution: row.id, job, occasions: &[Occasion::Missed] });
+            }
+        }
+        all
+    }
+
+    /// Returns the ends of runs.
+    fn ends(&mut self, before: &State, model: &Model, steps: &[Step]) -> Vec<Happening> {
+        use Occasion::{Failure, Lost, Recovery, Success};
+        let (mut all, mut has_failed) = (Vec::new(), BTreeMap::new());
+        for step in steps {
+            if let Step::RuleEffect(RuleEffect::Renamed(from, to)) = step {
+                let last = self.over.remove(from);
+                self.over.extend(last.map(|last| (to.clone(), last)));
+            }
+            let Step::Closed { id, has_row: true, is_corrected } = step else { continue };
+            let Some(row) = model.executions.get(*id) else { continue };
+            let Some(job) = model.jobs.get(&row.job) else {
+                // Its end has deleted its job, and the reference model does not know the result.
+                let occasions = &[Recovery, Success, Lost, Failure];
+                all.push(Happening { execution: *id, job: None, occasions });
+                continue;
+            };
+            let corrected =
+                job.last_group.filter(|(group, _)| *is_corrected && *group == row.group);
+            let ended = model.ended_runs.get(id).copied();
+            let Some(ends) = ended.or(corrected.map(|(_, ends)| ends)) else { continue };
+            let is_good = ends.succeeded > 0 && ends.failed == 0;
+            let was_bad = has_failed.insert(&row.job, !is_good).unwrap_or_else(|| {
+                let status = before.job(&row.job).map(|job| job.status);
+                matches!(status, Some(JobStatus::Failed | JobStatus::PartiallyFailed))
+            });
+            // A corrected result is only news if it changes the result of the run.
+            let now = (row.group, is_good);
+            let is_known = self.over.insert(row.job.clone(), now) == Some(now);
+            if is_known && before.level() < Level(9) {
+                // An older cluster announces the failure again.
+                all.push(Happening { execution: *id, job: None, occasions: &[Failure] });
+            }
+            if is_known || row.outcome == Outcome::Cancelled {
+                continue;
+            }
+            let occasions: &[Occasion] = match (is_good, was_bad) {
+                (true, true) => &[Recovery, Success],
+                (true, false) => &[Success],
+                (false, _) if row.outcome == Outcome::Lost => &[Lost, Failure],
+                (false, _) => &[Failure],
+            };
+            all.push(Happening { execution: *id, job: Some(row.job.clone()), occasions });
+        }
+        all
+    }
+}

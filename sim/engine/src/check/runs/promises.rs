@@ -1,0 +1,92 @@
+//! The checkers `paused never runs` and `retry follows`. They compare the states before and after an
+//! entry, as users can read them, and do not ask the reference model.
+//!
+//! - While a job is shown as paused, no run of it gets a node, unless it is forced or was due
+//!   outside of the pause.
+//! - An attempt that fails while its job has retries left is followed by the next one.
+
+use cronclave_core::history::change::Change;
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::state::State;
+
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::violations::{Count, Judge, Verdict};
+
+#[derive(Debug)]
+pub(crate) struct Promises {
+    pauses: Count,
+    retries: Count,
+}
+
+impl Promises {
+    pub(crate) fn new() -> Self {
+        Self { pauses: Count::new("paused never runs"), retries: Count::new("retry follows") }
+    }
+
+    /// An entry was applied to the state `before`.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        before: &State,
+        applied: &AppliedEntry<'_>,
+    ) {
+        if !before.pauses().is_empty() {
+            let had_node = |row: &Execution| {
+                before.open_execution(row.id).is_some_and(|old| old.node.is_some())
+            };
+            for row in applied.state.assigned().filter(|row| !had_node(row)) {
+                self.check_pause(judge, (before, applied), row);
+            }
+        }
+        for change in applied.changes {
+            if let Change::Put(row) = change {
+                self.check_retry(judge, (before, applied), row);
+            }
+        }
+    }
+
+    /// An execution has got its node.
+    fn check_pause(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        row: &Execution,
+    ) {
+        let Some(job) = before.job(&row.job) else { return };
+        let pause = before.pauses().of(&job.spec);
+        let Some(pause) = pause.filter(|it| applied.state.pauses().get(&it.scope).is_some()) else {
+            return;
+        };
+        let is_outside = row.due < pause.from || pause.until.is_some_and(|until| until <= row.due);
+        let has_waited = row.id.claim < applied.index;
+        let is_on_time = row.trigger == Trigger::Schedule && is_outside && !has_waited;
+        let is_allowed = row.course.is_forced || row.attempt > 1 || is_on_time;
+        self.pauses.check(judge, is_allowed, || {
+            format!("entry {} starts {row:?} during {pause:?}", applied.index)
+        });
+    }
+
+    /// An execution has ended.
+    fn check_retry(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        row: &Execution,
+    ) {
+        let had_run = before.open_execution(row.id).is_some() && row.node.is_some();
+        let job = before.job(&row.job).filter(|_| had_run && row.outcome == Outcome::Failed);
+        let Some(job) = job.filter(|_| !row.is_spare()) else { return };
+        let is_next = |next: &Execution| {
+            (next.course.after, next.group, next.attempt)
+                == (Some(row.id), row.group, row.attempt + 1)
+        };
+        let retries = applied.created().filter(|next| is_next(next)).count();
+        self.retries.check(judge, retries == usize::from(row.attempt <= job.spec.retries), || {
+            format!("{retries} attempts follow {row:?}, whose job has {} retries", job.spec.retries)
+        });
+    }
+
+    pub(crate) fn verdicts(&self, judge: &Judge) -> [Verdict; 2] {
+        [self.pauses.verdict(judge), self.retries.verdict(judge)]
+    }
+}

@@ -1,0 +1,128 @@
+//! The checker `history queries`: each way to read the execution history of a server agrees with
+//! the plain list of its records, which other checkers compare with the log.
+
+use std::sync::Arc;
+
+use cronclave_core::history::query::{Order, Page, Period, Query, Select, Sort};
+use cronclave_core::history::store::Store;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::time::Wall;
+
+use super::Sim;
+
+const CHECKER: &str = "history queries";
+
+/// Longer histories are not judged, so that no query reaches a limit.
+const ROWS_MAX: usize = 5_000;
+
+/// Number of records from which queries are made, and the most records in a page.
+const SAMPLES: usize = 4;
+const LIMIT: usize = 5;
+
+/// Bytes of output that pages are asked for.
+const OUTPUT_LEN: usize = 6;
+
+type Rows = Vec<Arc<Execution>>;
+
+impl Sim {
+    /// Checks the store of a server.
+    pub(super) fn check_history_queries(&mut self, host: usize) {
+        let Some(store) = &self.machines[host].store else { return };
+        let all = all_rows(store);
+        let samples = all.iter().step_by(all.len().div_ceil(SAMPLES).max(1));
+        let wrong =
+            samples.filter(|_| all.len() <= ROWS_MAX).map(|row| wrong_about(store, &all, row));
+        let wrong: Vec<Option<String>> = wrong.collect();
+        self.own_checks.compared(CHECKER, wrong.len() as u64);
+        if let Some(text) = wrong.into_iter().flatten().next() {
+            self.violated(CHECKER, &format!("n{}: {text}", host + 1));
+        }
+    }
+}
+
+fn read(store: &Store, job: &JobName, select: Select) -> Page {
+    store.page(&Query { job: job.clone(), open: Vec::new(), select }).unwrap_or_default()
+}
+
+/// Reads all records as a backup does, page by page.
+fn all_rows(store: &Store) -> Rows {
+    let mut all = Rows::new();
+    while all.len() <= ROWS_MAX {
+        let job = all.last().map_or_else(JobName::least, |row| row.job.clone());
+        let page = read(store, &job, Select::Ended { after: all.last().map(|row| row.id) });
+        if page.rows.is_empty() {
+            break;
+        }
+        all.extend(page.rows);
+    }
+    all
+}
+
+/// Returns what is wrong with the queries about the job, the time and the node of `row`.
+fn wrong_about(store: &Store, all: &Rows, row: &Arc<Execution>) -> Option<String> {
+    let mut own: Rows = all.iter().filter(|it| it.job == row.job).cloned().collect();
+    let one = read(store, &row.job, Select::One(row.id));
+    if (one.rows.as_slice(), one.total) != (std::slice::from_ref(row), own.len() as u64) {
+        return Some(format!("{row:?} of {} records is read as {one:?}", own.len()));
+    }
+    for (sort, order) in
+        [(Sort::StartedAt, Order::Ascending), (Sort::FinishedAt, Order::Descending)]
+    {
+        own.sort_by_key(|it| {
+            (if sort == Sort::StartedAt { it.started_at } else { it.finished_at }, it.id)
+        });
+        if order == Order::Descending {
+            own.reverse();
+        }
+        let (limit, output_len_max) = (LIMIT as u64, OUTPUT_LEN as u64);
+        let page =
+            read(store, &row.job, Select::Part { sort, order, skip: 1, limit, output_len_max });
+        if !page.rows.iter().map(|it| (**it).clone()).eq(own
+            .iter()
+            .skip(1)
+            .take(LIMIT)
+            .map(|it| cut(it)))
+        {
+            return Some(format!("the records of {} by {sort:?} are {page:?}", row.job));
+        }
+    }
+    wrong_by_time(store, all, row)
+}
+
+/// Returns a record with the end of its output.
+fn cut(row: &Execution) -> Execution {
+    let from = row.output.len().saturating_sub(OUTPUT_LEN);
+    Execution { output: row.output[from..].into(), output_truncated: from > 0, ..row.clone() }
+}
+
+fn wrong_by_time(store: &Store, all: &Rows, row: &Execution) -> Option<String> {
+    let end = |row: &Execution| row.finished_at.unwrap_or(row.claimed_at);
+    let (from, to, limit) = (row.due, end(row), LIMIT as u64);
+    // Records with the same end come in any order.
+    let is_first = |page: &Page, mut matching: Vec<(Wall, ExecutionId)>, order: Order| {
+        matching.sort_unstable();
+        if order == Order::Descending {
+            matching.reverse();
+        }
+        page.rows.iter().all(|it| matching.contains(&(end(it), it.id)))
+            && page.rows.iter().map(|it| end(it)).eq(matching.iter().take(LIMIT).map(|it| it.0))
+    };
+    let matching = |is_it: &dyn Fn(&Execution) -> bool| -> Vec<_> {
+        all.iter().filter(|it| is_it(it)).map(|it| (end(it), it.id)).collect()
+    };
+    for has_later_ends in [false, true] {
+        let period = Period { from, to, has_later_ends };
+        let page = read(store, &row.job, Select::During { period, limit });
+        let has_begun = |it: &Execution| has_later_ends && it.started_at.unwrap_or(it.due) < to;
+        let ours = matching(&|it| end(it) >= from && (end(it) < to || has_begun(it)));
+        if page.total != ours.len() as u64 || !is_first(&page, ours, Order::Ascending) {
+            return Some(format!("the records of {period:?} are {page:?}"));
+        }
+    }
+    let node = row.node.as_ref()?.id;
+    let page = read(store, &row.job, Select::OnNode { node, limit });
+    let ours = matching(&|it| it.node.as_ref().is_some_and(|on| on.id == node));
+    (!is_first(&page, ours, Order::Descending))
+        .then(|| format!("the records of {node} are {page:?}"))
+}

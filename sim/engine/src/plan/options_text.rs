@@ -1,0 +1,148 @@
+//! The text format of the options of a plan.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use cronclave_core::history::retention::Limits;
+
+use super::{Options, stress};
+
+impl fmt::Display for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.pairs().into_iter().try_for_each(|(name, value)| writeln!(f, "{name} {value}"))
+    }
+}
+
+impl Options {
+    /// Returns all options with their values, in the order in which they are printed.
+    pub fn pairs(&self) -> Vec<(String, String)> {
+        let pairs: [(&str, &dyn fmt::Display); _] = [
+            ("seed", &self.seed),
+            ("servers", &self.servers),
+            ("agents", &self.agents),
+            ("spares", &self.spares),
+            ("raft-multiplier", &self.raft_multiplier),
+            ("latency", &self.latency),
+            ("regions", &self.regions),
+            ("round-trip", &self.round_trip),
+            ("loss", &self.loss),
+            ("duplicate", &self.duplicate),
+            ("tail", &self.tail),
+            ("sync", &self.sync),
+            ("turn", &self.turn),
+            ("skew", &self.skew),
+            ("clients", &self.clients),
+            ("rest", &self.rest),
+            ("jobs", &self.jobs),
+            ("stock", &self.stock),
+            ("reads", &self.reads),
+            ("job-bytes", &self.job_bytes),
+            ("period", &self.period),
+            ("run", &self.run),
+            ("fails", &self.fails),
+            ("snapshot-kb", &self.snapshot_kb),
+            ("segment-kb", &self.segment_kb),
+            ("grace", &self.grace),
+            ("lost-after", &self.lost_after),
+            ("level", &self.level),
+            ("variety", &self.variety),
+            ("rules", &self.rules),
+            ("secrets", &self.secrets),
+            ("crowd", &self.crowd),
+            ("leave-drain", &self.leave_drain),
+            ("bootstrap-expect", &self.bootstrap_expect),
+        ];
+        let pairs = pairs.into_iter().map(|(name, value)| (name, value.to_string()));
+        let Limits { rows_per_job, bytes, age } = self.history;
+        let history = format!("rows={rows_per_job} bytes={bytes} age={}", age.as_secs());
+        let history = (self.history != Limits::default()).then_some(("history", history));
+        let counts = [
+            ("timed-pauses", self.timed_pauses.to_string()),
+            ("workflows", self.workflows.to_string()),
+            ("deferrals", self.deferrals.to_string()),
+            ("alerts", self.alerts.to_string()),
+            ("slow-receivers", self.slow_receivers.to_string()),
+            ("echo", self.echo.to_string()),
+        ];
+        let pairs = pairs.chain(history).chain(counts.into_iter().filter(|(_, it)| it != "0"));
+        let pairs = pairs.chain(self.has_operator.then(|| ("operator", "true".to_owned())));
+        let pairs = pairs.chain(stress::pairs(&self.stress));
+        let pairs = pairs.chain(self.mutant.clone().map(|name| ("mutant", name)));
+        pairs.map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
+    pub(super) fn set(&mut self, line: &str) -> Result<(), String> {
+        let (name, value) = line
+            .split_once(' ')
+            .map(|(name, value)| (name, value.trim()))
+            .ok_or_else(|| format!("{line:?} is not an option with a value"))?;
+        let told = |reason: String| format!("option {name}: {reason}");
+        match name {
+            "seed" => self.seed = number(value).map_err(told)?,
+            "servers" => self.servers = number(value).map_err(told)?,
+            "agents" => self.agents = number(value).map_err(told)?,
+            "spares" => self.spares = number(value).map_err(told)?,
+            "raft-multiplier" => self.raft_multiplier = number(value).map_err(told)?,
+            "latency" => self.latency = value.parse().map_err(told)?,
+            "regions" => self.regions = number(value).map_err(told)?,
+            "round-trip" => self.round_trip = number(value).map_err(told)?,
+            "loss" => self.loss = number(value).map_err(told)?,
+            "duplicate" => self.duplicate = number(value).map_err(told)?,
+            "tail" => self.tail = number(value).map_err(told)?,
+            "sync" => self.sync = value.parse().map_err(told)?,
+            "turn" => self.turn = value.parse().map_err(told)?,
+            "skew" => self.skew = number(value).map_err(told)?,
+            "clients" => self.clients = number(value).map_err(told)?,
+            "rest" => self.rest = value.parse().map_err(told)?,
+            "jobs" => self.jobs = number(value).map_err(told)?,
+            "stock" => self.stock = number(value).map_err(told)?,
+            "reads" => self.reads = number(value).map_err(told)?,
+            "job-bytes" => self.job_bytes = number(value).map_err(told)?,
+            "period" => self.period = number(value).map_err(told)?,
+            "run" => self.run = value.parse().map_err(told)?,
+            "fails" => self.fails = number(value).map_err(told)?,
+            "snapshot-kb" => self.snapshot_kb = number(value).map_err(told)?,
+            "segment-kb" => self.segment_kb = number(value).map_err(told)?,
+            "grace" => self.grace = number(value).map_err(told)?,
+            "lost-after" => self.lost_after = number(value).map_err(told)?,
+            "level" => self.level = number(value).map_err(told)?,
+            "variety" => self.variety = number(value).map_err(told)?,
+            "rules" => self.rules = number(value).map_err(told)?,
+            "timed-pauses" => self.timed_pauses = number(value).map_err(told)?,
+            "workflows" => self.workflows = number(value).map_err(told)?,
+            "secrets" => self.secrets = number(value).map_err(told)?,
+            "deferrals" => self.deferrals = number(value).map_err(told)?,
+            "alerts" => self.alerts = number(value).map_err(told)?,
+            "slow-receivers" => self.slow_receivers = number(value).map_err(told)?,
+            "echo" => self.echo = number(value).map_err(told)?,
+            "operator" => self.has_operator = number(value).map_err(told)?,
+            "limits" => stress::read_limits(&mut self.stress, value).map_err(told)?,
+            "provoke" => stress::read_rare(&mut self.stress, value).map_err(told)?,
+            "crowd" => self.crowd = number(value).map_err(told)?,
+            "leave-drain" => self.leave_drain = number(value).map_err(told)?,
+            "bootstrap-expect" => self.bootstrap_expect = number(value).map_err(told)?,
+            "history" => self.history = history(value).map_err(told)?,
+            "mutant" => self.mutant = Some(value.to_owned()),
+            _ => return Err(format!("{name:?} is not a known option")),
+        }
+        Ok(())
+    }
+}
+
+fn history(text: &str) -> Result<Limits, String> {
+    let mut limits = Limits::default();
+    for word in text.split_whitespace() {
+        match word.split_once('=') {
+            Some(("rows", rows)) => limits.rows_per_job = number(rows)?,
+            Some(("bytes", bytes)) => limits.bytes = number(bytes)?,
+            Some(("age", secs)) => limits.age = Duration::from_secs(number(secs)?),
+            _ => return Err(format!("{word:?}: rows=N, bytes=N or age=SECONDS")),
+        }
+    }
+    Ok(limits)
+}
+
+pub(super) fn number<T: FromStr>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|_| format!("{text:?} is not a valid number here"))
+}

@@ -1,0 +1,44 @@
+//! A leader whose node has just started waits for the other nodes to find it.
+//!
+//! Nodes that have lost all servers look for them only every few seconds. A run for all matching
+//! nodes would leave them out, and nothing would show that.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{Leader, NodeView, matching};
+use crate::id::NodeName;
+use crate::jobs::job::JobSpec;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::time::{Mono, Now, Wall};
+
+/// A node that runs has connected to a server within this time of the server's start.
+const FOUND_WITHIN: Duration = Duration::from_secs(8);
+
+/// A run stops waiting for nodes this long before it would be missed.
+const MARGIN: Duration = Duration::from_secs(1);
+
+impl Leader {
+    /// Returns until when a run that has a node waits for more of them; `None` if it does not wait.
+    /// It is missed after `deadline`.
+    pub(super) fn awaits_nodes(
+        &self,
+        now: Now,
+        state: &State,
+        (spec, deadline): (&JobSpec, Wall),
+        nodes: &[NodeView],
+    ) -> Option<Mono> {
+        let affordable = now.mono + (deadline - MARGIN).saturating_since(now.wall);
+        let until = affordable.min(self.booted + FOUND_WITHIN);
+        if now.mono >= until || is_planted(Fault::YoungLeaderChoosesAtOnce) {
+            return None;
+        }
+        let (found, count) = matching(&spec.tags, nodes);
+        if found.is_empty() || count.is_some_and(|count| count <= found.len()) {
+            return None;
+        }
+        let met: BTreeSet<&NodeName> = nodes.iter().map(|node| &node.name).collect();
+        state.nodes().any(|(name, _)| !met.contains(name)).then_some(until)
+    }
+}
