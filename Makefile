@@ -47,7 +47,7 @@ JOBS ?= 2
 # Only what the demo needs, in a directory of its own: whatever else was built stays as it is.
 DEMO = $(CARGO) run --locked --profile quick -p cronclave --no-default-features --features server -- demo
 SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
-CHECKED = $(CARGO) build --locked --profile checked -q -p cronclave-sim --features sim
+AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
 WASM := wasm32-unknown-unknown
 
 .PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes test-plugins transcripts sim systemd hunt lattice mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
@@ -145,10 +145,11 @@ alerts:
 sim:
 	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
 
-# Half of the seeds are run by a build with debug assertions too.
+# The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
+HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)
 hunt:
-	$(CHECKED)
-	$(SIM) hunt --minutes $(MINUTES) --jobs $(JOBS) --checked target/checked/cronclave-sim
+	$(SIM) $(HUNT)
+	program=$$($(AUTO) --build) && "$$program" $(HUNT)
 
 # With the programs of `test`. The options of tests/robustness/run.sh go into WITH.
 .PHONY: robustness test-robustness
@@ -178,8 +179,12 @@ mutants:
 # One build holds all changes, each behind a switch. The option `--all` tries every one.
 mutants-auto: N = 200
 mutants-auto:
-	$(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto -- \
-	  --count $(N) --jobs $(JOBS)
+	$(AUTO) --count $(N) --jobs $(JOBS)
+
+# The tests of the core that take minutes.
+.PHONY: test-exhaustive
+test-exhaustive:
+	$(TEST) --test core -- --ignored joins_exhaustive::
 
 # Private items are documented too, so a link to one leads somewhere. There are no examples: the flag brings
 # the libraries of tests in, so that those are used which `lint` has checked already.

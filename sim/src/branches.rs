@@ -1,7 +1,7 @@
 //! The branches of the core that runs have reached.
 //!
-//! Only the simulator that `mutants-auto` builds counts them. A branch is a place where that tool can
-//! plant a fault, and their list lies beside the program.
+//! Only the simulator that `mutants-auto` builds counts them. A branch is a place where that tool
+//! can plant a fault, and their list lies beside the program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

@@ -1,9 +1,10 @@
 //! Measures the simulator: which faults does a hunt of a given length find?
 //!
-//! One hunt without a fault records its runs. These are then repeated, the cheapest first, each with
-//! the faults that it reaches. Most faults that survive their first runs survive all, so they are
-//! switched on together, and a red group is halved. A fault counts as found only if a run is red
-//! with it alone, and one that is red only with others is dropped. So the share is a lower bound of what a hunt for each fault would find.
+//! One hunt without a fault records its runs. These are then repeated, the cheapest first, each
+//! with the faults that it reaches. Most faults that survive their first runs survive all, so they
+//! are switched on together, and a red group is halved. A fault counts as found only if a run is
+//! red with it alone, and one that is red only with others is dropped. So the share is a lower
+//! bound of what a hunt for each fault would find.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -25,8 +26,8 @@ use crate::planted::program::{HANG, Program};
 /// are one group.
 const GROUPS: [usize; 3] = [1, 6, 16];
 
-/// A group is red if its run takes this many times as long as without a fault, and [`SLACK`] more. A
-/// single fault counts as hanging only after the second factor.
+/// A group is red if its run takes this many times as long as without a fault, and [`SLACK`] more.
+/// A single fault counts as hanging only after the second factor.
 const SLOWER_MAX: [u32; 2] = [3, 10];
 const SLACK: Duration = Duration::from_secs(3);
 

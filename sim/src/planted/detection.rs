@@ -91,6 +91,7 @@ impl From<WorldFault> for Detection {
     }
 }
 
+const CALM: &str = "scenarios/calm_cluster";
 const TRANSACTIONS: &str = "scenarios/transactions_through_outages";
 
 impl From<Fault> for Detection {
@@ -296,6 +297,18 @@ impl From<Fault> for Detection {
             }
             Fault::SuccessAnnouncedAsFailure => {
                 by(&["notices"]).plan("corpus/lost-on-two-nodes").seen_in(CRONCLAVE)
+            }
+            Fault::AgentKeepsADoubt => {
+                by(&["reports"]).plan("corpus/agent-meets-a-server-in-doubt").seen_in(CRONCLAVE)
+            }
+            Fault::DisabledNotShown => by(&["views"]).plan(CALM),
+            Fault::LastRetryLeftOut => by(&["retry follows"]).plan(CALM),
+            Fault::PeriodIncludesItsEnd => by(&["history queries"]).plan(CALM),
+            Fault::StartNotReported => by(&["events"]).plan(CALM),
+            Fault::WakeForgotten => by(&["promptness"]).plan(CALM),
+            Fault::FullQueueNotCounted => by(&["notices"]).plan("scenarios/small_limits"),
+            Fault::WaitingRunIgnoresPause => {
+                by(&["paused never runs"]).plan("scenarios/rules_of_runs")
             }
             Fault::TornRecordAccepted => by(&["halts", "log matching"]),
             Fault::TotalThatFalls => {

@@ -59,6 +59,8 @@ faults! {
     pub enum Fault {
         /// The level is raised without a server that is down, whose version is unknown.
         AbsentServerNotAsked = "absent-server-not-asked",
+        /// An agent reports a server as in doubt long after that votes again.
+        AgentKeepsADoubt = "agent-keeps-a-doubt",
         /// The edits of a batch before a rejected one stay saved.
         BatchSavedInPart = "batch-saved-in-part",
         /// A cancelled execution is retried.
@@ -89,6 +91,8 @@ faults! {
         DeferredRecipientForgotten = "deferred-recipient-forgotten",
         /// An agent starts what a leader has ordered that was deposed since.
         DeposedLeaderObeyed = "deposed-leader-obeyed",
+        /// The JSON of a disabled job shows it as enabled.
+        DisabledNotShown = "disabled-not-shown",
         /// Raft's timeouts do not follow the round trips between servers.
         DistanceIgnored = "distance-ignored",
         /// Elections that nobody wins are repeated with the same timeouts.
@@ -115,6 +119,8 @@ faults! {
         FailedSyncForgotten = "failed-sync-forgotten",
         /// A lost execution that turns out to have succeeded counts as an error and as a success.
         FoundAgainStaysAnError = "found-again-stays-an-error",
+        /// A full queue of notifications drops one and does not count it.
+        FullQueueNotCounted = "full-queue-not-counted",
         /// Voters are removed while gossip reports a dead one as alive, and no quorum is left.
         GossipCountsAsQuorum = "gossip-counts-as-quorum",
         /// A dead server loses its vote at once, without a grace period.
@@ -131,6 +137,8 @@ faults! {
         HistoryTiesByLocalNumber = "history-ties-by-local-number",
         /// A leader is accused of contradicting entries that its own messages are about to replace.
         JudgedBeforeTheCut = "judged-before-the-cut",
+        /// A job gets one retry less than it asks for.
+        LastRetryLeftOut = "last-retry-left-out",
         /// A snapshot that was built late replaces a newer one that was installed meanwhile.
         LateSnapshotReplacesNewer = "late-snapshot-replaces-newer",
         /// A lost run that turns out to have succeeded does not start its child jobs.
@@ -189,6 +197,8 @@ faults! {
         PauseStaysAhead = "pause-stays-ahead",
         /// An edit of a paused job whose zone or calendar has changed does not decide its times.
         PausedJobCannotChange = "paused-job-cannot-change",
+        /// A list of executions has those that ended exactly at the end of its period.
+        PeriodIncludesItsEnd = "period-includes-its-end",
         /// The plan of a change promises runs of jobs that are paused.
         PlanIgnoresPauses = "plan-ignores-pauses",
         /// A job that fails again after a success still counts as recovered.
@@ -226,6 +236,8 @@ faults! {
         SnapshotStaysOpen = "snapshot-stays-open",
         /// A voter that loses its session with the leader starts an election without a pre-vote.
         StandsBesideItsLeader = "stands-beside-its-leader",
+        /// A server reports no starts of executions to its metrics and event streams.
+        StartNotReported = "start-not-reported",
         /// A process starts before its journal record is sealed: if the end of the log rots, it
         /// starts twice.
         StartNotSealed = "start-not-sealed",
@@ -251,6 +263,10 @@ faults! {
         VoteInDoubt = "vote-in-doubt",
         /// A vote is given before it is on the disk.
         VoteNotAwaited = "vote-not-awaited",
+        /// A run that waited for a limit or an earlier run starts during a pause.
+        WaitingRunIgnoresPause = "waiting-run-ignores-pause",
+        /// A leader sets no timer for the next scheduled time, and sees it at its next look around.
+        WakeForgotten = "wake-forgotten",
         /// A new leader never starts what was due before its election.
         WindowLost = "window-lost",
         /// A leader that has just started chooses among the nodes that have found it so far.

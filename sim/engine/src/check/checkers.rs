@@ -255,6 +255,7 @@ impl Checkers {
         let overdue = self.ledger.overdue((&self.model, &self.availability), (at, wall));
         let overdue =
             overdue.or_else(|| self.job_rules.overdue(&self.model, &self.availability, at));
+        let overdue = overdue.or_else(|| self.ledger.unclaimed(&self.setup, &self.model));
         overdue.or_else(|| self.notifications.overdue(self.setup.end))
     }
 

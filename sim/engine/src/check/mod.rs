@@ -17,12 +17,14 @@
 //! | `chains` | a run of a child job that is lost, repeated or not allowed |
 //! | `workflows` | a job that mixes runs of its workflow, or has no record of one |
 //! | `queues`, `limits`, `pauses` | a run that starts in spite of them, or waits without need |
+//! | `paused never runs`, `retry follows` | the same for pauses and retries, without the model |
 //! | `cancelled runs`, `lost runs` | a cancelled run that starts or is retried; wrong retries |
 //! | `marks` | an execution that is wrongly marked as late or overdue, or not marked |
 //! | `next instants` | a job that shows a wrong next scheduled time |
 //! | `what is started` | a process with another command or other secrets than its job has |
 //! | `job counters` | counters and a status of a job that its executions do not add up to |
 //! | `notices` | a notification that is lost, invented or sent too often |
+//! | `views`, `events` | a job, forecast or explanation that is shown wrongly; a missing event |
 //! | `retention` | a history that keeps more or less than its limits say |
 //! | `clock changes` | a pause or a retry that does not follow the clock when it is set |
 //! | `access` | wrong tokens or roles; an expelled agent that still gets runs |
@@ -39,7 +41,8 @@
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
-//! `spins`, `levels`, `workload`, `failover`, `copies`, `cluster clock` and `failed syncs`.
+//! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
+//! `cluster clock` and `failed syncs`.
 
 mod applied_entry;
 mod checkers;

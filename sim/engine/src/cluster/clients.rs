@@ -10,6 +10,7 @@ use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::id::JobName;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::{Consistency, Reply, Request, Write};
+use cronclave_core::state::command_result::Applied;
 use cronclave_core::time::Mono;
 
 use super::{Counts, Event, Sim};
@@ -261,7 +262,10 @@ impl Sim {
             }
             Answer::Reply(_) => true,
         };
-        if is_granted && matches!(requester, Requester::Client(_)) {
+        // Other writes begin again as often as a change of their job overtakes them.
+        let is_put = |applied: &Applied| matches!(applied, Applied::Put { .. });
+        let is_put = matches!(answer, Answer::Reply(Reply::Written(it)) if is_put(it));
+        if is_granted && matches!(requester, Requester::Client(_)) && (is_put || !is_write) {
             self.check_wait(at, || format!("op-{} is answered", op.0));
         }
         if is_granted && is_write {

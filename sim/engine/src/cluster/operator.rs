@@ -112,9 +112,12 @@ impl Sim {
 
     pub(super) fn operator_answered(&mut self, op: OpId, via: usize, answer: &Answer) {
         if let Some(from) = self.operator.outputs.remove(&op) {
-            let is_right = |part: &output::Part| part.bytes == OUTPUT.as_bytes()[from..];
-            let holds = matches!(answer, Answer::Reply(Reply::Output(output::Answer::Absent)))
-                || matches!(answer, Answer::Reply(Reply::Output(output::Answer::Part(it))) if is_right(it));
+            let is_right = |answer: &output::Answer| match answer {
+                output::Answer::Part(part) => part.bytes == OUTPUT.as_bytes()[from..],
+                output::Answer::Absent => true,
+                output::Answer::Busy => false,
+            };
+            let holds = matches!(answer, Answer::Reply(Reply::Output(it)) if is_right(it));
             if !holds {
                 self.check_calm(self.now, || format!("the output from byte {from} is {answer:?}"));
             }

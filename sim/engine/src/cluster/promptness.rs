@@ -1,4 +1,5 @@
-//! The checker `promptness`: a cluster in which nothing has been wrong for a while waits for no timer.
+//! The checker `promptness`: a cluster in which nothing has been wrong for a while waits for no
+//! timer.
 //!
 //! It keeps its leader and fails no write. Due runs start, and requests are answered, within a few
 //! ways of a packet and syncs. So a lost wake-up is found, though a repetition would hide it.
@@ -26,8 +27,9 @@ const SLACK: Duration = Duration::from_millis(150);
 const SYNC_MAX: u64 = 20_000;
 
 impl Sim {
-    /// Returns since when the cluster has to be prompt, if it has to. Its network and its clocks have
-    /// to be right throughout, its load light, and its limits and branches those of production.
+    /// Returns since when the cluster has to be prompt, if it has to. Its network and its clocks
+    /// have to be right throughout, its load light, and its limits and branches those of
+    /// production.
     pub(super) fn calm_since(&self) -> Option<Mono> {
         let options = &self.options;
         let is_light = options.stock == 0 && options.job_bytes == 0 && options.sync.to <= SYNC_MAX;

@@ -122,7 +122,7 @@ pub fn generate(seed: u64) -> Plan {
         None => options.draw_regions(),
     }
     if seed >= NEWER_OPTIONS_FROM {
-        options.draw_stress();
+        options.draw_stress(true);
     }
     let mut draft = Draft::new(options, seed);
     draft.break_things(incident);

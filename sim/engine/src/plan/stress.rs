@@ -26,18 +26,20 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
 }
 
 /// Returns whether a cluster with these options has to keep its guarantees with a small `limit`.
-fn suits(options: &Options, limit: Limit) -> bool {
-    let is_far = options.regions > 1 || options.sync.to > 20_000;
-    let throttles = [Limit::AppendBytes, Limit::Appends, Limit::ChunkBytes, Limit::Claims];
+/// A script expects it to catch up within seconds.
+fn suits(options: &Options, limit: Limit, has_script: bool) -> bool {
+    use Limit::{AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims};
+    let needs_speed = has_script || options.regions > 1 || options.sync.to > 20_000;
+    let throttles = [AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims];
     // An older cluster forgets ended pauses beyond its limit.
     let is_new = options.level >= Level::NO_SILENT_LIMITS.0;
-    (is_new || limit != Limit::EndedPauses) && !(is_far && throttles.contains(&limit))
+    (is_new || limit != Limit::EndedPauses) && !(needs_speed && throttles.contains(&limit))
 }
 
 impl Options {
     /// Draws the operator, the faults of receivers, small limits and provoked branches. It uses a
     /// random stream of its own.
-    pub(super) fn draw_stress(&mut self) {
+    pub(super) fn draw_stress(&mut self, has_script: bool) {
         let rng = &mut StdRng::seed_from_u64(self.seed ^ 0x7374_7265_7373_2e2e);
         self.has_operator = true;
         // Many cheap runs find more than few expensive ones.
@@ -52,7 +54,7 @@ impl Options {
         self.slow_receivers = *[0, 10, 30].choose(rng).expect("not empty");
         let share = *[0, 0, 1, 3].choose(rng).expect("not empty");
         let mut stress = Stress::default();
-        for limit in Limit::ALL.iter().filter(|limit| suits(self, **limit)) {
+        for limit in Limit::ALL.iter().filter(|limit| suits(self, **limit, has_script)) {
             if rng.random_ratio(share, 4) {
                 stress.limits.insert(*limit, rng.random_range(small(*limit)));
             }
@@ -115,7 +117,7 @@ mod tests {
 
     #[test]
     fn seeds_draw_every_limit_and_every_rare_branch() {
-        let all = (1_700_000_000..1_700_000_100).map(|seed| generate(seed).options.stress);
+        let all = (1_700_000_000..1_700_000_300).map(|seed| generate(seed).options.stress);
         let (mut limits, mut rare) = (BTreeSet::new(), BTreeSet::new());
         for stress in all {
             limits.extend(stress.limits.into_keys());

@@ -91,7 +91,7 @@ fn options(seed: u64, rng: &mut StdRng, span: Duration) -> Options {
         ..drawn
     };
     options.draw_regions();
-    options.draw_stress();
+    options.draw_stress(false);
     options
 }
 

@@ -10,7 +10,6 @@ use std::{fs, io};
 
 use cronclave_sim::branches::{self, RecordedRun};
 use cronclave_sim::campaign::{Campaign, Failure, Size};
-use cronclave_sim::planted::program::Program;
 use cronclave_sim::search::{Feedback, Search};
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim::stored;
@@ -61,9 +60,6 @@ pub(crate) struct Hunt {
     /// Only clusters with this number of servers.
     #[arg(long)]
     servers: Option<usize>,
-    /// This program, built with debug assertions. It also runs every other seed.
-    #[arg(long)]
-    checked: Option<PathBuf>,
     /// Stops at the first failure.
     #[arg(long)]
     first: bool,
@@ -242,16 +238,8 @@ impl Hunt {
                 fail("determinism", format!("two processes: {hashes:x?}"));
             }
         }
-        let checked = self.checked.clone().filter(|_| number / WRITTEN_ONE_IN % 2 == 1);
-        match checked.clone().map(|checked| Program::new(checked).replay(file.clone())) {
-            Some(Ok(summary)) if !summary.violated.is_empty() => {
-                fail("debug assertions", summary.violated.join(", "));
-            }
-            Some(Err(reason)) => fail("debug assertions", reason),
-            Some(Ok(_)) | None => {}
-        }
         all.repeated += u64::from(is_repeated);
-        all.with_assertions += u64::from(checked.is_some());
+        all.with_assertions += u64::from(cfg!(debug_assertions));
         let is_kept = all.failures.len() > failures || self.record;
         if is_kept { Ok(()) } else { fs::remove_file(&file).map_err(stored) }
     }

@@ -14,6 +14,7 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::options::table::{MisfireView, RulesView};
 use crate::jobs::run_status::JobStatus;
+use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// Go's zero time, as it appears in JSON.
@@ -145,7 +146,7 @@ impl<'a> JobView<'a> {
             error_count: 0,
             last_success: None,
             last_error: None,
-            disabled: spec.disabled,
+            disabled: spec.disabled && !is_planted(Fault::DisabledNotShown),
             tags: Some(&spec.tags).filter(|tags| !tags.is_empty()),
             metadata: Some(&spec.metadata).filter(|metadata| !metadata.is_empty()),
             retries: spec.retries,

@@ -1,7 +1,7 @@
 //! Counts how often a thread passes each branch of the core.
 //!
-//! `mutants-auto` writes a call of [`pass`] at each place where it can plant a fault, in its copy of
-//! the sources. In every other build nothing is counted.
+//! `mutants-auto` writes a call of [`pass`] at each place where it can plant a fault, in its copy
+//! of the sources. In every other build nothing is counted.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -13,6 +13,7 @@ use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome, RunResult};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::{Group, JobStatus};
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -96,7 +97,8 @@ impl State {
         if self.level >= Level::RULES {
             self.tally.count(record.outcome, turn.stamp);
         }
-        let again = record.attempt <= job.spec.retries && self.may_try_again(&job, &record);
+        let retries = job.spec.retries.saturating_sub(is_planted(Fault::LastRetryLeftOut).into());
+        let again = record.attempt <= retries && self.may_try_again(&job, &record);
         let retry = again.then(|| self.open_retry(turn, &job, &record));
         let ended = if retry.is_none() { self.leave_group(&record) } else { None };
         if record.outcome == Outcome::Lost {

@@ -183,7 +183,8 @@ enum Stage {
 struct Held {
     end: End,
     /// The runs of the shared first jobs. Empty for an independent parent, and for a parent that
-    /// was skipped because of another first job: that end fits any run.
+    /// was skipped because of another first job: that end fits any run. Also empty if the first
+    /// jobs have changed since.
     key: Origins,
     stage: Stage,
     /// Whether the child has already decided this run or a newer one, so that it needs no record if
@@ -256,20 +257,25 @@ impl Join {
     /// Finds ends of the other related parents for the newest end. Returns the positions of all,
     /// and the runs from which they descend.
     fn complete(&self, related: &[&JobName], repairs: bool) -> Option<(Vec<usize>, Origins)> {
-        let (mut chosen, mut key) = (vec![self.ends.len() - 1], self.ends.last()?.key.clone());
+        let (newest, mut chosen) = (self.ends.last()?, vec![self.ends.len() - 1]);
+        let (mut key, time) = (newest.key.clone(), newest.end.lineage.time);
         for parent in related.iter().skip(1) {
             let counts = |held: &Held| match held.stage {
                 Stage::Open => true,
                 Stage::Used => repairs && held.end.ending == Ending::Succeeded,
                 Stage::Ready => false,
             };
-            let fits = |other: &Origins| {
+            // A parent that has run under another first job counts for no later run of this one.
+            let is_any = |Held { end, key, .. }: &Held| {
+                key.is_empty() && (end.is_skip() || end.lineage.time >= time)
+            };
+            let fits = |held: &Held| {
                 key.is_empty()
-                    || other.is_empty()
-                    || is_same_run(&key, other)
+                    || is_any(held)
+                    || is_same_run(&key, &held.key)
                     || is_planted(Fault::JoinMixesRuns)
             };
-            let is_it = |held: &Held| held.end.job == **parent && counts(held) && fits(&held.key);
+            let is_it = |held: &Held| held.end.job == **parent && counts(held) && fits(held);
             let at = self.ends.iter().rposition(is_it)?;
             add_newer(&mut key, &self.ends[at].key);
             chosen.push(at);

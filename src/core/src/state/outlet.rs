@@ -246,7 +246,9 @@ impl NotificationQueue {
                 self.dropped_at = Some(notice.at);
                 self.drop_reason.clear();
             }
-            self.dropped = self.dropped.saturating_add(1);
+            if !is_planted(Fault::FullQueueNotCounted) {
+                self.dropped = self.dropped.saturating_add(1);
+            }
         }
         self.waiting.push_back(notice);
     }

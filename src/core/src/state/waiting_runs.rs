@@ -18,6 +18,7 @@ use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::run_status::Group;
 use crate::planted::stress::{Limit, limit};
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::Placement;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -106,7 +107,9 @@ impl State {
     /// Returns why an execution without a node may not start yet, or `None` if it may.
     pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
         // A pause does not stop retries of a run that has begun.
-        if let (1, Some(pause)) = (record.attempt, self.pauses.of(&job.spec)) {
+        if let (1, Some(pause)) = (record.attempt, self.pauses.of(&job.spec))
+            && !is_planted(Fault::WaitingRunIgnoresPause)
+        {
             return Some(pause.explain());
         }
         if let Some(before) = self.found_before(record) {

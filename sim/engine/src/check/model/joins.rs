@@ -90,7 +90,10 @@ impl Join {
         let repairs = (run_on, end.ending) == (RunOn::Success, Ending::Succeeded);
         for parent in &family[1..] {
             let used = self.used.iter().filter(|it| repairs && it.end.ending == Ending::Succeeded);
-            let fits = |it: &&Kept| runs.is_empty() || it.runs.is_empty() || same(&it.runs, &runs);
+            let has_run = |it: &End| matches!(it.ending, Ending::Failed | Ending::Succeeded);
+            let is_any =
+                |it: &Kept| it.runs.is_empty() && !(has_run(&it.end) && it.end.time < end.time);
+            let fits = |it: &&Kept| runs.is_empty() || is_any(it) || same(&it.runs, &runs);
             let all = self.open.iter().chain(used).filter(|it| it.end.job == *parent);
             let found = all.filter(fits).max_by_key(|it| it.number)?.clone();
             raise(&mut runs, &found.runs);

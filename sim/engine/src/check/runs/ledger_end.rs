@@ -60,20 +60,21 @@ impl Ledger {
                 )
             });
         }
-        let late: Vec<_> = self
-            .plans()
-            .filter(|(name, plan)| plan.next != Next::Unjudged && !is_off(name))
-            .map(|(name, plan)| (name.clone(), plan.next))
-            .collect();
-        for (name, next) in late {
-            let is_late = matches!(next, Next::At(due) if due <= by);
-            self.count.check(judge, !is_late, || {
-                format!(
-                    "{name} was scheduled for {next:?}, but has no execution, though the \
-                         cluster's clock shows {by}"
-                )
-            });
-        }
+        let late = self.unclaimed(setup, model);
+        self.count.check(judge, late.is_none(), || late.unwrap_or_default());
+    }
+
+    /// Returns a scheduled time that should have been claimed by now, and is not.
+    pub(crate) fn unclaimed(&self, setup: &Setup, model: &Model) -> Option<String> {
+        let by = model.last_stamp - setup.claim_lag;
+        self.plans().find_map(|(name, plan)| {
+            let Next::At(due) = plan.next else { return None };
+            model.jobs.get(name).filter(|job| due <= by && !model.rules.is_paused(&job.spec))?;
+            Some(format!(
+                "{name} was scheduled for {due}, but has no execution, though the cluster's clock \
+                 shows {by}"
+            ))
+        })
     }
 
     /// No started execution is recorded as one that did not start.

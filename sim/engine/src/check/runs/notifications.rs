@@ -135,7 +135,7 @@ impl Notifications {
                     deliveries.unsent.insert(key);
                 }
             }
-            let is_saved = matches!(command, Command::Rule(ClusterRule::Notify { name: of, .. }) if of == name);
+            let is_saved = saved_rule(command) == Some(name);
             if is_saved && queued(old).next().is_some() {
                 deliveries.changes.push(judge.at);
                 coverage.note(match new {
@@ -223,6 +223,12 @@ impl Notifications {
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
+}
+
+/// Returns the name of the rule that a command saves or deletes.
+fn saved_rule(command: &Command) -> Option<&String> {
+    let Command::Rule(ClusterRule::Notify { name, .. }) = command else { return None };
+    Some(name)
 }
 
 /// Returns whether a rule is for a job. Simulated patterns have `*` only at their end.

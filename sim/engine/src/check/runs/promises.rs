@@ -1,5 +1,5 @@
-//! The checkers `paused never runs` and `retry follows`. They compare the states before and after an
-//! entry, as users can read them, and do not ask the reference model.
+//! The checkers `paused never runs` and `retry follows`. They compare the states before and after
+//! an entry, as users can read them, and do not ask the reference model.
 //!
 //! - While a job is shown as paused, no run of it gets a node, unless it is forced or was due
 //!   outside of the pause.

@@ -81,7 +81,9 @@ impl Leader {
             *last = claim.span().last.max(*last);
         }
         step.claims = claims;
-        if let Some(due) = state.next_due_after(now.wall) {
+        if let Some(due) = state.next_due_after(now.wall)
+            && !is_planted(Fault::WakeForgotten)
+        {
             wake_at(step, now.mono + due.saturating_since(now.wall));
         }
     }

@@ -8,6 +8,7 @@ use super::error::HistoryError;
 use super::tables::{BareRow, ENDS, ROWS, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
 use crate::id::NodeId;
+use crate::planted::{Fault, is_planted};
 
 /// The most records that a query reads to find out whether they match. Writes wait meanwhile.
 const EXAMINED_MAX: usize = 20_000;
@@ -23,7 +24,8 @@ pub(super) fn during(
     let mut examined = 0;
     for item in ends.range((period.from.as_micros(), 0, 0, 0)..)? {
         let (end, job, claim, slot) = item?.0.value();
-        let (key, ends_later) = ((job, claim, slot), end >= to);
+        let key = (job, claim, slot);
+        let ends_later = if is_planted(Fault::PeriodIncludesItsEnd) { end > to } else { end >= to };
         let is_over = ends_later && (!period.has_later_ends || examined >= EXAMINED_MAX);
         if is_over || page.total >= COUNTED_MAX {
             break;

@@ -14,6 +14,7 @@ use crate::consensus::{Trust, Waiting};
 use crate::id::{NodeId, Term};
 use crate::node::io::Event;
 use crate::node::replica::Replica;
+use crate::planted::{Fault, is_planted};
 use crate::quorum;
 use crate::time::Mono;
 
@@ -329,7 +330,8 @@ impl Peers {
             ));
         }
         // Only servers are told when such a server votes again.
-        for (_, peer) in self.linked().filter(|_| self.config.is_server()) {
+        let is_told = self.config.is_server() || is_planted(Fault::AgentKeepsADoubt);
+        for (_, peer) in self.linked().filter(|_| is_told) {
             if peer.hello.standing.trust == Trust::InDoubt {
                 let name = &peer.hello.name;
                 texts.push(format!(

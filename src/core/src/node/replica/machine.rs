@@ -12,6 +12,7 @@ use crate::jobs;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::node::io::Event;
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::Applied;
@@ -39,7 +40,9 @@ impl Outcome {
     /// Returns the changes of executions and jobs by the log entry `index`, for operators.
     pub(in crate::node) fn events(&self, index: LogIndex) -> Vec<Event> {
         let mut events = Vec::new();
-        events.extend(self.started.iter().map(|record| Event::RunStarted(Arc::clone(record))));
+        if !is_planted(Fault::StartNotReported) {
+            events.extend(self.started.iter().map(|record| Event::RunStarted(Arc::clone(record))));
+        }
         events.extend(self.saved.iter().cloned().map(Event::JobStored));
         let mut forgotten = Vec::new();
         for change in &self.changes {

@@ -317,6 +317,17 @@ fn changed_parents_take_effect_in_the_night_in_progress() {
 }
 
 #[test]
+fn end_from_before_a_change_of_the_first_job_counts_for_no_later_night() {
+    let mut bench = pipeline();
+    bench.put(spec("top"));
+    bench.put_idle(child("extract", &["top"], Success));
+    bench.night("top", 1, Succeeded);
+    bench.succeed(&["extract", "slow"], 1);
+    bench.put_idle(spec("extract"));
+    bench.check_good_night(2);
+}
+
+#[test]
 fn new_parent_that_has_missed_the_night_leaves_a_record() {
     let mut bench = pipeline();
     bench.night("extract", 1, Succeeded);
