@@ -108,7 +108,7 @@ pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
 
 /// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
 /// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: [&str; 19] = [
+const SELDOM: [&str; 20] = [
     "all or nothing",
     "clock changes",
     "failed syncs",
@@ -119,6 +119,7 @@ const SELDOM: [&str; 19] = [
     "lists of executions",
     "lost runs",
     "marks",
+    "owners",
     "pauses",
     "queues",
     "rekey",

@@ -91,7 +91,11 @@ pub(super) fn judge(
                 };
                 let (trials, out) = &mut *lock();
                 let trial = trials.entry(fault).or_default();
-                (trial.is_dropped, trial.found_by) = (true, trial.found_by.take().or(by.clone()));
+                if trial.found_by.is_some() {
+                    // A run beside this one has found it, too.
+                    continue;
+                }
+                (trial.is_dropped, trial.found_by) = (true, by.clone());
                 let place = chosen.iter().find(|place| place.id == fault).ok_or("no such fault")?;
                 let told = line(place, &by.map_or(Fate::Unseen, Fate::Simulator));
                 writeln!(out, "{told}").map_err(|error| error.to_string())?;

@@ -170,6 +170,9 @@ impl From<Fault> for Detection {
             Fault::LeaseAwaitedAfterDeath => {
                 by(&["failover"]).plan("scenarios/two_leaders_die_at_once")
             }
+            Fault::LeaverRefusesOrders => {
+                by(&["promptness"]).plan("corpus/run-due-while-its-node-leaves").seen_in(CRONCLAVE)
+            }
             Fault::LeftBehindCountsAsOver => {
                 by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
             }
@@ -246,6 +249,7 @@ impl From<Fault> for Detection {
             Fault::ProblemStaysRecovered => {
                 by(&["job counters"]).plan("scenarios/pauses_with_an_end")
             }
+            Fault::PruneIgnoresOwners => by(&["owners"]).plan("scenarios/several_owners"),
             Fault::PutOffBeforeItsPause => by(&["pauses"])
                 .plan_with("scenarios/pauses_while_an_agent_restarts", 15..=15)
                 .seen_in(CRONCLAVE),

@@ -149,6 +149,8 @@ faults! {
         LeadsBeforeItsOwnTail = "leads-before-its-own-tail",
         /// Voters wait for the end of the lease although the process of their leader has ended.
         LeaseAwaitedAfterDeath = "lease-awaited-after-death",
+        /// A node that leaves refuses the executions that were assigned to it a moment before.
+        LeaverRefusesOrders = "leaver-refuses-orders",
         /// A restarted node reports the end of an execution whose process has outlived it.
         LeftBehindCountsAsOver = "left-behind-counts-as-over",
         /// One run more than a limit allows runs at the same time.
@@ -203,6 +205,8 @@ faults! {
         PlanIgnoresPauses = "plan-ignores-pauses",
         /// A job that fails again after a success still counts as recovered.
         ProblemStaysRecovered = "problem-stays-recovered",
+        /// A repository prunes the jobs and settings of other owners, too.
+        PruneIgnoresOwners = "prune-ignores-owners",
         /// A run that was put off just before the pause of its job starts after the pause.
         PutOffBeforeItsPause = "put-off-before-its-pause",
         /// A new leader answers reads as of what it knows committed, without the first entry of its

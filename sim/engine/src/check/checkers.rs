@@ -29,6 +29,7 @@ use crate::check::clients::audit_log::AuditLog;
 use crate::check::clients::durability::Durability;
 use crate::check::clients::execution_lists::ExecutionLists;
 use crate::check::clients::linearizability::Linearizability;
+use crate::check::clients::owners::Owners;
 use crate::check::clients::transactions::Transactions;
 use crate::check::clients::views::Views;
 use crate::check::coverage::cluster::ClusterSituations;
@@ -96,6 +97,7 @@ pub struct Checkers {
     happenings: Happenings,
     notifications: Notifications,
     promises: Promises,
+    owners: Owners,
     views: Views,
     event_streams: EventStreams,
     job_counters: JobCounters,
@@ -142,6 +144,7 @@ impl Checkers {
             happenings: Happenings::default(),
             notifications: Notifications::new(),
             promises: Promises::new(),
+            owners: Owners::new(),
             views: Views::new(),
             event_streams: EventStreams::new(),
             job_counters: JobCounters::new(),
@@ -393,6 +396,7 @@ impl Checkers {
                 self.event_streams.verdict(judge),
             ]);
             verdicts.extend(self.promises.verdicts(judge));
+            verdicts.push(self.owners.verdict(judge));
             verdicts.extend(self.job_rules.verdicts(judge));
             verdicts.extend(self.planned_runs.verdict(judge));
             verdicts.extend(self.transactions.verdicts(judge));

@@ -28,6 +28,7 @@
 //! | `retention` | a history that keeps more or less than its limits say |
 //! | `clock changes` | a pause or a retry that does not follow the clock when it is set |
 //! | `access` | wrong tokens or roles; an expelled agent that still gets runs |
+//! | `owners` | a repository that changes or prunes what another one owns |
 //! | `bounds`, `halts` | a node that uses too much memory or disk, or that halts without a fault |
 //!
 //! | module | contents |

@@ -446,6 +446,7 @@ impl Sim {
     fn leave(&mut self, host: usize) {
         if self.machines[host].host.is_some() {
             self.see_leave(host);
+            self.health.calm_leave = self.calm_since().map(|_| (host, self.steps_done));
             self.machines[host].has_left = true;
             self.ask(Requester::Leaver, host, |_, _| Request::Leave);
         }

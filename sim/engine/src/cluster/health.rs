@@ -32,6 +32,8 @@ pub(super) struct Health {
     leader: Option<usize>,
     /// Since when all machines are well and reach each other, if they do.
     pub(super) whole_since: Option<Mono>,
+    /// The machine that was last asked to leave a calm cluster, and the number of steps until then.
+    pub(super) calm_leave: Option<(usize, usize)>,
 }
 
 impl Health {
@@ -69,7 +71,8 @@ impl Sim {
         let is_whole = is_sound && !hosts.is_empty() && self.machines.iter().all(is_there);
         let whole_since = is_whole.then(|| self.health.whole_since.unwrap_or(now));
         self.checkers.on_network(self.since_begin(), is_sound);
-        self.health = Health { serving, leader: self.leader().or(self.health.leader), whole_since };
+        let leader = self.leader().or(self.health.leader);
+        self.health = Health { serving, leader, whole_since, ..self.health };
     }
 
     /// Checks that the machines in service leave nothing undone.

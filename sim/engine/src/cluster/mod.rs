@@ -60,6 +60,7 @@ mod random_jobs;
 mod random_rules;
 mod receiver;
 pub mod rehearsed;
+mod repositories;
 mod rollouts;
 mod running_node;
 pub(crate) mod sessions;
@@ -148,6 +149,8 @@ pub(crate) enum Event {
     Rollout(u32),
     /// The next of this many changes by clients with roles is made.
     Transactions(u32),
+    /// The next of this many rounds of changes by several owners is made.
+    Owners(u32),
     /// The next of this many updates of the time zone rules is sent.
     ZoneRules(u32),
     /// The time for the election after the death of a leader may be over.
@@ -188,6 +191,7 @@ impl Event {
             | Self::Admin(_)
             | Self::Rollout(_)
             | Self::Transactions(_)
+            | Self::Owners(_)
             | Self::ZoneRules(_)
             | Self::Failover
             | Self::Sample
@@ -524,6 +528,7 @@ impl Sim {
             Event::Admin(left) => self.on_admin(left),
             Event::ZoneRules(left) => self.update_zone_rules(left),
             Event::Transactions(left) => self.make_transactions(left),
+            Event::Owners(left) => self.apply_as_owners(left),
             Event::Rollout(left) => self.roll_out(Rollout::Random(left)),
             Event::Failover => self.on_failover(),
             Event::Sample => self.on_sample(),

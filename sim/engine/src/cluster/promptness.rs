@@ -2,11 +2,13 @@
 //! timer.
 //!
 //! It keeps its leader and fails no write. Due runs start, and requests are answered, within a few
-//! ways of a packet and syncs. So a lost wake-up is found, though a repetition would hide it.
+//! ways of a packet and syncs. So a lost wake-up is found, though a repetition would hide it. A
+//! node that leaves it loses no run.
 
 use std::time::Duration;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::planted::stress::Stress;
 use cronclave_core::time::Mono;
 
@@ -70,6 +72,21 @@ impl Sim {
         let due = self.now - true_wall(self.now).saturating_since(spec.due);
         if spec.job.as_str() == TICK && !self.pauses.cluster_since(due) {
             self.check_wait(due, || format!("{} of {TICK} starts", spec.execution));
+        }
+    }
+
+    /// A node has stopped. If it has left, no execution that could have started may wait for it.
+    pub(super) fn check_leaver(&mut self, host: usize) {
+        let has_time = Duration::from_secs(self.options.leave_drain.into()) > self.prompt_bound();
+        let is_judged = has_time && self.health.calm_leave == Some((host, self.steps_done));
+        let Some(state) = self.newest_state().filter(|_| is_judged) else { return };
+        self.own_checks.compared(CHECKER, 1);
+        let waits = state.assigned().find(|row| {
+            let is_here = state.node_of(row.id) == Some(self.machines[host].config.id());
+            is_here && row.outcome == Outcome::Claimed && row.not_before <= row.claimed_at
+        });
+        if let Some(row) = waits {
+            self.violated(CHECKER, &format!("{} waits for a node that has left", row.id));
         }
     }
 

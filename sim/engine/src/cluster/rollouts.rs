@@ -40,6 +40,9 @@ impl Sim {
         if let Rollout::Transactions(count) = rollout {
             return self.make_transactions(count);
         }
+        if let Rollout::Owners(count) = rollout {
+            return self.apply_as_owners(count);
+        }
         if let Rollout::Random(left @ 2..) = rollout
             && self.now < self.end
         {
@@ -90,7 +93,7 @@ impl Sim {
                 let jobs = jobs.map(|job| saved(JobSpec { rules: None, ..(*job.spec).clone() }));
                 jobs.chain([calendar(None)]).collect()
             }
-            Rollout::ZoneRules(_) | Rollout::Transactions(_) => Vec::new(),
+            Rollout::ZoneRules(_) | Rollout::Transactions(_) | Rollout::Owners(_) => Vec::new(),
             Rollout::Limit(max) => vec![Definition::Limit(FOLDER.to_owned(), Some(max))],
             Rollout::Pause | Rollout::Resume => {
                 let options = (rollout == Rollout::Pause).then(PauseOptions::default);

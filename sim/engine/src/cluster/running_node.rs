@@ -573,7 +573,10 @@ impl Sim {
                 }
             }
             Output::Event(event) => self.hear(index, &event),
-            Output::Stopped => self.end(index),
+            Output::Stopped => {
+                self.check_leaver(index);
+                self.end(index);
+            }
             Output::Reincarnate { reason, cluster, join } => {
                 self.check_data_kept(index, &reason);
                 self.end(index);

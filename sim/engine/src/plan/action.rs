@@ -129,6 +129,8 @@ pub enum Rollout {
     /// This many changes by clients of all roles, about two a second: transactions of many parts,
     /// restores, undos, renames, changes of the key, and changes of these roles.
     Transactions(u32),
+    /// This many rounds of changes by several owners, who prune and take over.
+    Owners(u32),
 }
 
 impl Rollout {
@@ -143,6 +145,7 @@ impl Rollout {
             ["limit", max] => Self::Limit(max.parse().ok()?),
             ["zone-rules", count] => Self::ZoneRules(count.parse().ok()?),
             ["transactions", count] => Self::Transactions(count.parse().ok()?),
+            ["owners", count] => Self::Owners(count.parse().ok()?),
             ["random", count] => Self::Random(count.parse().ok()?),
             _ => return None,
         })
@@ -159,6 +162,7 @@ impl fmt::Display for Rollout {
             Self::Resume => f.write_str("resume"),
             Self::Limit(max) => write!(f, "limit {max}"),
             Self::Transactions(count) => write!(f, "transactions {count}"),
+            Self::Owners(count) => write!(f, "owners {count}"),
             Self::Random(count) => write!(f, "random {count}"),
             Self::ZoneRules(count) => write!(f, "zone-rules {count}"),
         }

@@ -175,8 +175,9 @@ fn outage(
             (all().flat_map(upgrade).collect(), all().map(Action::Restart).collect())
         }
         _ => {
-            let changes = [Rollout::Transactions(count), Rollout::Random(count.min(20))];
-            once(Action::Apply(changes[usize::from(options.period == 1 && rng.random())]))
+            let folder = Rollout::Random(count.min(20));
+            let changes = [Rollout::Transactions(count), Rollout::Owners(count), folder];
+            once(Action::Apply(changes[rng.random_range(0..2 + usize::from(options.period == 1))]))
         }
     }
 }

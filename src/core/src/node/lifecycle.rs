@@ -7,7 +7,8 @@
 //!
 //! A node that leaves is removed from the Raft configuration before it waits. It is no server any
 //! more then, and keeps its sessions only to report the results of its executions, because it may
-//! never come back with them.
+//! never come back with them. For the same reason it still starts the executions that the leader
+//! has assigned to it before it heard of the stop.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,10 +19,11 @@ use super::storage::Storage;
 use crate::consensus::Status;
 use crate::dispatch::agent::{Agent, NODE_STOPPED};
 use crate::id::{Boot, ClusterId, NodeId, NodeName, RequestId};
+use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// How long a stopping node waits for others: for another server to become the leader, and, if it
-/// leaves the cluster, for the leader to record the results of its executions.
+/// leaves the cluster, for the leader to send its last orders and to record the results.
 const OTHERS_MAX: Duration = Duration::from_secs(2);
 
 /// What the rest of the node has to do when its life changes.
@@ -35,8 +37,10 @@ pub(super) enum LifecycleEffect {
     Refuse(RequestId),
     /// Answer all requests of clients with errors.
     RefuseAll,
-    /// Start no executions any more, and inform the other nodes.
+    /// Inform the other nodes that this one stops, so that it is assigned no more executions.
     Stop,
+    /// Start no executions any more.
+    RefuseOrders,
     /// Inform the other nodes that this one has left the cluster.
     Leave,
     /// Hand over leadership, if this node has it.
@@ -78,6 +82,8 @@ struct Stop {
     killed: bool,
     /// Whether the node has left the cluster.
     has_left: bool,
+    /// Whether orders may still be under way, and are carried out.
+    takes_orders: bool,
     /// Whether no execution runs any more, and requests of clients are rejected.
     is_closed: bool,
 }
@@ -155,14 +161,19 @@ impl Lifecycle {
             }
             Stage::Over => return,
         }
-        let stop = Stop { since: now, drain_until, killed: false, has_left, is_closed: false };
+        let takes_orders = has_left && !drain.is_zero() && !is_planted(Fault::LeaverRefusesOrders);
+        let (killed, is_closed) = (false, false);
+        let stop = Stop { since: now, drain_until, killed, has_left, takes_orders, is_closed };
         self.stage = Stage::Stopping(stop);
+        if !takes_orders {
+            self.effects.push_back(LifecycleEffect::RefuseOrders);
+        }
         self.effects.push_back(LifecycleEffect::Stop);
         if has_left {
             self.effects.push_back(LifecycleEffect::RefuseAll);
         }
         self.effects.push_back(LifecycleEffect::HandOver);
-        if agent.is_settled() {
+        if agent.is_settled() && !takes_orders {
             self.close(now);
         }
     }
@@ -279,6 +290,13 @@ impl Lifecycle {
     /// runs any more: [`Lifecycle::end_if_idle`] has to be called then.
     pub(super) fn run(&mut self, now: Mono, agent: &Agent, storage: &Storage) -> Option<Ending> {
         let Stage::Stopping(stop) = &mut self.stage else { return None };
+        if stop.takes_orders {
+            if now < stop.drain_until.min(stop.since + OTHERS_MAX) {
+                return None;
+            }
+            stop.takes_orders = false;
+            self.effects.push_back(LifecycleEffect::RefuseOrders);
+        }
         let is_late = now >= stop.drain_until && !stop.killed;
         stop.killed |= is_late;
         let Stop { since, killed, is_closed, .. } = *stop;
@@ -379,9 +397,24 @@ mod tests {
         assert!(life.is_running() && effects(&mut life)[0].contains("it is needed"));
         life.await_removal(id);
         life.on_removed(Mono::ZERO, &agent);
-        let done = ["Leave", "Stop", "RefuseAll", "HandOver", "LeaveGossip", "RefuseAll"];
-        assert_eq!(effects(&mut life)[1..], done);
+        let done = "Leave RefuseOrders Stop RefuseAll HandOver LeaveGossip RefuseAll";
+        assert_eq!(effects(&mut life)[1..].join(" "), done);
         assert!(life.is_ending());
+    }
+
+    #[test]
+    fn a_node_that_leaves_takes_orders_for_two_seconds_within_its_drain_timeout() {
+        for (drain, until) in [(Duration::MAX, 2_000), (Duration::from_millis(500), 500)] {
+            let (mut life, agent, storage) = node();
+            life.set_leave_drain(drain);
+            life.on_leave(Mono::ZERO, RequestId(7), ME, &voters(&[]), &agent);
+            let until = Mono::ZERO + Duration::from_millis(until);
+            assert_eq!(life.poll_timeout(Mono::ZERO), Some(until));
+            assert_eq!(life.run(until - Duration::from_millis(1), &agent, &storage), None);
+            assert_eq!(effects(&mut life)[1..], ["Leave", "Stop", "RefuseAll", "HandOver"]);
+            assert_eq!(life.run(until, &agent, &storage), Some(Ending::Regular));
+            assert_eq!(effects(&mut life)[..2], ["RefuseOrders", "LeaveGossip"]);
+        }
     }
 
     #[test]

@@ -618,10 +618,8 @@ impl Node {
             LifecycleEffect::Answer(id, reply) => self.clients.answer(id, reply),
             LifecycleEffect::Refuse(id) => self.clients.refuse(id),
             LifecycleEffect::RefuseAll => self.clients.refuse_all(),
-            LifecycleEffect::Stop => {
-                self.agent.stop();
-                self.peers.update_me(|me| me.stopping = true);
-            }
+            LifecycleEffect::Stop => self.peers.update_me(|me| me.stopping = true),
+            LifecycleEffect::RefuseOrders => self.agent.stop(),
             LifecycleEffect::Leave => self.peers.leave(),
             LifecycleEffect::HandOver => self.ask_lead(Lead::hand_over),
             LifecycleEffect::LeaveGossip => self.peers.leave_gossip(self.now.mono),

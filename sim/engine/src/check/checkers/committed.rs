@@ -79,6 +79,7 @@ impl Checkers {
         }
         let made = AppliedEntry { index, term, state, changes };
         self.transactions.on_entry(judge, (before, &made), entry);
+        self.owners.on_entry(judge, (before, &made), entry);
         self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
         let (command, world) = (&entry.command, (&self.model, &self.steps[..]));
         let happenings = self.happenings.of_entry((before, &made), command, world);

@@ -8,6 +8,7 @@
 //! | `access` | tokens, roles and expelled agents |
 //! | `audit_log` | records of what clients have changed |
 //! | `transactions` | changes of many jobs and settings, undo, restore, rename, roles |
+//! | `owners` | changes by several repositories |
 //! | `views` | jobs as JSON, the forecast, explanations and problems |
 //! | `liveness` | servers answer, or do not, as a plan expects |
 
@@ -17,6 +18,7 @@ pub(crate) mod durability;
 pub(crate) mod execution_lists;
 pub(crate) mod linearizability;
 pub(crate) mod liveness;
+pub(crate) mod owners;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transactions;

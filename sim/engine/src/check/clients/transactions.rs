@@ -351,7 +351,7 @@ fn everything(state: &State) -> impl Iterator<Item = Item> {
 }
 
 /// Returns all jobs and settings that differ between two states.
-fn differences(before: &State, after: &State) -> Vec<Edit> {
+pub(super) fn differences(before: &State, after: &State) -> Vec<Edit> {
     let mut seen = BTreeSet::new();
     let all = everything(before).chain(everything(after)).filter(|item| seen.insert(item.key()));
     let edits = all.map(|it| Edit::new(before.item(&it.definition), after.item(&it.definition)));
