@@ -113,13 +113,15 @@ fn early_max(plan: &Plan) -> Duration {
     let options = &plan.options;
     let is_off =
         |action: &Action| matches!(action, Action::Clock(_, clock) if *clock != Clock::Well);
-    let spoilt: BTreeSet<Target> = plan
-        .steps
-        .iter()
-        .filter(|step| is_off(&step.action))
-        .flat_map(|step| step.action.targets())
-        .filter(|target| is_server(options, *target))
-        .collect();
+    let mut marks = 0;
+    let mut spoilt: BTreeSet<(usize, Target)> = BTreeSet::new();
+    for action in plan.steps.iter().map(|step| &step.action) {
+        marks += usize::from(*action == Action::Mark);
+        let servers = action.targets().into_iter().filter(|it| is_server(options, *it));
+        // After another mark, `@0` may be another server.
+        let mark_of = |target: Target| if matches!(target, Target::After(_)) { marks } else { 0 };
+        spoilt.extend(servers.filter(|_| is_off(action)).map(|it| (mark_of(it), it)));
+    }
     let skew = Duration::from_millis(u64::from(options.skew) * 2 + 50);
     let tolerated = options.servers - (options.servers / 2 + 1);
     let is_of_server =
