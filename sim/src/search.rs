@@ -1,6 +1,6 @@
 //! A guided search: keeps the plans that have reached something new, and proposes variants of them.
 //!
-//! What a run has reached is a set of abstract states ([`Report::states`]). A plan is chosen the
+//! What a run has reached is a set of abstract states (`Report::states`). A plan is chosen the
 //! more often the rarer its states are and the less it costs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use cronclave_sim_engine::plan::{Plan, mutate};
-use cronclave_sim_engine::run::Report;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -19,26 +18,6 @@ const PLANS_MAX: usize = 2_000;
 
 /// The first line of a stored plan begins with this. Its cost and its states follow.
 const HEADER: &str = "# reached:";
-
-/// What counts as reached by a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Feedback {
-    /// Its abstract states.
-    States,
-    /// The branches of the core, each with the magnitude of its count.
-    Branches,
-}
-
-impl Feedback {
-    /// Returns what a run has reached.
-    pub fn of(self, report: &Report) -> BTreeSet<u64> {
-        let branch = |(branch, count): (&u32, &u8)| u64::from(branch << 2 | (count.ilog2() / 2));
-        match self {
-            Self::States => report.states.clone(),
-            Self::Branches => report.branches.iter().map(branch).collect(),
-        }
-    }
-}
 
 /// A plan that has reached something new.
 #[derive(Debug)]

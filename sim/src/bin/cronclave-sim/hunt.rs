@@ -10,7 +10,7 @@ use std::{fs, io};
 
 use cronclave_sim::branches::{self, RecordedRun};
 use cronclave_sim::campaign::{Campaign, Failure, Size};
-use cronclave_sim::search::{Feedback, Search};
+use cronclave_sim::search::Search;
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim::stored;
 use cronclave_sim_engine::plan::{Options, Plan};
@@ -69,9 +69,6 @@ pub(crate) struct Hunt {
     /// Runs only generated and written plans, so that `--from` determines all runs.
     #[arg(long)]
     unguided: bool,
-    /// What makes a plan worth keeping.
-    #[arg(long, value_enum, default_value = "states")]
-    feedback: Feedback,
     /// Keeps each green plan and what it has reached, for `mutants-auto --blind`.
     #[arg(long)]
     record: bool,
@@ -259,7 +256,7 @@ impl Hunt {
             let branches = report.branches.keys().copied().collect();
             RecordedRun { plan, world, cost, branches }.append(&self.directory)?;
         }
-        shared.search().add(plan, &self.feedback.of(report), report.counts.events)
+        shared.search().add(plan, &report.states, report.counts.events)
     }
 }
 
