@@ -184,7 +184,7 @@ mutants-auto:
 # The tests of the core that take minutes.
 .PHONY: test-exhaustive
 test-exhaustive:
-	$(TEST) --test core -- --ignored joins_exhaustive::
+	$(TEST) --test core -- --ignored soak::
 
 # Private items are documented too, so a link to one leads somewhere. There are no examples: the flag brings
 # the libraries of tests in, so that those are used which `lint` has checked already.

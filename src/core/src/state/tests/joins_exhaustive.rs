@@ -2,6 +2,8 @@
 //!
 //! The checks use only what a user sees: the job, the time and the outcome of each record.
 
+mod soak;
+
 use std::collections::BTreeSet;
 
 use super::rules::child;
@@ -137,12 +139,6 @@ fn each_workflow_of_three_jobs_keeps_two_nights_apart_with_any_run_on() {
 #[test]
 fn each_workflow_of_three_jobs_keeps_three_nights_apart() {
     assert!(explore_all(&graphs(3, &[RunOn::Success]), 3, &BOTH) > 2_000);
-}
-
-#[test]
-#[ignore = "long: make soak"]
-fn each_workflow_of_four_jobs_keeps_three_nights_apart() {
-    assert!(explore_all(&graphs(4, &[RunOn::Success]), 3, &BOTH) > 100_000);
 }
 
 #[test]
