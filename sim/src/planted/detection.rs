@@ -266,6 +266,9 @@ impl From<Fault> for Detection {
                 by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
             }
             Fault::ResultForgottenWhenTold => by(&["run ledger", "settles"]),
+            Fault::HistoryTakesTheLostOne => {
+                by(&["run ledger"]).plan("corpus/history-deleted-before-a-retry").seen_in(CRONCLAVE)
+            }
             Fault::RetryBesideTheLostOne => {
                 by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
             }

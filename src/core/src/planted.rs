@@ -133,6 +133,8 @@ faults! {
         HistoryBytesNotFreed = "history-bytes-not-freed",
         /// The execution history keeps one record of a job more than its limit allows.
         HistoryRowTooMany = "history-row-too-many",
+        /// Deleting the history of a job makes a retry forget that its lost attempt may still run.
+        HistoryTakesTheLostOne = "history-takes-the-lost-one",
         /// Servers delete different records from a full history if several ended at the same time.
         HistoryTiesByLocalNumber = "history-ties-by-local-number",
         /// A leader is accused of contradicting entries that its own messages are about to replace.

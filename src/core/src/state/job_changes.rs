@@ -126,7 +126,9 @@ impl State {
         (job.last_success, job.last_error) = (None, None);
         let job = Arc::new(job);
         self.store_job(Arc::clone(&job));
+        let awaited = self.awaited_lost(&job);
         self.forget_ended(turn, name);
+        awaited.into_iter().for_each(|record| self.store_lost(record));
         Ok(Applied::Put { job, created: false })
     }
 

@@ -118,6 +118,10 @@ impl Level {
     /// only if its whole run has succeeded with it.
     pub(super) const QUIET_CORRECTIONS: Self = Self(9);
 
+    /// The first level at which a retry waits for its lost attempt also after the history of their
+    /// job was deleted.
+    pub const AWAITED_LOST: Self = Self(9);
+
     /// The first level with [transactions](super::transactions) of any size, with renames, and at
     /// which the [role of a client](super::permissions) is checked when its write is applied.
     pub const TRANSACTIONS: Self = Self(9);

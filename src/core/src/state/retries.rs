@@ -105,6 +105,18 @@ impl State {
         self.lost_before(record).filter(|before| before.outcome == Outcome::Running)
     }
 
+    /// Returns the lost attempts of a job whose retries wait, as they are remembered when its
+    /// history is deleted: without a time of their end. They still hold up their retries, but
+    /// their results count for nothing.
+    pub(super) fn awaited_lost(&self, job: &Job) -> Vec<Arc<Execution>> {
+        if self.level < Level::AWAITED_LOST || is_planted(Fault::HistoryTakesTheLostOne) {
+            return Vec::new();
+        }
+        let waiting = self.open_of(job).filter(|record| record.outcome == Outcome::Waiting);
+        let lost = waiting.filter_map(|record| self.lost_before(record));
+        lost.map(|it| Arc::new(Execution { finished_at: None, ..Execution::clone(it) })).collect()
+    }
+
     /// Notes that an execution that was given up as lost still runs, or is lost again.
     pub(super) fn find_again(&mut self, id: ExecutionId, outcome: Outcome) {
         let differs = |record: &Arc<Execution>| record.outcome != outcome;
@@ -119,7 +131,8 @@ impl State {
     /// Replaces `lost` by the real result. It creates no retry: either there is one already, or the
     /// run was given up long ago.
     pub(super) fn correct(&mut self, turn: &mut Turn, record: Arc<Execution>, result: &RunResult) {
-        let lost_at = record.finished_at.unwrap_or(turn.stamp);
+        // Without this time, it was deleted with the history of its job.
+        let Some(lost_at) = record.finished_at else { return };
         let record = book(record, result, turn.stamp);
         let Some(job) = self.jobs.get(&record.job).cloned() else { return };
         let mut job = (*job).clone();

@@ -101,6 +101,9 @@ impl Model {
                 true
             }
             Command::ForgetRuns { name } => {
+                if self.level >= Level::AWAITED_LOST {
+                    self.executions.await_lost(name);
+                }
                 self.executions.forget_ended(name, context.index);
                 let job = self.jobs.get_mut(name);
                 job.map(|job| job.counts.forget()).is_some()

@@ -67,6 +67,8 @@ pub(crate) struct ExpectedExecution {
     pub(crate) wants: Option<NodeId>,
     /// Whether the node of a lost execution has reported since that it still runs.
     pub(crate) is_found: bool,
+    /// Whether it is lost and deleted from the history, but still holds up its retry.
+    pub(crate) is_awaited: bool,
     /// Whether another attempt that replaces it, or that it replaces, has succeeded.
     pub(crate) is_spare: bool,
     /// The node to avoid, if another one matches.
@@ -378,7 +380,7 @@ impl ExpectedExecutions {
     pub(crate) fn find(&mut self, id: ExecutionId, goes_on: bool) {
         if let Some(row) = self.all.get_mut(&id)
             && row.outcome == Outcome::Lost
-            && row.has_row
+            && (row.has_row || row.is_awaited)
         {
             row.is_found = goes_on;
         }
@@ -387,7 +389,8 @@ impl ExpectedExecutions {
     /// Returns the lost attempt before this one, if its node reports that it still runs.
     pub(crate) fn found_before(&self, row: &ExpectedExecution) -> Option<&ExpectedExecution> {
         let before = self.all.get(&row.cause.filter(|_| row.trigger == Trigger::Retry)?)?;
-        let goes_on = before.outcome == Outcome::Lost && before.is_found && before.has_row;
+        let is_known = before.has_row || before.is_awaited;
+        let goes_on = before.outcome == Outcome::Lost && before.is_found && is_known;
         goes_on.then_some(before)
     }
 
@@ -474,6 +477,22 @@ impl ExpectedExecutions {
     pub(crate) fn mark(&mut self, id: ExecutionId, now: Wall) {
         if let Some(row) = self.all.get_mut(&id).filter(|row| row.outcome.is_open()) {
             row.note_misses(now);
+        }
+    }
+
+    /// The lost executions of a job hold up their retries even without their records.
+    pub(crate) fn await_lost(&mut self, job: &JobName) {
+        for id in self.by_job.get(job).into_iter().flatten() {
+            if let Some(row) = self.all.get_mut(id).filter(|row| row.has_row) {
+                row.is_awaited = row.outcome == Outcome::Lost;
+            }
+        }
+    }
+
+    /// The real result of a lost execution has arrived.
+    pub(crate) fn stop_awaiting(&mut self, id: ExecutionId) {
+        if let Some(row) = self.all.get_mut(&id) {
+            row.is_awaited = false;
         }
     }
 
@@ -612,6 +631,7 @@ fn new_row(
         lost_first: None,
         wants: None,
         is_found: false,
+        is_awaited: false,
         is_spare: false,
         avoids: None,
         cancelled: None,

@@ -266,6 +266,7 @@ impl Model {
         if result.outcome == Outcome::Lost {
             return self.executions.find(id, false);
         }
+        self.executions.stop_awaiting(id);
         let is_correction = row.outcome == Outcome::Lost;
         if is_correction && row.has_row && self.job_of(&row).is_some() {
             self.correct(context, &row, result);
