@@ -250,7 +250,8 @@ impl Sim {
             _ => answer,
         };
         let is_workload = matches!(requester, Requester::Client(_)) && is_write;
-        self.clients.writes += u64::from(is_workload);
+        // A client tries servers that are down again and again.
+        self.clients.writes += u64::from(is_workload && !matches!(answer, Answer::Unheard));
         self.see(&Observation::Answered { op, answer });
         if is_write {
             self.see_write_answer((via, at), answer);
