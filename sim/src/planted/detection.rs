@@ -267,7 +267,7 @@ impl From<Fault> for Detection {
             }
             Fault::ResultForgottenWhenTold => by(&["run ledger", "settles"]),
             Fault::HistoryTakesTheLostOne => {
-                by(&["run ledger"]).plan("corpus/history-deleted-before-a-retry").seen_in(CRONCLAVE)
+                by(&["lost runs"]).plan("corpus/history-deleted-before-a-retry").seen_in(CRONCLAVE)
             }
             Fault::RetryBesideTheLostOne => {
                 by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
