@@ -36,7 +36,16 @@ const LAYERS: [(&str, Option<&[&str]>); 18] = [
     ("membership", Some(&["quorum", "schedule", "values", "codec"])),
     (
         "dispatch",
-        Some(&["collections", "schedule", "codec", "executors", "jobs", "history", "state"]),
+        Some(&[
+            "collections",
+            "schedule",
+            "values",
+            "codec",
+            "executors",
+            "jobs",
+            "history",
+            "state",
+        ]),
     ),
     ("node", None),
     ("driver", None),

@@ -76,7 +76,7 @@ pub(crate) fn command(command: &Command) -> String {
         }
         Command::Started { execution, .. } => format!("{execution} has started"),
         Command::Access(change) => change.to_string(),
-        Command::Batch(_) | Command::Transaction(_) => command.to_string(),
+        Command::Batch(_) | Command::Transaction(_) | Command::Run(_) => command.to_string(),
         other => format!("{other:?}"),
     }
 }

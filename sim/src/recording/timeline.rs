@@ -185,6 +185,7 @@ impl<'a> Timeline<'a> {
             exit_code: Some(process.code),
             output: String::new(),
             output_truncated: false,
+            results: Default::default(),
         };
         let (execution, is_heard) = (execution_of(process)?, self.has_its_node(process));
         self.observe(&Observation::Ended { execution, host: process.host, result, is_heard });

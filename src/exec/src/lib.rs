@@ -632,6 +632,7 @@ fn failed(reason: String) -> RunResult {
         exit_code: None,
         output: String::new(),
         output_truncated: false,
+        results: Default::default(),
     }
 }
 

@@ -422,6 +422,7 @@ fn launch(config: &[(&str, &str)]) -> LaunchSpec {
         processors: Vec::new(),
         trace: TraceId::default(),
         time: String::new(),
+        run: Default::default(),
     }
 }
 

@@ -223,6 +223,11 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         | Reject::NameTaken
         | Reject::PartsDropped
         | Reject::TooManyParts
+        | Reject::RunIsActive
+        | Reject::JobIsPaused
+        | Reject::BackfillIsActive
+        | Reject::BackfillHasEnded
+        | Reject::TooManyBackfills
         | Reject::TooManyRules(_)
         | Reject::AlreadyApplied(_) => ApiError::Conflict(reject.to_string()),
     }

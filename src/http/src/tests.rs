@@ -239,6 +239,7 @@ impl Bench {
             exit_code: Some(0),
             output: output.to_owned(),
             output_truncated: false,
+            results: Default::default(),
         };
         self.fake.apply(Command::Finished { execution: id, result });
         id

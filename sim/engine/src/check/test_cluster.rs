@@ -59,6 +59,7 @@ pub(crate) fn result(outcome: Outcome) -> RunResult {
         exit_code: None,
         output: String::new(),
         output_truncated: false,
+        results: Default::default(),
     }
 }
 

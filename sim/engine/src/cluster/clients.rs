@@ -385,6 +385,8 @@ pub(super) fn author(op: OpId) -> Arc<Author> {
 fn label(request: &Request) -> String {
     match request {
         Request::Write(Write::Part(part)) => part.to_string(),
+        Request::Write(Write::Run(command)) => command.to_string(),
+        Request::Write(Write::RunAs(job, options)) => format!("run {job} with {options:?}"),
         Request::Transaction(by, transaction) => {
             let (parts, name) = (transaction.writes().len(), by.as_ref().map_or("", |by| &by.name));
             format!("change in {parts} parts by {name:?}")

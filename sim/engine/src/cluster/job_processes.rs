@@ -146,5 +146,12 @@ impl Sim {
 
 fn result(outcome: Outcome, reason: String, exit_code: Option<i32>) -> RunResult {
     let output = OUTPUT.to_owned();
-    RunResult { outcome, reason, exit_code, output, output_truncated: false }
+    RunResult {
+        outcome,
+        reason,
+        exit_code,
+        output,
+        output_truncated: false,
+        results: Default::default(),
+    }
 }

@@ -453,6 +453,7 @@ pub fn lost(reason: &str) -> RunResult {
         exit_code: None,
         output: String::new(),
         output_truncated: false,
+        results: Default::default(),
     }
 }
 
@@ -479,6 +480,7 @@ mod tests {
             processors: Vec::new(),
             trace: TraceId::default(),
             time: String::new(),
+            run: Default::default(),
         };
         Order { term: Term(term), spec }
     }

@@ -42,4 +42,23 @@ pub struct LaunchSpec {
     /// Empty from a leader of an older version.
     #[serde(default, rename = "time@2")]
     pub time: String,
+    /// The values of its run.
+    #[serde(default, rename = "run@2")]
+    pub run: Box<RunContext>,
+}
+
+/// The values of a run, as one of its executions gets them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunContext {
+    /// Environment variables: the date and id of the run, its parameters, the results of a parent.
+    pub variables: BTreeMap<String, String>,
+    /// The text for each [reference](crate::executors::references) in the settings, by the whole
+    /// reference. With `|json` the text is JSON already.
+    pub values: BTreeMap<String, String>,
+    /// The results that the execution has to give, each with its JSON pointer or an empty text.
+    /// `None` if nothing reads its results. It is empty for a job with children, which can give any.
+    pub results: Option<BTreeMap<String, String>>,
+    /// Whether the execution belongs to a step, of which only the declared results are kept.
+    pub is_step: bool,
 }

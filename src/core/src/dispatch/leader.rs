@@ -20,8 +20,8 @@ mod place;
 mod tell;
 mod young;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use rand::SeedableRng;
@@ -33,14 +33,16 @@ pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
 use super::launch::LaunchSpec;
 use super::message::{Order, Progress, Report};
+use super::run_context;
 use super::timing::Schedules;
+use super::turns::Turns;
 use crate::collections::string_map::StringMap;
 use crate::dispatch::agent::lost;
 use crate::dispatch::trace::TraceId;
 use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
 use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
-use crate::jobs::job::Job;
+use crate::jobs::job::{Job, JobSpec};
 use crate::planted::stress::{Limit, Rare, is_provoked, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
@@ -245,10 +247,8 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
     ) -> Result<Claim, String> {
-        let targets = self.choose(&job.spec.tags, nodes);
-        if targets.is_empty() {
-            return Err(no_match(&job.spec.tags, nodes));
-        }
+        let targets =
+            self.choose_for(&job.spec, nodes).ok_or_else(|| no_node_for(&job.spec, nodes))?;
         Ok(Claim {
             job: job.spec.name.clone(),
             revision: job.revision,
@@ -257,6 +257,15 @@ impl Leader {
             next: None,
             plan: Plan::Run(targets),
         })
+    }
+
+    /// Chooses the nodes for a run of a job; `None` if there is none. A workflow needs none.
+    fn choose_for(&mut self, spec: &JobSpec, nodes: &[NodeView]) -> Option<Vec<Target>> {
+        if spec.is_workflow() {
+            return Some(Vec::new());
+        }
+        let able = able(&spec.tags, || spec.uses_run_values(), nodes);
+        Some(self.choose(&spec.tags, &able)).filter(|targets| !targets.is_empty())
     }
 
     /// Chooses the nodes for a run by Dkron's rule (see its `tags.go`). All tags have to match. If
@@ -279,12 +288,16 @@ impl Leader {
         self.silent_since.retain(|node, _| !sessions.contains_key(node));
         self.sent.retain(|id, _| state.open_execution(*id).is_some());
         self.cancelled.retain(|id, _| state.open_execution(*id).is_some());
+        let mut turns = Turns::default();
         for execution in state.assigned() {
             if step.orders.len().max(step.lost.len()) >= limit(Limit::Orders, ORDERS_MAX) {
                 wake_at(step, now.mono);
                 return;
             }
             let Some(target) = &execution.node else { continue };
+            if execution.course.cancelled.is_none() && turns.waits(state, execution) {
+                continue;
+            }
             match sessions.get(&target.id) {
                 // An agent of an older version cannot end an execution. One that may not have
                 // started there is ordered although it was cancelled, because it would stay open
@@ -324,35 +337,61 @@ impl Leader {
             wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
             return;
         }
-        let created = |job: &&Arc<Job>| {
-            job.created == execution.job_created
-                || (job.created > execution.job_created && is_planted(Fault::RetryOfALaterJob))
-        };
-        let Some(job) = state.job(&execution.job).filter(created) else {
+        let later = || state.job(&execution.job).filter(|_| is_planted(Fault::RetryOfALaterJob));
+        let Some(job) = state.job_of(execution).or_else(|| later().cloned()) else {
             self.give_up(execution.id, "its job was deleted before it started", step);
             return;
         };
+        match self.launch_spec(state, &job, execution, (&target.name, level)) {
+            Ok(spec) => {
+                self.sent.insert(execution.id, (session, now.mono));
+                step.orders.push((target.id, Order { term: self.term, spec }));
+            }
+            Err(reason) => self.fail(execution.id, reason, step),
+        }
+    }
+
+    /// Returns what a node with this name and level needs to run an execution, or why it cannot.
+    fn launch_spec(
+        &mut self,
+        state: &State,
+        job: &Job,
+        execution: &Execution,
+        (node, level): (&NodeName, Level),
+    ) -> Result<LaunchSpec, String> {
+        if job.spec.is_workflow() {
+            return Err("its job was changed into a workflow before it started".to_owned());
+        }
         let mut config: BTreeMap<String, String> = (&job.spec.executor_config).into();
         let with = execution.course.with.iter().flat_map(|settings| settings.iter());
         config.extend(with.map(|(key, value)| (key.to_owned(), value.to_owned())));
         // An older version would use the reference to a secret instead of the secret.
         if level < Level::EXECUTORS && config.values().any(|text| names(text).next().is_some()) {
-            let reason =
-                format!("{} has an older version, which does not support secrets", target.name);
-            return self.fail(execution.id, reason, step);
+            return Err(format!("{node} has an older version, which does not support secrets"));
         }
-        self.sent.insert(execution.id, (session, now.mono));
+        let workflow = execution.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
+        let times = match workflow {
+            Some(run) => run.times.clone(),
+            None => self.schedules.run_times(state, job, execution.time()),
+        };
+        let run = run_context::of(state, (&job.spec, execution), &times, &config)?;
+        if level < Level::STEPS
+            && (run.is_step || !run.values.is_empty() || job.spec.uses_run_values())
+        {
+            return Err(format!("{node} has an older version, without steps and parameters"));
+        }
         let processors = job.spec.rules().processors.clone();
         let also = processors.iter().flat_map(|it| it.config.iter().map(|(_, text)| text));
         let texts = config.values().map(String::as_str).chain(also);
         let secrets = state.secrets_for(&execution.job, texts);
         if secrets.values().map(Vec::len).sum::<usize>() > SECRETS_LEN_MAX {
-            let reason =
-                format!("its secrets have more than {} MiB together", SECRETS_LEN_MAX >> 20);
-            return self.fail(execution.id, reason, step);
+            return Err(format!(
+                "its secrets have more than {} MiB together",
+                SECRETS_LEN_MAX >> 20
+            ));
         }
-        let trace = state.cluster().map(|cluster| TraceId::of(cluster, execution.group));
-        let spec = LaunchSpec {
+        let trace = state.cluster().map(|cluster| TraceId::of(cluster, execution.run()));
+        Ok(LaunchSpec {
             execution: execution.id,
             job: execution.job.clone(),
             due: execution.due,
@@ -363,9 +402,9 @@ impl Leader {
             secrets,
             processors,
             trace: trace.unwrap_or_default(),
-            time: super::timing::local_text(state, &job.spec, execution.time()),
-        };
-        step.orders.push((target.id, Order { term: self.term, spec }));
+            time: times.time,
+            run: Box::new(run),
+        })
     }
 
     fn consider_lost(
@@ -443,6 +482,28 @@ fn matching<'a>(tags: &StringMap, nodes: &'a [NodeView]) -> (Vec<&'a NodeView>, 
         found.retain(has_space);
     }
     (found, wanted.iter().filter_map(|(_, _, count)| *count).min())
+}
+
+/// Returns `nodes` without those of an older version, if a run `needs_new` ones and can choose. A
+/// run for all matching nodes fails on the older ones, so that none is left out in silence.
+fn able<'a>(
+    tags: &StringMap,
+    needs_new: impl FnOnce() -> bool,
+    nodes: &'a [NodeView],
+) -> Cow<'a, [NodeView]> {
+    let is_new = |node: &NodeView| node.level >= Level::STEPS;
+    if nodes.iter().all(is_new) || node_count(tags).is_none() || !needs_new() {
+        return Cow::Borrowed(nodes);
+    }
+    nodes.iter().filter(|node| is_new(node)).cloned().collect()
+}
+
+/// Returns why none of `nodes` can run a job.
+fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
+    match matching(&spec.tags, nodes).0.iter().find(|node| node.level < Level::STEPS) {
+        Some(node) => format!("{} has an older version, without steps and parameters", node.name),
+        None => no_match(&spec.tags, nodes),
+    }
 }
 
 /// Returns what the clock of `now` would have shown at `at`, which is earlier. The clock may have

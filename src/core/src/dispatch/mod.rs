@@ -4,10 +4,12 @@
 //! [`leader`] derives from the replicated state which runs to claim, to assign and to give up.
 //! [`agent`] runs each execution at most once and reports its result. [`explain`] and [`forecast`]
 //! show to users what the leader did and will do, and [`plan`] what it would do after a change.
+//! [`run_times`] finds the time that a run is for; [`repeats`] and [`backfills`] prepare commands.
 //! None of them does I/O or uses Raft.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod agent;
+pub mod backfills;
 pub mod explain;
 pub mod forecast;
 pub mod launch;
@@ -17,5 +19,9 @@ pub mod moved_runs;
 mod outbox;
 pub mod output;
 pub mod plan;
+pub mod repeats;
+mod run_context;
+pub mod run_times;
 pub mod timing;
 pub mod trace;
+pub(crate) mod turns;

@@ -305,6 +305,25 @@ impl Schedules {
         self.late_span(state, job, span.first, Wall::from_micros(few))
     }
 
+    /// Returns a function for the first time after a time that the schedule and the calendars of
+    /// `job` have, whatever its start and expiry are. `None` if it has no scheduled times.
+    pub(super) fn unbounded<'a>(
+        &'a mut self,
+        state: &'a State,
+        job: &'a Job,
+    ) -> Option<impl Fn(Wall) -> Option<Wall> + 'a> {
+        let schedule =
+            self.parsed(state, job).filter(|it| !it.is_manual() && !job.spec.is_child())?;
+        let spec = match job.spec.starts_at.or(job.spec.expires_at) {
+            Some(_) => {
+                Arc::new(JobSpec { starts_at: None, expires_at: None, ..(*job.spec).clone() })
+            }
+            None => Arc::clone(&job.spec),
+        };
+        let rest = Rest::of(state, &spec, schedule);
+        Some(move |after| rest.next_after(schedule, &spec, after, job.anchor))
+    }
+
     fn parsed(&mut self, state: &State, job: &Job) -> Option<&Schedule> {
         let has_rules = self.zones.as_ref().is_some_and(|zones| Arc::ptr_eq(zones, state.zones()));
         let is_full = self.parsed.len() > limit(Limit::Schedules, CACHE_LEN_MAX);

@@ -5,9 +5,9 @@
 //! runs, so a setting that cannot be used is rejected when the job is saved.
 //!
 //! `info` has the types that describe an executor and its settings, [`values`] reads the values of
-//! settings, and [`secret_refs`] finds the secrets in them. [`output_processors`] are further
-//! destinations of the output, which a job can have with any executor. [`plugins`] of Dkron add
-//! executors and processors.
+//! settings, and [`secret_refs`] and [`references`] find the secrets and the values of a run in
+//! them. [`output_processors`] are further destinations of the output, which a job can have with
+//! any executor. [`plugins`] of Dkron add executors and processors.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod command_words;
@@ -31,6 +31,7 @@ pub mod plugins;
 mod pod_expansion;
 mod rabbitmq;
 pub mod redact;
+pub mod references;
 pub mod secret_refs;
 mod shell;
 mod spelling;

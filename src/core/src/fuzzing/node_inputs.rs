@@ -316,6 +316,7 @@ impl Run {
                     processors: job.rules().processors.clone(),
                     trace: TraceId::default(),
                     time: String::new(),
+                    run: Default::default(),
                 };
                 Dispatch::Order(Order { term: orders.term(self.term), spec })
             }

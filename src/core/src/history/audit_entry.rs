@@ -141,6 +141,12 @@ pub enum Act {
     Notify,
     /// Replaced the time zone rules, or moved a run of a job by that.
     TimezoneRules,
+    /// Approved or rejected a step of a workflow.
+    Approval,
+    /// Began another round of a run.
+    Repeat,
+    /// Began, paused, resumed or cancelled a backfill.
+    Backfill,
 }
 
 impl Act {
@@ -163,6 +169,9 @@ impl Act {
             Self::Secret => "secret",
             Self::Notify => "notify",
             Self::TimezoneRules => "timezone_rules",
+            Self::Approval => "approval",
+            Self::Repeat => "repeat",
+            Self::Backfill => "backfill",
         }
     }
 }

@@ -94,6 +94,9 @@ pub enum Denial {
     /// The role is for some jobs only.
     #[error("the role of the caller covers only some jobs, but this call affects others too")]
     OnlySomeJobs,
+    /// The approval names another role.
+    #[error("this approval needs the role that its step names")]
+    NotApprover,
 }
 
 /// The rights of the holders of a token.

@@ -10,6 +10,9 @@ use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision};
 use crate::jobs::late_times::Span;
 use crate::jobs::lineage::Lineage;
 use crate::jobs::options::Expect;
+use crate::jobs::run_details::{InTurn, RunRequest, StepExecution};
+use crate::jobs::run_values::Values;
+use crate::jobs::workflow_run::WorkflowRun;
 use crate::time::{TICK, Wall};
 
 /// What caused an execution.
@@ -21,7 +24,7 @@ pub enum Trigger {
     Manual,
     /// The failure or loss of the previous attempt.
     Retry,
-    /// The end of a parent job's run.
+    /// The end of a parent job's run, or of the parents of a step.
     Parent,
 }
 
@@ -44,6 +47,7 @@ pub struct Execution {
     /// The execution's id.
     pub id: ExecutionId,
     /// The first execution of the run: the same for all nodes and attempts of one scheduled time.
+    /// In a workflow, each step and element has its own: see [`Execution::run`].
     pub group: ExecutionId,
     /// The job's name.
     pub job: JobName,
@@ -122,6 +126,21 @@ pub struct ExecutionDetails {
     /// The node of the previous attempt, if this one is to run there as long as it is available.
     #[serde(default, rename = "prefers@2")]
     pub prefers: Option<NodeId>,
+    /// The time and the values with which its run was created, if it has any.
+    #[serde(default, rename = "request@2")]
+    pub request: Option<Arc<RunRequest>>,
+    /// The progress of the steps, if this is the record of a run of a workflow that has begun.
+    #[serde(default, rename = "workflow@2")]
+    pub workflow: Option<Arc<WorkflowRun>>,
+    /// Its step, if it belongs to one.
+    #[serde(default, rename = "step@2")]
+    pub step: Option<Arc<StepExecution>>,
+    /// The results with which it has succeeded.
+    #[serde(default, rename = "results@2")]
+    pub results: Option<Arc<Values>>,
+    /// Its place, if its run goes through its nodes in turns.
+    #[serde(default, rename = "in_turn@2")]
+    pub in_turn: Option<InTurn>,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because
@@ -250,15 +269,32 @@ impl Execution {
     /// 1,000 runs of one log entry, or of consecutive entries, with the same time stamp.
     pub fn group_number(&self) -> i64 {
         // 383 has no factor in common with 1,000, and its first multiples are far from each other.
-        let digits = (self.group.claim.0 % 1_000 + u64::from(self.group.slot) * 383) % 1_000;
+        let run = self.run();
+        let digits = (run.claim.0 % 1_000 + u64::from(run.slot) * 383) % 1_000;
         let digits = if self.course.has_own_number { digits } else { 0 };
         self.claimed_at.as_micros().saturating_mul(1_000).saturating_add_unsigned(digits)
     }
 
     /// Returns the scheduled time that the run is for. A child job inherits it from the run of its
-    /// parent; for other jobs it is `due`.
+    /// parent, and a client can choose it. Otherwise it is `due`.
     pub fn time(&self) -> Wall {
-        self.course.lineage.as_ref().map_or(self.due, |lineage| lineage.time)
+        let chosen = self.course.request.as_ref().and_then(|request| request.time);
+        chosen.or(self.course.lineage.as_ref().map(|lineage| lineage.time)).unwrap_or(self.due)
+    }
+
+    /// Returns the id of its run: that of the run's record in a workflow, and else `group`.
+    pub fn run(&self) -> ExecutionId {
+        self.course.step.as_ref().map_or(self.group, |step| step.run)
+    }
+
+    /// Returns whether it is the approval step of a workflow.
+    pub fn is_approval(&self) -> bool {
+        self.course.step.as_ref().is_some_and(|step| step.is_approval)
+    }
+
+    /// Returns the backfill that has created its run.
+    pub fn backfill(&self) -> Option<ExecutionId> {
+        self.course.request.as_ref()?.backfill
     }
 
     /// Returns the id that links the attempts of a run since the first one that was lost. For any
@@ -292,4 +328,15 @@ pub struct RunResult {
     pub output: String,
     /// Whether the beginning of `output` was cut off.
     pub output_truncated: bool,
+    /// The values that the execution gives to later steps or to child jobs.
+    #[serde(default, rename = "results@2")]
+    pub results: Values,
+}
+
+impl RunResult {
+    /// Returns a result without exit code, output and values.
+    pub fn new(outcome: Outcome, reason: String) -> Self {
+        let (output, results) = (String::new(), Values::new());
+        Self { outcome, reason, exit_code: None, output, output_truncated: false, results }
+    }
 }

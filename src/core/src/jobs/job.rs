@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::boxed_default::BoxedDefault;
 use crate::collections::string_map::StringMap;
+use crate::executors::references::{self, Kinds};
 use crate::executors::secret_refs::are_in;
 use crate::executors::{Executor, kill_grace};
 use crate::id::{JobName, LogIndex, Revision};
 use crate::jobs::execution_totals::Totals;
 use crate::jobs::late_times::Late;
-use crate::jobs::options::{DEFAULT, Rules};
+use crate::jobs::options::steps::{Inherited, Step, Steps};
+use crate::jobs::options::{DEFAULT, Expect, Rules};
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::served_times::Served;
 use crate::time::Wall;
@@ -116,6 +118,69 @@ impl JobSpec {
         are_in(&self.executor_config)
     }
 
+    /// Returns whether the job has steps.
+    pub fn is_workflow(&self) -> bool {
+        !self.rules().steps.is_empty()
+    }
+
+    /// Returns the kinds of references that the job's own settings can have.
+    pub fn reference_kinds(&self) -> Kinds {
+        Kinds::new(!self.rules().params.is_empty(), self.is_workflow())
+    }
+
+    /// Returns whether the job needs a node that knows parameters and references.
+    pub fn uses_run_values(&self) -> bool {
+        let refers = |text| references::valid(text, self.reference_kinds()).next().is_some();
+        self.is_workflow()
+            || !self.rules().params.is_empty()
+            || self.executor_config.iter().any(|(_, text)| refers(text))
+    }
+
+    /// Returns the options that the steps of the job inherit.
+    pub(crate) fn inherited(&self) -> Inherited {
+        let Rules { retry, node_wait, keeps, processors, .. } = self.rules();
+        Inherited {
+            tags: self.tags.clone(),
+            retries: self.retries,
+            retry: retry.clone(),
+            node_wait: *node_wait,
+            keeps: *keeps,
+            processors: processors.clone(),
+        }
+    }
+
+    /// Returns a step of this job as a job of its own: with the executor, tags, labels and options
+    /// with which it runs.
+    pub fn of_step(&self, step: &Step) -> Self {
+        self.of_step_with(step, &self.inherited())
+    }
+
+    fn of_step_with(&self, step: &Step, inherited: &Inherited) -> Self {
+        let Inherited { tags, retries, retry, node_wait, keeps, processors } =
+            step.options(inherited);
+        let rules = Rules {
+            misfire: self.rules().misfire,
+            expect: Expect { max_runtime: step.max_runtime, ..Expect::default() },
+            at_once: step.at_once.filter(|_| step.for_each.is_none()),
+            retry,
+            node_wait,
+            keeps,
+            processors,
+            ..Rules::default()
+        };
+        Self {
+            tags,
+            retries,
+            metadata: step.metadata.clone(),
+            concurrency: Concurrency::Allow,
+            executor: step.executor.clone(),
+            executor_config: step.executor_config.clone(),
+            ephemeral: false,
+            rules: Some(Arc::new(rules)),
+            ..self.clone()
+        }
+    }
+
     /// Returns the time between SIGTERM and SIGKILL for a run that is ended, if the job sets one.
     pub fn kill_grace(&self) -> Option<Duration> {
         let text = self.executor_config.get(kill_grace::KEY)?;
@@ -194,6 +259,16 @@ pub struct Job {
 }
 
 impl Job {
+    /// Returns what a run of the job keeps of its definition.
+    pub(crate) fn steps(&self) -> (Steps, Inherited, Revision) {
+        (self.spec.rules().steps.clone(), self.spec.inherited(), self.revision)
+    }
+
+    /// Returns the job as which a step runs: see [`JobSpec::of_step`].
+    pub(crate) fn of_step(&self, step: &Step, inherited: &Inherited) -> Self {
+        Self { spec: Arc::new(self.spec.of_step_with(step, inherited)), ..self.clone() }
+    }
+
     /// Returns whether the last scheduled time was missed and nothing has run since.
     pub fn misses_runs(&self) -> bool {
         let missed = self.totals.missed_at;

@@ -10,13 +10,13 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
-use crate::collections::string_map::StringMap;
+use crate::executors::Quoted;
 use crate::executors::plugins::Plugins;
-use crate::executors::{Named, Quoted, object_settings};
 use crate::id::JobName;
 use crate::jobs::job::{Concurrency, JobSpec};
 pub use crate::jobs::json_fields::SpecError;
 use crate::jobs::json_fields::{Fields, expected};
+use crate::jobs::options::steps::STEPS;
 use crate::jobs::options::{Misfire, Rules};
 use crate::jobs::valid;
 use crate::time::Wall;
@@ -167,6 +167,9 @@ fn read(fields: &mut Fields) -> Result<JobSpec, SpecError> {
         expires_at: fields.time("expires_at")?,
         rules: None,
     };
+    if spec.executor.is_empty() && !rules.steps.is_empty() {
+        STEPS.clone_into(&mut spec.executor);
+    }
     spec.set_rules(rules);
     Ok(spec)
 }
@@ -244,34 +247,6 @@ impl Fields {
         Self(fields)
     }
 
-    fn texts(&mut self, field: &str) -> Result<StringMap, SpecError> {
-        self.take(field).map_or_else(|| Ok(StringMap::default()), |value| texts(field, value))
-    }
-
-    /// As `texts`, but settings that hold JSON may be given as JSON instead of a string.
-    fn settings(&mut self, field: &str) -> Result<StringMap, SpecError> {
-        let Some(mut value) = self.take(field) else { return Ok(StringMap::default()) };
-        for key in object_settings() {
-            if let Some(part) = value.get_mut(key).filter(|part| part.is_object()) {
-                *part = Value::String(part.to_string());
-            }
-        }
-        texts(field, value)
-    }
-
-    /// Reads the output processors: an object with the settings of each processor.
-    fn processors(&mut self, field: &str) -> Result<Vec<Named>, SpecError> {
-        let object = match self.take(field) {
-            None => return Ok(Vec::new()),
-            Some(Value::Object(object)) => object,
-            Some(other) => return Err(expected(field, "an object", &other)),
-        };
-        let read = |(name, config): (String, Value)| {
-            Ok(Named { config: texts(&format!("{field}.{name}"), config)?, name })
-        };
-        object.into_iter().map(read).collect()
-    }
-
     fn concurrency(&mut self, field: &str) -> Result<Concurrency, SpecError> {
         match self.text(field)?.to_ascii_lowercase().as_str() {
             "" | "allow" => Ok(Concurrency::Allow),
@@ -301,25 +276,6 @@ impl Fields {
             ))
         })
     }
-}
-
-/// Reads an object of strings; `null` counts as an empty string.
-fn texts(field: &str, value: Value) -> Result<StringMap, SpecError> {
-    let object = match value {
-        Value::Object(object) => object,
-        Value::Null => return Ok(StringMap::default()),
-        other @ (Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
-            return Err(expected(field, "an object of strings", &other));
-        }
-    };
-    let text = |(key, value)| match value {
-        Value::String(text) => Ok((key, text)),
-        Value::Null => Ok((key, String::new())),
-        other @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
-            Err(expected(&format!("{field}.{key}"), "a string", &other))
-        }
-    };
-    object.into_iter().map(text).collect()
 }
 
 #[cfg(test)]

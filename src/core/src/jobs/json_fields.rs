@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::collections::string_map::StringMap;
+use crate::executors::{Named, Quoted, object_settings};
 use crate::values::ValueError;
 
 /// The error for a text that is not a valid job. Nothing was changed; the client must correct the
@@ -14,6 +16,16 @@ pub enum SpecError {
     /// The text can be read, but the job is not valid.
     #[error("Job validation failed: {0}.")]
     Invalid(String),
+}
+
+impl SpecError {
+    /// Returns the error with the name of the part of a job that has it.
+    pub(super) fn of(self, part: &str) -> Self {
+        match self {
+            Self::Payload(text) => Self::Payload(format!("{part}: {text}")),
+            Self::Invalid(text) => Self::Invalid(format!("{part}: {text}")),
+        }
+    }
 }
 
 /// The fields of an object, with their names in lower case. A field that was taken is `null`. A job
@@ -65,6 +77,82 @@ impl Fields {
         let count = value.as_u64().and_then(|count| u32::try_from(count).ok());
         count.ok_or_else(|| expected(field, "a whole number from 0 to 4294967295", &value))
     }
+}
+
+impl Fields {
+    /// Returns the fields of an object inside a job. `field` names it in an error.
+    pub(super) fn of(field: &str, value: Value) -> Result<Self, SpecError> {
+        let Value::Object(object) = value else { return Err(expected(field, "an object", &value)) };
+        Ok(Self::in_lower_case(object.into_iter().collect()))
+    }
+
+    /// Reads a field with `read` if it has a value.
+    pub(super) fn if_given<T>(
+        &mut self,
+        field: &str,
+        read: impl FnOnce(&mut Self, &str) -> Result<T, SpecError>,
+    ) -> Result<Option<T>, SpecError> {
+        let is_given = self.0.iter().any(|(key, value)| key == field && !value.is_null());
+        is_given.then(|| read(self, field)).transpose()
+    }
+
+    /// Checks that all fields were taken. `known` lists their names.
+    pub(super) fn check_rest(&self, known: &str) -> Result<(), SpecError> {
+        match self.0.iter().find(|(_, value)| !value.is_null()) {
+            Some((key, _)) => Err(SpecError::Invalid(format!(
+                "the field {} is unknown or is there twice: expected {known}",
+                Quoted::new(key)
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn texts(&mut self, field: &str) -> Result<StringMap, SpecError> {
+        self.take(field).map_or_else(|| Ok(StringMap::default()), |value| texts(field, value))
+    }
+
+    /// As `texts`, but settings that hold JSON may be given as JSON instead of a string.
+    pub(super) fn settings(&mut self, field: &str) -> Result<StringMap, SpecError> {
+        let Some(mut value) = self.take(field) else { return Ok(StringMap::default()) };
+        for key in object_settings() {
+            if let Some(part) = value.get_mut(key).filter(|part| part.is_object()) {
+                *part = Value::String(part.to_string());
+            }
+        }
+        texts(field, value)
+    }
+
+    /// Reads the output processors: an object with the settings of each processor.
+    pub(super) fn processors(&mut self, field: &str) -> Result<Vec<Named>, SpecError> {
+        let object = match self.take(field) {
+            None => return Ok(Vec::new()),
+            Some(Value::Object(object)) => object,
+            Some(other) => return Err(expected(field, "an object", &other)),
+        };
+        let read = |(name, config): (String, Value)| {
+            Ok(Named { config: texts(&format!("{field}.{name}"), config)?, name })
+        };
+        object.into_iter().map(read).collect()
+    }
+}
+
+/// Reads an object of strings; `null` counts as an empty string.
+fn texts(field: &str, value: Value) -> Result<StringMap, SpecError> {
+    let object = match value {
+        Value::Object(object) => object,
+        Value::Null => return Ok(StringMap::default()),
+        other @ (Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
+            return Err(expected(field, "an object of strings", &other));
+        }
+    };
+    let text = |(key, value)| match value {
+        Value::String(text) => Ok((key, text)),
+        Value::Null => Ok((key, String::new())),
+        other @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
+            Err(expected(&format!("{field}.{key}"), "a string", &other))
+        }
+    };
+    object.into_iter().map(text).collect()
 }
 
 fn is_lower(key: &str) -> bool {

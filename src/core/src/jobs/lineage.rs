@@ -16,7 +16,7 @@ pub(crate) type Origins = BTreeMap<JobName, ExecutionId>;
 #[non_exhaustive]
 pub struct Lineage {
     pub(crate) time: Wall,
-    /// Empty in the execution history, which needs only the time.
+    /// Empty in the execution history, which needs only the time, except in the run of a workflow.
     pub(crate) origins: Origins,
 }
 

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | [`job`], [`options`] | jobs as clients define them, and as the cluster stores them |
 //! | [`execution`], [`run_status`] | one attempt on one node; the result of a run |
+//! | [`run_details`], [`run_values`] | the time, parameters and results of a run |
+//! | [`workflow_run`], [`backfill`] | the progress of a run with steps; runs for a past period |
 //! | [`lineage`] | what the run of a child job inherits from its parents |
 //! | [`exit_status`] | the line with the exit code in a failed command's stored output |
 //! | [`late_times`], [`served_times`], [`execution_totals`] | what a job remembers of its runs |
@@ -18,6 +20,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod access;
+pub mod backfill;
 pub mod calendars;
 pub mod definitions;
 pub mod execution;
@@ -31,10 +34,13 @@ pub mod lineage;
 pub mod notifications;
 pub mod options;
 pub mod pause_scope;
+pub mod run_details;
 pub mod run_status;
+pub mod run_values;
 pub mod secrets;
 pub mod served_times;
 pub(crate) mod text_ends;
 pub mod valid;
 pub mod view;
 pub mod wildcard;
+pub mod workflow_run;

@@ -30,11 +30,13 @@ pub enum Occasion {
     Overdue,
     /// The node of the run died, or could not be reached for too long.
     Lost,
+    /// A step of a workflow waits for the decision of a person.
+    Approval,
 }
 
 impl Occasion {
     /// All values.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Start,
         Self::Success,
         Self::Failure,
@@ -43,6 +45,7 @@ impl Occasion {
         Self::Late,
         Self::Overdue,
         Self::Lost,
+        Self::Approval,
     ];
 
     /// Returns the name in the API.
@@ -56,6 +59,7 @@ impl Occasion {
             Self::Late => "late",
             Self::Overdue => "overdue",
             Self::Lost => "lost",
+            Self::Approval => "approval",
         }
     }
 
@@ -70,6 +74,7 @@ impl Occasion {
             Self::Late => "is late",
             Self::Overdue => "takes too long",
             Self::Lost => "was lost",
+            Self::Approval => "waits for an approval",
         }
     }
 
@@ -80,13 +85,14 @@ impl Occasion {
             Self::Success => "succeeded",
             Self::Failure => "failed",
             Self::Recovery => "recovered",
+            Self::Approval => "to approve",
             Self::Missed | Self::Late | Self::Overdue | Self::Lost => self.as_str(),
         }
     }
 
     /// Returns whether the event is a problem that may need attention.
     pub fn is_bad(self) -> bool {
-        !matches!(self, Self::Start | Self::Success | Self::Recovery)
+        !matches!(self, Self::Start | Self::Success | Self::Recovery | Self::Approval)
     }
 }
 

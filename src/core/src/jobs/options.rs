@@ -11,6 +11,8 @@ use crate::id::ExecutionId;
 use crate::jobs::run_status::JobStatus;
 
 mod macros;
+pub mod parameters;
+pub mod steps;
 pub(super) mod table;
 #[cfg(test)]
 mod tests;
@@ -93,6 +95,10 @@ pub enum OptionKind {
     Names,
     /// One of these words.
     Choice(&'static [&'static str]),
+    /// An object with a structure of its own.
+    Object,
+    /// A list of such objects.
+    Objects,
 }
 
 choice! {

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 
 use crate::executors::plugins::{PluginKind, Plugins};
+use crate::executors::references::{self, RunFact, Subject};
 use crate::executors::{Executor, Quoted, SettingsError};
 use crate::jobs::job::JobSpec;
+use crate::jobs::options::steps::STEPS;
 use crate::schedule::{Schedule, ScheduleError, Zones};
 
 /// Checks a job before it is saved. The error is a message for users, without a full stop.
@@ -34,6 +36,51 @@ pub fn check_executor(spec: &JobSpec) -> Result<(), String> {
 /// # Errors
 /// As [`check_executor`].
 pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), String> {
+    let rules = spec.rules();
+    let is_by_hand =
+        || Schedule::parse_form(&spec.schedule, &spec.name).is_ok_and(|it| it.is_manual());
+    if let Some((name, _)) = rules.params.iter().find(|(_, param)| param.default.is_none())
+        && (spec.is_child() || !is_by_hand())
+    {
+        return Err(format!(
+            "parameter {name}: it needs a default, unless the schedule is @manually"
+        ));
+    }
+    if !spec.is_workflow() {
+        if spec.executor == STEPS
+            && !matches!(plugins, Plugins::Only(_) if plugins.has(PluginKind::Executor, STEPS))
+        {
+            return Err("the executor steps needs the field steps".to_owned());
+        }
+        check_references(spec)?;
+        return check_settings(spec, plugins);
+    }
+    if spec.executor != STEPS || !spec.executor_config.is_empty() || rules.at_once.is_some() {
+        return Err("a job with steps has the executor steps: give executor, executor_config and \
+                    at_once to its steps"
+            .to_owned());
+    }
+    rules.steps.check(&rules.params, &spec.inherited(), &spec.metadata)?;
+    rules.steps.all().iter().filter(|step| step.approval().is_none()).try_for_each(|step| {
+        check_settings(&spec.of_step(step), plugins)
+            .map_err(|why| format!("step {}: {why}", step.name))
+    })
+}
+
+/// Checks that the references of a job without steps name something.
+fn check_references(spec: &JobSpec) -> Result<(), String> {
+    let texts = spec.executor_config.iter().map(|(_, text)| text);
+    texts.flat_map(|text| references::all(text, spec.reference_kinds())).try_for_each(
+        |(_, found)| match found?.subject {
+            Subject::Param(name) => spec.rules().params.get(&name).map(drop),
+            Subject::Run(RunFact::Item) => Err("${run:item} needs a step with for_each".to_owned()),
+            Subject::Run(_) | Subject::Result { .. } => Ok(()),
+        },
+    )
+}
+
+/// Checks the executor and the processors of a job without steps, or of one step.
+fn check_settings(spec: &JobSpec, plugins: &Plugins) -> Result<(), String> {
     let no_plugin = |kind: PluginKind, name: &str, error: String| match kind.file(name) {
         Some(file) => format!("{error}; no node has the plugin {file}"),
         None => error,
@@ -59,6 +106,12 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
 /// # Errors
 /// If the executor cannot use the settings, or does not know one that only the run has.
 pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
+    if job.is_workflow() {
+        return Err("a job with steps has no settings to replace: use parameters".to_owned());
+    }
+    if !std::ptr::eq(job, run) {
+        check_references(run)?;
+    }
     let executor = Executor::of(&job.executor);
     let mut config = BTreeMap::from(&run.executor_config);
     let mut unknown = None;
@@ -128,5 +181,12 @@ pub fn check_new(spec: &JobSpec) -> Result<(), String> {
 /// Dkron accept such jobs, so a backup with them is restored.
 pub fn ambiguity(spec: &JobSpec) -> Option<String> {
     let in_env = || Executor::of(&spec.executor).env_ambiguity(spec.executor_config.get("env")?);
-    Schedule::ambiguity(&spec.schedule, &spec.name).or_else(in_env)
+    let in_steps = || {
+        spec.rules().steps.all().iter().find_map(|step| {
+            let why =
+                Executor::of(&step.executor).env_ambiguity(step.executor_config.get("env")?)?;
+            Some(format!("step {}: {why}", step.name))
+        })
+    };
+    Schedule::ambiguity(&spec.schedule, &spec.name).or_else(in_env).or_else(in_steps)
 }

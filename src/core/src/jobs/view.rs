@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
+use serde_json::Value;
 
 use crate::collections::string_map::StringMap;
 use crate::id::JobName;
@@ -14,6 +15,7 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::options::table::{MisfireView, RulesView};
 use crate::jobs::run_status::JobStatus;
+use crate::jobs::run_values::{Datum, as_json};
 use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
@@ -242,10 +244,35 @@ pub struct ExecutionView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<BTreeMap<String, String>>")]
     pub executor_config: Option<&'a StringMap>,
+    /// The id of the run: its first execution, or the record of the whole run of a workflow.
+    #[serde(serialize_with = "text")]
+    #[schemars(with = "String")]
+    pub run: crate::id::ExecutionId,
+    /// The values of the job's parameters in this run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub params: Option<Value>,
+    /// The step of a workflow to which the execution belongs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<&'a str>,
+    /// The element of the step's `for_each`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub item: Option<Value>,
+    /// The round of the run of a workflow: 1, and one more for each repeat.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub round: Option<u32>,
+    /// The results with which the execution has succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub results: Option<Value>,
+    /// The backfill that has created the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<String>,
 }
 
 impl<'a> From<&'a Execution> for ExecutionView<'a> {
     fn from(row: &'a Execution) -> Self {
+        let (step, workflow) = (row.course.step.as_deref(), row.course.workflow.as_deref());
+        let params =
+            workflow.map(|run| &run.params).or(row.course.request.as_ref().map(|it| &it.params));
         Self {
             id: row.id,
             job_name: row.job.as_str(),
@@ -274,6 +301,13 @@ impl<'a> From<&'a Execution> for ExecutionView<'a> {
             overdue: row.course.marks.is_overdue,
             cancelled: row.course.cancelled.is_some(),
             executor_config: row.course.with.as_deref(),
+            run: row.run(),
+            params: params.filter(|params| !params.is_empty()).map(as_json),
+            step: step.map(|step| step.name.as_str()),
+            item: step.and_then(|step| step.item.as_ref()).map(Datum::value),
+            round: step.map(|step| step.round).or(workflow.map(|run| run.round)),
+            results: row.course.results.as_deref().map(as_json),
+            backfill: row.backfill().map(|id| id.to_string()),
         }
     }
 }

@@ -18,12 +18,14 @@ use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Ter
 use crate::jobs::access::{AccessChange, Denial, Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::job::JobSpec;
+use crate::jobs::run_values::Values;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::command::{ClusterRule, Counts};
 use crate::state::command_result::Applied;
 use crate::state::parts::Part;
 use crate::state::permissions::Action;
+use crate::state::run_command::RunCommand;
 
 mod transaction;
 
@@ -159,6 +161,26 @@ pub enum Write {
     ZoneRules(Arc<ZoneUpdate>),
     /// A part of a [`Transaction`], on its way to the leader.
     Part(Part<Edit>),
+    /// Run the job now, with parameters, for a chosen time, or with the id of the request.
+    RunAs(JobName, Arc<RunOptions>),
+    /// Decide an approval, repeat a run, or change a backfill.
+    Run(Box<RunCommand>),
+}
+
+/// What a client can give to a run by hand. The leader checks it against the job.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunOptions {
+    /// Ignore pauses, limits and earlier runs that still run.
+    pub is_forced: bool,
+    /// Executor settings that are added to those of the job, or replace them.
+    pub settings: Option<Arc<StringMap>>,
+    /// Values of parameters, as people write them.
+    pub params: Values,
+    /// The day or the scheduled time that the run is for, in the job's time zone; empty for now.
+    pub time: String,
+    /// An [id](crate::state::request_ids) that a repeated request has too; may be empty.
+    pub id: String,
 }
 
 /// The effect of a [`Write`] on one job, on which the leader's rules depend.
@@ -178,9 +200,10 @@ impl Write {
         match self {
             Self::PutJob(spec) => Touch::Defines(&spec.name),
             Self::ToggleJob(name) => Touch::Defines(name),
-            Self::RunJob(name) | Self::ForceJob(name) | Self::RunWith { name, .. } => {
-                Touch::Runs(name)
-            }
+            Self::RunJob(name)
+            | Self::ForceJob(name)
+            | Self::RunWith { name, .. }
+            | Self::RunAs(name, _) => Touch::Runs(name),
             Self::DeleteJob(_)
             | Self::SetTimezone(_)
             | Self::DeleteTree(_)
@@ -191,6 +214,7 @@ impl Write {
             | Self::Access(_)
             | Self::Batch(_)
             | Self::Part(_)
+            | Self::Run(_)
             | Self::ZoneRules(_) => Touch::Other,
         }
     }
@@ -229,9 +253,14 @@ impl Write {
             | Self::ForgetRuns(name)
             | Self::Count(name, _)
             | Self::RunWith { name, .. } => Action::OnJob(Rank::Editor, name),
-            Self::ToggleJob(name) | Self::RunJob(name) | Self::ForceJob(name) => {
-                Action::OnJob(Rank::Operator, name)
+            Self::RunAs(name, options) if options.settings.is_some() => {
+                Action::OnJob(Rank::Editor, name)
             }
+            Self::Run(command) => Action::of_run(command),
+            Self::ToggleJob(name)
+            | Self::RunJob(name)
+            | Self::ForceJob(name)
+            | Self::RunAs(name, _) => Action::OnJob(Rank::Operator, name),
             Self::Cancel { execution, .. } => Action::Cancel(*execution),
             Self::DeleteTree(_) => Action::OnAll(Rank::Editor),
             Self::Rule(rule) => Action::of_rule(rule),
@@ -254,9 +283,12 @@ impl Write {
     /// Returns the error for a client that may not make this write.
     pub(super) fn denied(&self, denial: Denial) -> RequestError {
         match (denial, self.action()) {
-            (Denial::Hidden, Action::Save(JobSpec { name, .. }) | Action::OnJob(_, name)) => {
-                RequestError::JobNotFound(name.clone())
-            }
+            (
+                Denial::Hidden,
+                Action::Save(JobSpec { name, .. })
+                | Action::OnJob(_, name)
+                | Action::Approve(name, _),
+            ) => RequestError::JobNotFound(name.clone()),
             (Denial::NotCovered, Action::Save(spec)) => {
                 RequestError::NotAllowed(format!("{denial} {}", spec.name))
             }

@@ -278,6 +278,7 @@ impl Bench {
             exit_code: Some(0),
             output: "x".repeat(output_len),
             output_truncated: false,
+            results: Default::default(),
         };
         self.input(Input::RunFinished { execution, result });
     }

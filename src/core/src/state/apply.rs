@@ -14,6 +14,7 @@ use crate::planted::{Fault, is_planted};
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
+use crate::state::run_command::RunCommand;
 use crate::state::turn::Turn;
 use crate::state::write_dedup::{Seen, StoredResult};
 use crate::state::{NodeRecord, State};
@@ -49,19 +50,23 @@ impl State {
             },
         };
         self.notice_missed(turn.stamp, &turn.changes);
-        self.count_ends(&turn.changes);
+        self.count_ends(index, &turn.changes);
         self.record_problems(turn.stamp, &turn.changes);
         (applied, turn.changes)
     }
 
     /// Adds everything that ended with this entry to the totals of the cluster and of the jobs.
     /// Each record passes here once.
-    fn count_ends(&mut self, changes: &[Change]) {
+    fn count_ends(&mut self, index: LogIndex, changes: &[Change]) {
         if self.level < Level::TOTALS {
             return;
         }
         for change in changes {
             let Change::Put(record) = change else { continue };
+            if record.course.step.is_some() {
+                continue;
+            }
+            self.note_round(index, record);
             self.totals.count(record);
             let job = self.jobs.get_mut(&record.job);
             if let Some(job) = job.filter(|job| job.created == record.job_created) {
@@ -87,6 +92,7 @@ impl State {
                 Err(denial) => return Applied::Rejected(Reject::Denied(denial)),
             }
         }
+        turn.by = by.cloned();
         let audited = by.map(|by| (by, self.before(&entry.command)));
         let applied = self.carry_out(turn, &entry.command);
         self.follow_all(turn);
@@ -149,12 +155,26 @@ impl State {
             Command::Batch(edits) => self.batch(turn, edits),
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),
             Command::Transaction(part) => self.stage_or_commit(turn, part),
+            Command::Run(command) => self.change_run(turn, command),
         };
         self.staged.drop_outdated_by(command);
         if let Some(setting) = command.changed_setting() {
             self.forget_owner(&setting);
         }
         done.unwrap_or_else(Applied::Rejected)
+    }
+
+    fn change_run(&mut self, turn: &mut Turn, command: &RunCommand) -> Result<Applied, Reject> {
+        match command {
+            RunCommand::Approve { job, execution, is_approved, reason } => {
+                self.approve(turn, (job, *execution), *is_approved, reason)
+            }
+            RunCommand::Repeat(repeat) => self.repeat_run(turn, repeat),
+            RunCommand::Backfill(plan) => self.begin_backfill(turn, plan),
+            RunCommand::ChangeBackfill(job, id, change) => {
+                self.change_backfill(turn, (job, *id), change)
+            }
+        }
     }
 
     /// Returns the result of a write that was applied before. It has a job only if that still is as

@@ -166,5 +166,6 @@ fn told(rows: Rows) -> String {
         Fate::Starts => rows.first.to_string(),
         Fate::Waits => format!("{}, which waits", rows.first),
         Fate::Ends => format!("{}, which was skipped", rows.first),
+        Fate::Known => format!("{}, which was asked for again", rows.first),
     }
 }

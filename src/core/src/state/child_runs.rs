@@ -17,7 +17,9 @@ use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::lineage::{Lineage, Origins};
 use crate::jobs::options::RunOn;
+use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::{Group, JobStatus};
+use crate::jobs::run_values::Values;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::Rows;
@@ -33,6 +35,10 @@ impl State {
         if self.level < Level::JOINS {
             return self.follow_unmatched(turn, &row.job, group);
         }
+        if !self.end_for_backfill(row, group.status() == JobStatus::Success) {
+            return;
+        }
+        note_results(turn, row, group);
         let ending = match group.status() {
             JobStatus::Success => Ending::Succeeded,
             JobStatus::PartiallyFailed => Ending::PartiallyFailed,
@@ -49,6 +55,10 @@ impl State {
         if self.level < Level::JOINS {
             return self.follow_late_unmatched(turn, &row.job, group);
         }
+        if !self.end_for_backfill(row, true) {
+            return;
+        }
+        note_results(turn, row, group);
         let Some(end) = self.end_of(row, Ending::Succeeded) else { return };
         let (again, others): (Vec<JobName>, Vec<JobName>) =
             self.children_of(&row.job).cloned().partition(|it| self.run_on(it) == RunOn::Success);
@@ -66,6 +76,10 @@ impl State {
     pub(super) fn follow_unstarted(&mut self, turn: &mut Turn, row: &Execution, ending: Ending) {
         // `follow_all` finds scheduled times that did not run by their records.
         if self.level < Level::JOINS || row.trigger == Trigger::Schedule {
+            return;
+        }
+        // The children of a repeat have been decided in an earlier round.
+        if !self.end_for_backfill(row, false) || row.course.workflow.is_some() {
             return;
         }
         if self.parents_of(&row.job).is_empty() {
@@ -164,6 +178,13 @@ impl State {
     }
 }
 
+/// Keeps the results of a run on one node for the children of its job.
+fn note_results(turn: &mut Turn, row: &Execution, group: Group) {
+    if let (Some(results), (1, 0)) = (&row.course.results, (group.succeeded, group.failed)) {
+        turn.results.insert(row.group, Arc::clone(results));
+    }
+}
+
 /// Decisions about children, at the end of a log entry.
 impl State {
     /// Decides about the children of all jobs that have ended or changed in this entry.
@@ -178,6 +199,7 @@ impl State {
                 touched.insert(job, true);
             }
         }
+        self.advance_runs(turn);
         if self.level < Level::JOINS || self.children.is_empty() {
             return;
         }
@@ -191,6 +213,11 @@ impl State {
                 if !parents.shared().is_empty() {
                     touched.entry(child).or_insert(false);
                 }
+            }
+            // A child that starts can replace a run of its own, which ends it.
+            self.advance_runs(turn);
+            if !turn.ends.is_empty() {
+                continue;
             }
             // A child that starts can replace a waiting run from before it had parents.
             seen = self.skip_after_unstarted(turn, seen);
@@ -207,6 +234,7 @@ impl State {
             let Change::Put(row) = change else { return None };
             let is_scheduled = row.trigger == Trigger::Schedule
                 && row.node.is_none()
+                && row.course.workflow.is_none()
                 && matches!(row.outcome, Outcome::Skipped | Outcome::Missed | Outcome::Cancelled);
             let counts = is_scheduled || turn.unstarted.contains(&row.id);
             (counts && self.children.contains_key(&row.job)).then(|| Arc::clone(row))
@@ -214,9 +242,9 @@ impl State {
         for row in unstarted.collect::<Vec<_>>() {
             let times = row.span.map(|span| format!(" {} times", span.count)).unwrap_or_default();
             let reason = format!("its first job {} was {}{times}", row.job, row.outcome.as_str());
-            let time = row.span.map_or(row.due, |span| span.last);
+            let time = row.span.map_or(row.time(), |span| span.last);
             let lineage = Some(Arc::new(Lineage { time, origins: Origins::new() }));
-            let cause = Cause { after: Some(row.id), lineage };
+            let cause = Cause { after: Some(row.id), lineage, request: None };
             for name in self.parents_first(std::iter::once(&row.job)).iter().skip(1) {
                 if let Some(job) = self.jobs.get(name) {
                     turn.pass_child(job, cause.clone(), &reason);
@@ -231,7 +259,13 @@ impl State {
         let Some(job) = self.jobs.get(child).cloned() else { return };
         let Decision { refusal, after, lineage, if_skipped } = decision;
         let inherited = Some(Arc::clone(&lineage)).filter(|_| !is_planted(Fault::TimeNotInherited));
-        let cause = Cause { after: Some(after), lineage: inherited };
+        let rules = job.spec.rules();
+        let request = turn.results.get(&after).filter(|_| rules.parents.len() == 1).map(|inputs| {
+            let (params, inputs) =
+                (rules.params.with_defaults(Values::new()), Values::clone(inputs));
+            Arc::new(RunRequest { params, inputs, ..RunRequest::default() })
+        });
+        let cause = Cause { after: Some(after), lineage: inherited, request };
         let record = match refusal {
             Some(reason) => Some(turn.pass_child(&job, cause, &reason)),
             None => self.start_child(turn, &job, cause),

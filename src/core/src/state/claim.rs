@@ -5,10 +5,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::string_map::StringMap;
+use crate::executors::references::{self, Kinds};
 use crate::executors::{kill_grace, secret_refs};
 use crate::id::{JobName, Revision};
 use crate::jobs::execution::{Target, Trigger};
 use crate::jobs::late_times::Span;
+use crate::jobs::run_details::RunRequest;
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -34,7 +36,7 @@ pub struct Claim {
 /// What happens at a scheduled time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Plan {
-    /// The job runs on these nodes. Without any, the run is missed.
+    /// The job runs on these nodes. Without any, the run is missed, unless the job has steps.
     Run(Vec<Target>),
     /// The job deliberately does not run; the history keeps the reason.
     Skip(String),
@@ -81,6 +83,24 @@ pub enum Plan {
         /// Executor settings that are added to those of the job, or replace them.
         settings: Arc<StringMap>,
     },
+    /// A manual run with its own time or parameters, or with the id of its request.
+    Asked(Box<Asked>),
+}
+
+/// A manual run with all that a client can give it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Asked {
+    /// The nodes.
+    pub targets: Vec<Target>,
+    /// Whether it runs as with [`Plan::Force`].
+    pub is_forced: bool,
+    /// Executor settings, as with [`Plan::With`].
+    pub settings: Option<Arc<StringMap>>,
+    /// The time and the parameters of the run.
+    pub request: Arc<RunRequest>,
+    /// An [id](super::request_ids) that a repeated request has too; may be empty.
+    pub id: String,
 }
 
 impl Plan {
@@ -90,6 +110,8 @@ impl Plan {
             Self::Run(_) | Self::Skip(_) | Self::Miss(_) => Level::FIRST,
             Self::Wait { .. } | Self::SkipAll { .. } | Self::MissAll { .. } => Level::LATE,
             Self::Force(_) => Level::RULES,
+            Self::Asked(_) => Level::STEPS,
+            Self::With { settings, .. } if refers_to_run(settings) => Level::STEPS,
             Self::With { settings, .. } if settings.contains_key(kill_grace::KEY) => {
                 Level::KILL_GRACE
             }
@@ -97,6 +119,11 @@ impl Plan {
             Self::With { .. } => Level::ACCESS,
         }
     }
+}
+
+fn refers_to_run(settings: &StringMap) -> bool {
+    let kinds = Kinds::new(false, false);
+    settings.iter().any(|(_, text)| references::valid(text, kinds).next().is_some())
 }
 
 impl Claim {
@@ -108,7 +135,8 @@ impl Claim {
             | Plan::Skip(_)
             | Plan::SkipAll { .. }
             | Plan::Force(_)
-            | Plan::With { .. } => true,
+            | Plan::With { .. }
+            | Plan::Asked(_) => true,
             Plan::Miss(_) | Plan::Wait { .. } | Plan::MissAll { .. } => false,
         }
     }
@@ -116,9 +144,12 @@ impl Claim {
     /// Returns the scheduled times that the claim decides.
     pub fn span(&self) -> Span {
         match &self.plan {
-            Plan::Run(_) | Plan::Skip(_) | Plan::Miss(_) | Plan::Force(_) | Plan::With { .. } => {
-                Span { first: self.due, last: self.due, count: 1 }
-            }
+            Plan::Run(_)
+            | Plan::Skip(_)
+            | Plan::Miss(_)
+            | Plan::Force(_)
+            | Plan::With { .. }
+            | Plan::Asked(_) => Span { first: self.due, last: self.due, count: 1 },
             Plan::Wait { last, count, .. }
             | Plan::SkipAll { last, count, .. }
             | Plan::MissAll { last, count, .. } => {

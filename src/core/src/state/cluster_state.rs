@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, LogIndex, NodeId, NodeName};
 use crate::jobs::access::Access;
+use crate::jobs::backfill::Backfill;
 use crate::jobs::calendars::Calendar;
 use crate::jobs::definitions::{Definition, Key};
 use crate::jobs::execution::{Execution, Outcome};
@@ -43,6 +44,7 @@ use crate::state::level::Level;
 use crate::state::limits::Limits;
 use crate::state::outlet::NotificationQueue;
 use crate::state::pauses::Pauses;
+use crate::state::request_ids::RequestIds;
 use crate::state::run_counts::{DailyCounts, Day};
 use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
@@ -103,6 +105,14 @@ pub struct State {
     pub(super) owners: OrdMap<Key, String>,
     pub(super) zones: Arc<Zones>,
     pub(super) staged: Staged,
+    pub(super) backfills: OrdMap<JobName, Arc<Backfill>>,
+    /// The jobs with a backfill that the entry that is being applied has touched.
+    pub(super) stirred: OrdSet<JobName>,
+    pub(super) request_ids: RequestIds,
+    /// The last entry that has ended a repeat of a run.
+    pub(super) repeat_ended: LogIndex,
+    /// The number of bytes of the results in all open runs of workflows.
+    pub(super) results_len: usize,
 }
 
 /// A node that the cluster has admitted.
@@ -166,6 +176,12 @@ struct Image {
     newest_runs: Vec<(JobName, (ExecutionId, Wall))>,
     #[serde(default, rename = "staged@2")]
     staged: Staged,
+    #[serde(default, rename = "backfills@2")]
+    backfills: Vec<Arc<Backfill>>,
+    #[serde(default, rename = "request_ids@2")]
+    request_ids: RequestIds,
+    #[serde(default, rename = "repeat_ended@2")]
+    repeat_ended: LogIndex,
 }
 
 impl State {
@@ -354,6 +370,9 @@ impl From<State> for Image {
             joins: state.joins.into_iter().collect(),
             newest_runs: state.newest_runs.into_iter().collect(),
             staged: state.staged,
+            backfills: state.backfills.values().cloned().collect(),
+            request_ids: state.request_ids,
+            repeat_ended: state.repeat_ended,
         }
     }
 }
@@ -383,6 +402,8 @@ impl From<Image> for State {
             owners: image.owners.into_iter().collect(),
             zones: image.zones,
             staged: image.staged,
+            request_ids: image.request_ids,
+            repeat_ended: image.repeat_ended,
             ..Self::default()
         };
         for job in image.jobs {
@@ -392,9 +413,11 @@ impl From<Image> for State {
         state.met = image.met.into_iter().collect();
         state.joins = image.joins.into_iter().collect();
         state.newest_runs = image.newest_runs.into_iter().collect();
+        // The queue of a step depends on its run, which has a lower id.
         for record in image.open {
             state.store_open(record);
         }
+        state.backfills = image.backfills.into_iter().map(|it| (it.plan.job.clone(), it)).collect();
         for record in image.lost {
             state.store_lost(record);
         }
@@ -418,6 +441,7 @@ impl State {
         } else {
             self.late.insert(name.clone());
         }
+        self.stir(&name);
         let (spec, old) = (Arc::clone(&job.spec), self.jobs.insert(name.clone(), job));
         let before = old.as_ref().and_then(|old| self.listed_at(old));
         if old.as_ref().is_none_or(|old| !Arc::ptr_eq(&old.spec, &spec)) {
@@ -448,6 +472,7 @@ impl State {
         self.queues.set_rule(name, Rule::default);
         self.pauses.forget(name);
         self.problems.remove(name);
+        self.backfills.remove(name);
         self.forget_owner(&Definition::Pause(Scope::Job(name.clone()), None));
         Some(job)
     }
@@ -457,10 +482,11 @@ impl State {
         self.open_by_job.insert(&record.job, record.id);
         if record.outcome == Outcome::Waiting {
             self.waiting.insert(record.id);
-            let job = self.jobs.get(&record.job);
-            self.queues.insert(&record, || Rule::new(job, &self.limits));
+            self.enqueue(&record);
         } else {
-            self.assigned.insert(record.id);
+            if record.node.is_some() {
+                self.assigned.insert(record.id);
+            }
             if self.waiting.remove(&record.id).is_some() {
                 self.queues.remove(&record);
             }
@@ -468,13 +494,25 @@ impl State {
         if !record.course.expect.is_nothing() {
             self.expecting.insert(record.id);
         }
-        self.open.insert(record.id, record);
+        self.results_len = self.results_len.saturating_add(results_len(&record));
+        if let Some(before) = self.open.insert(record.id, record) {
+            self.results_len = self.results_len.saturating_sub(results_len(&before));
+        }
+    }
+
+    /// Has the backfill of a job look whether it can go on.
+    fn stir(&mut self, job: &JobName) {
+        if self.backfills.contains_key(job) {
+            self.stirred.insert(job.clone());
+        }
     }
 
     /// Removes an open execution and returns it.
     pub(super) fn remove_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
         let record = self.open.remove(&id)?;
         self.open_by_job.remove(&record.job, id);
+        self.results_len = self.results_len.saturating_sub(results_len(&record));
+        self.stir(&record.job);
         if record.outcome == Outcome::Waiting {
             self.waiting.remove(&id);
             self.queues.remove(&record);
@@ -512,4 +550,8 @@ impl State {
             self.remove_lost(id);
         }
     }
+}
+
+fn results_len(record: &Execution) -> usize {
+    record.course.workflow.as_ref().map_or(0, |run| run.results_len)
 }

@@ -25,6 +25,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::{PauseEnd, Scope};
+use crate::jobs::run_details::RunTimes;
 pub use crate::jobs::run_status::Counts;
 use crate::jobs::secrets::Secret;
 use crate::schedule::ZoneUpdate;
@@ -33,6 +34,7 @@ use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::state::moved_runs::MovedRuns;
 use crate::state::parts::Part;
+use crate::state::run_command::RunCommand;
 use crate::time::Wall;
 
 /// A command as it is stored in the log.
@@ -198,6 +200,8 @@ pub enum Command {
     Delivery(Box<DeliveryResult>),
     /// Stages a part of a [transaction](super::transactions). The last part commits it.
     Transaction(Part<(Edit, Timing)>),
+    /// Decides an approval, repeats a run, or changes a backfill.
+    Run(Box<RunCommand>),
 }
 
 impl Command {
@@ -335,6 +339,21 @@ pub struct Placement {
     pub targets: Vec<Target>,
     /// Why it will not run, if there are no targets.
     pub reason: String,
+    /// The times of a run of a workflow, which begins with this. It needs no targets.
+    #[serde(default, rename = "begins@2")]
+    pub begins: Option<Box<RunTimes>>,
+}
+
+impl Placement {
+    /// Returns the decision that an execution runs on these nodes.
+    pub fn on(execution: ExecutionId, targets: Vec<Target>) -> Self {
+        Self { execution, targets, reason: String::new(), begins: None }
+    }
+
+    /// Returns the decision that an execution will not run.
+    pub fn given_up(execution: ExecutionId, reason: String) -> Self {
+        Self { reason, ..Self::on(execution, Vec::new()) }
+    }
 }
 
 /// The first scheduled time of a job after its schedule has changed.

@@ -10,10 +10,12 @@ use super::claim::Claim;
 use super::command::{ClusterRule, Command, Timing};
 use super::level::Level;
 use super::moved_runs::MovedRuns;
+use super::run_command::RunCommand;
 use crate::history::audit_entry::Act;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::AccessChange;
 use crate::jobs::definitions::{Definition, Edit};
+use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
 use crate::schedule::ZoneUpdate;
 use crate::time::Wall;
@@ -82,6 +84,8 @@ impl Command {
             // This command ends the earlier level. It is proposed once all servers can read it.
             | Self::Raise { .. } => Level::FIRST,
             Self::PutJob { spec, .. } => Level::of_job(spec),
+            Self::Run(_) => Level::STEPS,
+            Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
             Self::Rule(ClusterRule::Secret { .. } | ClusterRule::Notify { .. })
             | Self::Told { .. } => Level::EXECUTORS,
             Self::Rule(ClusterRule::PauseUntil { .. } | ClusterRule::EndPauses { .. }) => {
@@ -166,6 +170,7 @@ impl Command {
             Self::Cancel { execution, reason } => {
                 Changes { audit: AuditedAs::Cancelled(*execution, reason), ..none }
             }
+            Self::Run(command) => entry(act_of(command), Some(command.job()), command.to_string()),
             Self::ForgetRuns { name } => entry(Act::Forget, Some(name), String::new()),
             Self::Settings { timezone } => Changes {
                 times: Some(ChangedTimes::OfCluster),
@@ -201,10 +206,26 @@ impl Command {
     }
 }
 
+fn act_of(command: &RunCommand) -> Act {
+    match command {
+        RunCommand::Approve { .. } => Act::Approval,
+        RunCommand::Repeat(_) => Act::Repeat,
+        RunCommand::Backfill(_) | RunCommand::ChangeBackfill(..) => Act::Backfill,
+    }
+}
+
 /// Returns the level that the jobs in `edits` need, but not less than `least`.
 fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
     let jobs = edits.iter().filter_map(|(edit, _)| edit.after.job());
-    jobs.map(|spec| Level::of_job(spec)).fold(least, Level::max)
+    let rules = edits.iter().filter_map(|(edit, _)| {
+        let Definition::Notification(_, rule) = &edit.after.definition else { return None };
+        rule.as_deref().map(level_of_rule)
+    });
+    jobs.map(|spec| Level::of_job(spec)).chain(rules).fold(least, Level::max)
+}
+
+fn level_of_rule(rule: &Notify) -> Level {
+    if rule.on.contains(&Occasion::Approval) { Level::STEPS } else { Level::EXECUTORS }
 }
 
 /// Returns the entry of the audit log for a change of a cluster-wide setting.
@@ -299,6 +320,7 @@ impl fmt::Display for Command {
             Self::Access(change) => change.fmt(f),
             Self::Batch(edits) => write!(f, "change {} jobs and settings", edits.len()),
             Self::Transaction(part) => part.fmt(f),
+            Self::Run(command) => command.fmt(f),
             Self::ZoneRules { update, .. } => {
                 write!(f, "use the time zone rules {}", update.rules.version())
             }

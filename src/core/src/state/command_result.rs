@@ -98,6 +98,8 @@ pub enum Fate {
     Waits,
     /// The run does not start; its record in the history has the reason.
     Ends,
+    /// An earlier request with the same id has created the run. Nothing was changed.
+    Known,
 }
 
 impl Rows {
@@ -193,4 +195,19 @@ pub enum Reject {
     /// The staged parts of all transactions have reached their limit.
     #[error("other large changes are being saved")]
     TooManyParts,
+    /// A run of the job has not ended.
+    #[error("a run of the job is active: wait for its end, or cancel it")]
+    RunIsActive,
+    /// The job is paused.
+    #[error("the job is paused")]
+    JobIsPaused,
+    /// A backfill of the job has not ended.
+    #[error("the job has a backfill that has not ended: wait for it, or cancel it")]
+    BackfillIsActive,
+    /// The backfill has ended.
+    #[error("the backfill has ended")]
+    BackfillHasEnded,
+    /// The backfills of the cluster have reached their limit.
+    #[error("the cluster has as many backfills as it can: wait for one, or cancel one")]
+    TooManyBackfills,
 }

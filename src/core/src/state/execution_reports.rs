@@ -63,6 +63,21 @@ impl State {
             | Outcome::Waiting => return Err(Reject::NotAnEnd),
         }
         turn.check_claimed(id)?;
+        let known = self.open.get(&id).or_else(|| self.lost.get(&id));
+        // Only its steps can end the run of a workflow.
+        if known.is_some_and(|record| record.course.workflow.is_some() || record.is_approval()) {
+            return Err(Reject::NotAnEnd);
+        }
+        let known = known.filter(|it| it.course.step.is_some() || !result.results.is_empty());
+        let kept = known.map(|record| self.with_kept_results(record, result));
+        let result = match kept {
+            // Older servers, which apply the same log, know no results.
+            Some(_) if self.level < Level::STEPS => {
+                &RunResult { results: Default::default(), ..result.clone() }
+            }
+            Some(ref kept) => kept,
+            None => result,
+        };
         let mut retry = None;
         if let Some(record) = self.remove_open(id) {
             retry = self.close(turn, record, result);
@@ -85,16 +100,14 @@ impl State {
         let marks = record.course.marks;
         let record = book(record, result, turn.stamp);
         self.notice_marks(turn.stamp, marks, &record);
-        let job =
-            self.jobs.get(&record.job).filter(|job| job.created == record.job_created).cloned();
-        let Some(job) = job else {
+        let Some(job) = self.job_of(&record) else {
             self.leave_group(&record);
             return None;
         };
         let mut job = (*job).clone();
         count(&mut job, record.outcome, turn.stamp);
         // Servers of older versions, which apply the same log, do not count.
-        if self.level >= Level::RULES {
+        if self.level >= Level::RULES && record.course.step.is_none() {
             self.tally.count(record.outcome, turn.stamp);
         }
         let retries = job.spec.retries.saturating_sub(is_planted(Fault::LastRetryLeftOut).into());
@@ -107,7 +120,10 @@ impl State {
         } else if record.outcome == Outcome::Succeeded && record.course.recovery.is_some() {
             self.spare_others(&job, record.first_lost());
         }
-        self.end_in(turn, job, record, ended);
+        match record.course.step {
+            Some(_) => self.end_in_step(turn, record, retry.is_none(), ended),
+            None => self.end_in(turn, job, record, ended),
+        }
         retry
     }
 
@@ -137,7 +153,8 @@ impl State {
     /// has succeeded, unless other jobs depend on it.
     pub(super) fn settle(&mut self, turn: &mut Turn, job: Job, group_is_over: bool) {
         let is_done = job.spec.ephemeral && group_is_over && job.status == JobStatus::Success;
-        if is_done && self.children_of(&job.spec.name).next().is_none() {
+        let name = &job.spec.name;
+        if is_done && self.children_of(name).next().is_none() && self.check_idle(name).is_ok() {
             self.forget_job(turn, &job.spec.name);
         } else {
             self.store_job(Arc::new(job));

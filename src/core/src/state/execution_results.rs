@@ -25,6 +25,7 @@ pub(super) fn book(record: Arc<Execution>, result: &RunResult, stamp: Wall) -> E
         record.reason = head(reason, REASON_LEN_MAX).to_owned();
     }
     record.course.marks = record.course.marks.and(record.course.expect.marks(&record, stamp));
+    record.course.results = (!result.results.is_empty()).then(|| Arc::new(result.results.clone()));
     record.exit_code = result.exit_code;
     record.output = Arc::from(output);
     record.output_truncated = result.output_truncated || output.len() < result.output.len();

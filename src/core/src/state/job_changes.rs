@@ -73,7 +73,16 @@ impl State {
         if self.children_of(name).next().is_some() {
             return Err(Reject::HasChildren);
         }
+        self.check_idle(name)?;
         self.forget_job(turn, name).map(Applied::Deleted).ok_or(Reject::JobNotFound)
+    }
+
+    /// Checks that a job has no active run with steps, which would stop halfway without its job.
+    pub(super) fn check_idle(&self, name: &JobName) -> Result<(), Reject> {
+        match self.jobs.get(name).is_some_and(|job| self.active_runs(job).next().is_some()) {
+            true => Err(Reject::RunIsActive),
+            false => Ok(()),
+        }
     }
 
     /// Deletes a job with its history and its executions that have no node yet.

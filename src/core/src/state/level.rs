@@ -10,7 +10,7 @@
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
-//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`, `Transaction`; joins by run, new retries and settings |
+//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`, `Transaction`, `Run`; steps, parameters, joins by run |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -126,6 +126,9 @@ impl Level {
     /// which the [role of a client](super::permissions) is checked when its write is applied.
     pub const TRANSACTIONS: Self = Self(9);
 
+    /// The first level with steps, parameters, results, runs for a chosen time, and backfills.
+    pub const STEPS: Self = Self(9);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(9);
 }
@@ -148,6 +151,7 @@ impl Level {
         };
         let level = if waits_for_pod(spec) { level.max(Self::WHOLE_POD) } else { level };
         let level = if spec.kill_grace().is_some() { level.max(Self::KILL_GRACE) } else { level };
+        let level = if spec.uses_run_values() { level.max(Self::STEPS) } else { level };
         level.max(Self(spec.rules().level())).max(Self::of_executor(Executor::of(&spec.executor)))
     }
 

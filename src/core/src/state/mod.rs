@@ -12,6 +12,7 @@
 //! | [`permissions`] | who may read and change what |
 //! | `new_runs`, `waiting_runs`, [`placement_order`] | how a run gets its nodes |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
+//! | [`step_runs`], `backfills`, [`run_command`] | runs with steps, and runs for a past period |
 //! | `child_runs`, `joins`, `first_jobs` | which runs of its parents a child job follows |
 //! | `late_runs`, `schedule_lag`, `clock` | scheduled times that are late or change |
 //! | `zone_rules`, [`moved_runs`] | the time zone rules, and what an update of them does |
@@ -25,6 +26,7 @@
 mod access;
 mod apply;
 mod audit;
+mod backfills;
 mod calendars;
 mod child_runs;
 pub mod claim;
@@ -57,7 +59,9 @@ pub mod permissions;
 pub mod placement_order;
 mod problem_updates;
 mod renames;
+pub mod request_ids;
 mod retries;
+pub mod run_command;
 pub mod run_counts;
 pub mod run_problems;
 mod run_queues;
@@ -65,6 +69,7 @@ pub mod saved_rules;
 mod schedule_lag;
 pub mod secrets;
 mod staged_parts;
+pub mod step_runs;
 #[cfg(test)]
 mod tests;
 pub mod transactions;
@@ -76,3 +81,4 @@ mod zone_rules;
 
 pub(crate) use self::apply::NODE_COUNT_MAX;
 pub use self::cluster_state::{LOST_COUNT_MAX, NodeRecord, State};
+pub(crate) use self::waiting_runs::begins_workflow;

@@ -9,15 +9,17 @@ use std::sync::Arc;
 
 use super::late_runs::Timeliness;
 use super::turn::{Cause, REASON_LEN_MAX, Turn};
-use super::waiting_runs::Verdict;
+use super::waiting_runs::{Verdict, in_turn};
+use crate::collections::string_map::StringMap;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, Target, Trigger};
 use crate::jobs::job::Job;
+use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::Group;
 use crate::jobs::text_ends::head;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
-use crate::state::claim::{Claim, Plan};
+use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::limits::OPEN_PER_JOB_MAX;
 
@@ -28,17 +30,66 @@ impl State {
     }
 
     fn claim(&mut self, turn: &mut Turn, claim: &Claim) -> Result<Rows, Reject> {
-        if let Plan::With { targets, is_forced, settings } = &claim.plan {
-            let plan = if *is_forced { Plan::Force } else { Plan::Run };
-            let plain = Claim { plan: plan(targets.clone()), ..claim.clone() };
-            let rows = self.claim(turn, &plain)?;
-            for id in rows.ids() {
-                if let Some(record) = self.open.get_mut(&id) {
-                    Arc::make_mut(record).course.with = Some(Arc::clone(settings));
-                }
+        match &claim.plan {
+            Plan::With { targets, is_forced, settings } => {
+                self.claim_with(turn, claim, (targets, *is_forced), Some(settings), None)
             }
-            return Ok(rows);
+            Plan::Asked(asked) => self.claim_asked(turn, claim, asked),
+            Plan::Run(_)
+            | Plan::Skip(_)
+            | Plan::Miss(_)
+            | Plan::Wait { .. }
+            | Plan::SkipAll { .. }
+            | Plan::MissAll { .. }
+            | Plan::Force(_) => self.claim_plain(turn, claim),
         }
+    }
+
+    /// Creates a manual run, unless an earlier request with the same id has done so.
+    fn claim_asked(
+        &mut self,
+        turn: &mut Turn,
+        claim: &Claim,
+        asked: &Asked,
+    ) -> Result<Rows, Reject> {
+        let Asked { targets, is_forced, settings, request, id } = asked;
+        let job = self.jobs.get(&claim.job).ok_or(Reject::JobNotFound)?;
+        let key = (job.created, id.clone());
+        if let Some(first) = self.request_ids.run_of(&key, turn.stamp) {
+            return Ok(Rows { first, count: 1, fate: Fate::Known });
+        }
+        let rows =
+            self.claim_with(turn, claim, (targets, *is_forced), settings.as_ref(), Some(request))?;
+        // A request whose run was skipped can be sent again.
+        if !id.is_empty() && rows.fate != Fate::Ends {
+            self.request_ids.remember(key, rows.first, turn.stamp);
+        }
+        Ok(rows)
+    }
+
+    /// Creates a manual run with its own settings, time or parameters.
+    fn claim_with(
+        &mut self,
+        turn: &mut Turn,
+        claim: &Claim,
+        (targets, is_forced): (&[Target], bool),
+        settings: Option<&Arc<StringMap>>,
+        request: Option<&Arc<RunRequest>>,
+    ) -> Result<Rows, Reject> {
+        let plan = if is_forced { Plan::Force } else { Plan::Run };
+        let rows =
+            self.claim_plain(turn, &Claim { plan: plan(targets.to_vec()), ..claim.clone() })?;
+        for id in rows.ids() {
+            if let Some(record) = self.open.get_mut(&id) {
+                let course = &mut Arc::make_mut(record).course;
+                course.with = settings.cloned();
+                course.request = request.cloned().or(course.request.take());
+            }
+        }
+        Ok(rows)
+    }
+
+    fn claim_plain(&mut self, turn: &mut Turn, claim: &Claim) -> Result<Rows, Reject> {
         let job = self.jobs.get(&claim.job).cloned().ok_or(Reject::JobNotFound)?;
         if job.revision != claim.revision {
             return Err(Reject::StaleRevision(job.revision));
@@ -53,6 +104,10 @@ impl State {
         let rows = match &claim.plan {
             Plan::Run(targets) => {
                 let rows = match self.judge(turn, &job) {
+                    // The leader begins it, with the times that it has calculated.
+                    Verdict::Starts | Verdict::Waits if job.spec.is_workflow() => {
+                        self.open_waiting(turn, &job, claim.trigger, claim.due, Cause::default())
+                    }
                     Verdict::Starts => self.open_all(turn, &job, claim, targets),
                     Verdict::Waits if targets.is_empty() => {
                         self.open_all(turn, &job, claim, targets)
@@ -71,17 +126,9 @@ impl State {
             }
             Plan::Skip(reason) => not_run(turn, &job, claim, Outcome::Skipped, reason),
             Plan::Miss(reason) => not_run(turn, &job, claim, Outcome::Missed, reason),
-            Plan::Force(targets) => {
-                let rows = self.open_all(turn, &job, claim, targets);
-                for id in rows.ids() {
-                    if let Some(record) = self.open.get_mut(&id) {
-                        Arc::make_mut(record).course.is_forced = true;
-                    }
-                }
-                rows
-            }
-            // The beginning of this function has handled this case.
-            Plan::With { .. } => return Err(Reject::NotDue(turn.stamp)),
+            Plan::Force(targets) => self.force(turn, &job, claim, targets),
+            // `claim` has handled these cases.
+            Plan::With { .. } | Plan::Asked(_) => return Err(Reject::NotDue(turn.stamp)),
             Plan::Wait { .. } => Rows { first: turn.next_id(), count: 0, fate: Fate::Waits },
             Plan::SkipAll { reason, .. } => turn.pass(&job, span, Outcome::Skipped, reason),
             Plan::MissAll { reason, .. } => turn.pass(&job, span, Outcome::Missed, reason),
@@ -90,6 +137,21 @@ impl State {
             self.join_newest(turn, &claim.job, rows);
         }
         Ok(rows)
+    }
+
+    /// Creates a run in spite of pauses, limits and the concurrency policy.
+    fn force(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
+        let rows = match job.spec.is_workflow() {
+            true => self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default()),
+            false => self.open_all(turn, job, claim, targets),
+        };
+        for id in rows.ids() {
+            if let Some(mut record) = self.remove_open(id) {
+                Arc::make_mut(&mut record).course.is_forced = true;
+                self.store_open(record);
+            }
+        }
+        rows
     }
 
     fn open_all(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
@@ -107,9 +169,10 @@ impl State {
         };
         let ids: Vec<ExecutionId> = targets.iter().map(|_| turn.draw_id()).collect();
         let first = ids[0];
-        for (id, target) in ids.into_iter().zip(targets) {
+        for ((id, target), place) in ids.into_iter().zip(targets).zip(0..) {
             let mut record = turn.new_row(job, id, claim.trigger, claim.due);
             record.group = first;
+            record.course.in_turn = in_turn(job, place, targets);
             record.node = Some(target.clone());
             record.outcome = Outcome::Claimed;
             record.finished_at = None;

@@ -96,9 +96,25 @@ impl State {
         row: &Execution,
         occasions: &[Occasion],
     ) {
-        if self.outlets.is_empty() {
+        // A backfill has one notification for all its runs, and a run has one for all its steps.
+        let is_wanted = |occasion: &Occasion| match occasion {
+            Occasion::Approval => true,
+            Occasion::Overdue => row.backfill().is_none(),
+            Occasion::Start
+            | Occasion::Success
+            | Occasion::Failure
+            | Occasion::Recovery
+            | Occasion::Missed
+            | Occasion::Late
+            | Occasion::Lost => row.backfill().is_none() && row.course.step.is_none(),
+        };
+        if self.outlets.is_empty() || !occasions.iter().any(is_wanted) {
             return;
         }
+        // The id of a notification must differ between the rounds of a run.
+        let rounds = row.course.workflow.iter().filter(|run| run.round > 1);
+        let parts = rounds.flat_map(|run| &run.steps).flat_map(|step| &step.parts);
+        let execution = parts.filter_map(|part| part.execution).max().unwrap_or(row.id);
         let wanted = |outlet: &NotificationQueue| {
             let rule = &outlet.rule;
             let occasion = occasions.iter().copied().find(|occasion| rule.on.contains(occasion))?;
@@ -110,7 +126,7 @@ impl State {
             let notice = Notice {
                 occasion,
                 job: spec.name.clone(),
-                execution: row.id,
+                execution,
                 at: now,
                 due: row.due,
                 started: row.started_at,

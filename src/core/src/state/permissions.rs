@@ -8,6 +8,7 @@
 
 use super::claim::{Claim, Plan};
 use super::command::{ClusterRule, Command};
+use super::run_command::RunCommand;
 use crate::history::audit_entry::Author;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::{Credential, Denial, Rank, Role};
@@ -26,6 +27,8 @@ pub(crate) enum Action<'a> {
     OnJob(Rank, &'a JobName),
     /// It cancels this execution.
     Cancel(ExecutionId),
+    /// It decides this approval of this job.
+    Approve(&'a JobName, ExecutionId),
     /// It can affect any job, and needs this rank.
     OnAll(Rank),
     /// It has edits, each of which is checked when it is made.
@@ -43,12 +46,16 @@ impl Command {
             Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
             Self::Claim(claims) => match &claims[..] {
                 [Claim { job, plan: Plan::With { .. }, .. }] => Action::OnJob(Rank::Editor, job),
+                [Claim { job, plan: Plan::Asked(asked), .. }] if asked.settings.is_some() => {
+                    Action::OnJob(Rank::Editor, job)
+                }
                 [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
                 _ => Action::OnAll(Rank::Admin),
             },
             Self::Cancel { execution, .. } => Action::Cancel(*execution),
             Self::DeleteTree { .. } => Action::OnAll(Rank::Editor),
             Self::Rule(rule) => Action::of_rule(rule),
+            Self::Run(command) => Action::of_run(command),
             Self::Batch(_) | Self::Transaction(_) => Action::Edits,
             Self::Found { .. }
             | Self::Admit { .. }
@@ -81,6 +88,13 @@ impl<'a> Action<'a> {
             | ClusterRule::Notify { .. }
             | ClusterRule::EndPauses { .. } => Self::OnAll(Rank::Admin),
         }
+    }
+
+    pub(crate) fn of_run(command: &'a RunCommand) -> Self {
+        if let RunCommand::Approve { job, execution, .. } = command {
+            return Self::Approve(job, *execution);
+        }
+        Self::OnJob(Rank::Operator, command.job())
     }
 
     fn of_pause(scope: &'a Scope) -> Self {
@@ -117,6 +131,7 @@ impl<'a> Action<'a> {
     fn rank(self) -> Rank {
         match self {
             Self::Save(_) => Rank::Editor,
+            Self::Approve(..) => Rank::Viewer,
             Self::OnJob(rank, _) | Self::OnAll(rank) => rank,
             Self::Cancel(_) | Self::Edits => Rank::Operator,
         }
@@ -165,7 +180,38 @@ impl State {
         now: Wall,
     ) -> Result<Role, Denial> {
         let role = self.role_of(by, now)?;
-        self.check(&role, action).map(|()| role)
+        self.check(&role, action)?;
+        if let Action::Approve(_, execution) = action {
+            let token = self.access.tokens.get(&by.name).map(|token| token.role.as_str());
+            self.check_approver(&role, token.as_slice(), execution)?;
+        }
+        Ok(role)
+    }
+
+    /// Checks whether a client may decide an approval. `names` are those of the client's roles. A
+    /// step that names a role needs that one or an admin, and another step needs an operator.
+    ///
+    /// # Errors
+    /// If it may not.
+    pub fn check_approver(
+        &self,
+        role: &Role,
+        names: &[&str],
+        id: ExecutionId,
+    ) -> Result<(), Denial> {
+        let step = self.open.get(&id).and_then(|record| record.course.step.as_deref());
+        let step = step.and_then(|step| self.workflow_run(step.run)?.step(step.position));
+        // The command is rejected if there is no such approval.
+        let Some(approval) = step.and_then(|(step, _)| step.approval()) else { return Ok(()) };
+        let rank =
+            if approval.role.is_empty() { Some(Rank::Operator) } else { Rank::of(approval.role) };
+        match rank {
+            Some(rank) if role.rank < rank => Err(Denial::Rank(rank)),
+            None if role.rank < Rank::Admin && !names.contains(&approval.role) => {
+                Err(Denial::NotApprover)
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn check(&self, role: &Role, action: Action<'_>) -> Result<(), Denial> {
@@ -176,7 +222,7 @@ impl State {
             _ if !role.is_narrow() => None,
             Action::Save(spec) if !role.covers(spec) => return Err(Denial::NotCovered),
             Action::Save(spec) => Some(&spec.name),
-            Action::OnJob(_, job) => Some(job),
+            Action::OnJob(_, job) | Action::Approve(job, _) => Some(job),
             Action::Cancel(id) => self.open.get(&id).map(|execution| &execution.job),
             Action::OnAll(_) => return Err(Denial::OnlySomeJobs),
             Action::Edits => None,

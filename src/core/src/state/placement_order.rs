@@ -44,6 +44,24 @@ impl State {
             let rule = Rule::new(self.jobs.get(&name), &self.limits);
             self.queues.set_rule(&name, || rule);
         }
+        let apart = self.queues.apart.keys().filter_map(|id| self.open.get(id));
+        for record in apart.cloned().collect::<Vec<_>>() {
+            self.enqueue(&record);
+        }
+    }
+
+    /// Puts a waiting execution into its queue.
+    pub(super) fn enqueue(&mut self, record: &Execution) {
+        if record.course.step.is_some() {
+            let job = self.job_of(record).filter(|_| !self.limits.is_empty());
+            let rule = Rule::new(job.as_ref(), &self.limits);
+            self.queues.insert_apart(record, rule);
+        } else if record.course.is_forced {
+            self.queues.insert_apart(record, Rule::default());
+        } else {
+            let job = self.jobs.get(&record.job);
+            self.queues.insert(record, || Rule::new(job, &self.limits));
+        }
     }
 }
 

@@ -28,9 +28,9 @@ impl State {
         }
         for change in changes {
             match change {
-                Change::Put(record) => self.record_end(now, record),
+                Change::Put(record) if record.course.step.is_none() => self.record_end(now, record),
                 Change::Forget(job) => drop(self.problems.remove(job)),
-                Change::Did(_) | Change::Rename { .. } => {}
+                Change::Put(_) | Change::Did(_) | Change::Rename { .. } => {}
             }
         }
     }

@@ -65,6 +65,10 @@ impl State {
         let rewired = self.rewired.iter().map(|job| rename.of(job)).collect();
         let spec = Arc::new(JobSpec { name: to.clone(), ..JobSpec::clone(&old.spec) });
         let job = Job { spec: Arc::clone(&spec), revision: turn.revision(), ..Job::clone(&old) };
+        if let Some(mut backfill) = self.backfills.remove(from) {
+            Arc::make_mut(&mut backfill).plan.job = to.clone();
+            self.backfills.insert(to.clone(), backfill);
+        }
         self.remove_job(from);
         self.store_job(Arc::new(job.clone()));
         for child in children {

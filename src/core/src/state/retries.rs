@@ -70,6 +70,12 @@ impl State {
         record.course.after = Some(before.id);
         record.course.with.clone_from(&before.course.with);
         record.course.lineage.clone_from(&before.course.lineage);
+        record.course.request.clone_from(&before.course.request);
+        (record.course.step, record.course.in_turn) =
+            (before.course.step.clone(), before.course.in_turn);
+        if record.course.step.is_some() {
+            record.revision = before.revision;
+        }
         let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES
             && job.spec.tags.iter().any(|(_, value)| value.contains(':'))
@@ -133,6 +139,9 @@ impl State {
     pub(super) fn correct(&mut self, turn: &mut Turn, record: Arc<Execution>, result: &RunResult) {
         // Without this time, it was deleted with the history of its job.
         let Some(lost_at) = record.finished_at else { return };
+        if record.course.step.is_some() {
+            return self.correct_step(turn, record, result);
+        }
         let record = book(record, result, turn.stamp);
         let Some(job) = self.jobs.get(&record.job).cloned() else { return };
         let mut job = (*job).clone();

@@ -7,7 +7,8 @@
 //! queue.
 //!
 //! **Invariants**
-//! - `jobs` holds all waiting executions. `queues` holds those of them that can be held back only
+//! - `apart` holds the waiting executions of steps and forced runs, to which the concurrency policy
+//!   does not apply, and `jobs` all others. `queues` holds those of both that can be held back only
 //!   by a limit, a pause, the time before a retry, or a missing node.
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ type Labels = Arc<[String]>;
 pub(super) struct Queues {
     pub(super) queues: OrdMap<Labels, OrdSet<ExecutionId>>,
     pub(super) jobs: OrdMap<JobName, Waiting>,
+    pub(super) apart: OrdMap<ExecutionId, Rule>,
 }
 
 /// The waiting executions of one job.
@@ -87,8 +89,18 @@ impl Queues {
         self.jobs.insert(record.job.clone(), waiting);
     }
 
+    /// Adds a waiting execution that does not wait for other runs of its job.
+    pub(super) fn insert_apart(&mut self, record: &Execution, rule: Rule) {
+        self.remove(record);
+        self.enqueue(&rule, Place::of(record));
+        self.apart.insert(record.id, rule);
+    }
+
     /// Removes an execution that does not wait any more.
     pub(super) fn remove(&mut self, record: &Execution) {
+        if let Some(rule) = self.apart.remove(&record.id) {
+            return self.dequeue(&rule, Place::of(record));
+        }
         let Some(mut waiting) = self.jobs.remove(&record.job) else { return };
         self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(record));
         if !waiting.runs.is_empty() {

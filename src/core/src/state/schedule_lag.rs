@@ -35,8 +35,8 @@ impl State {
         let late = late.filter_map(|job| job.late.first().filter(|at| !is_paused(job, *at)));
         let ready = |record: &Arc<Execution>| {
             let at = record.not_before.max(record.due);
-            let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created)?;
-            (at <= now && self.kept_back(job, record).is_none()).then_some(at)
+            let job = self.job_of(record)?;
+            (at <= now && self.kept_back(&job, record).is_none()).then_some(at)
         };
         let waiting = self.waiting().take(most).filter_map(ready);
         due.into_iter().chain(late).chain(waiting).min()

@@ -74,6 +74,7 @@ pub(super) fn result(outcome: Outcome) -> RunResult {
         exit_code: Some(i32::from(outcome != Outcome::Succeeded)),
         output: "out".to_owned(),
         output_truncated: false,
+        results: Default::default(),
     }
 }
 

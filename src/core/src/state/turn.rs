@@ -1,8 +1,9 @@
 //! The application of one log entry: [`Turn`].
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use crate::history::audit_entry::Author;
 use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName, LogIndex, Revision};
 use crate::jobs::access::Role;
@@ -11,6 +12,8 @@ use crate::jobs::execution::{Execution, ExecutionDetails, Outcome, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::late_times::Span;
 use crate::jobs::lineage::{Lineage, Origins};
+use crate::jobs::run_details::RunRequest;
+use crate::jobs::run_values::Values;
 use crate::jobs::text_ends::head;
 use crate::state::command_result::{Fate, Reject, Rows};
 use crate::state::joins::End;
@@ -36,14 +39,22 @@ pub(super) struct Turn {
     pub(super) role: Option<Role>,
     /// The edits that a transaction has made, and those that follow from a rename or a deletion.
     pub(super) edits: Vec<Edit>,
+    /// The client that has asked for the entry.
+    pub(super) by: Option<Arc<Author>>,
+    /// The runs of workflows that have to advance.
+    pub(super) runs: BTreeSet<ExecutionId>,
+    /// The results of the runs that have ended, for their child jobs.
+    pub(super) results: BTreeMap<ExecutionId, Arc<Values>>,
 }
 
-/// What a run of a child job follows. The default is for other runs.
+/// What a run follows, and what it is given.
 #[derive(Clone, Default)]
 pub(super) struct Cause {
     /// The run of the parent.
     pub(super) after: Option<ExecutionId>,
     pub(super) lineage: Option<Arc<Lineage>>,
+    /// The time and the values of the run, if they are not the defaults.
+    pub(super) request: Option<Arc<RunRequest>>,
 }
 
 impl Turn {
@@ -51,7 +62,21 @@ impl Turn {
     pub(super) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
         let (ends, unstarted) = (VecDeque::new(), BTreeSet::new());
         let (changes, edits) = (Vec::new(), Vec::new());
-        Self { index, stamp, level, slot: 0, changes, ends, unstarted, role: None, edits }
+        let (role, by, runs, results) = (None, None, BTreeSet::new(), BTreeMap::new());
+        Self {
+            index,
+            stamp,
+            level,
+            slot: 0,
+            changes,
+            ends,
+            unstarted,
+            role,
+            edits,
+            by,
+            runs,
+            results,
+        }
     }
 
     pub(super) fn next_id(&self) -> ExecutionId {
@@ -75,7 +100,8 @@ impl Turn {
     }
 
     pub(super) fn put_row(&mut self, mut record: Execution) {
-        if let Some(lineage) = &mut record.course.lineage {
+        // The repeat of a workflow has to know the runs from which it descends.
+        if let (Some(lineage), None) = (&mut record.course.lineage, &record.course.workflow) {
             *lineage = Arc::new(Lineage { time: lineage.time, origins: Origins::new() });
         }
         self.changes.push(Change::Put(Arc::new(record)));
@@ -117,6 +143,9 @@ impl Turn {
         trigger: Trigger,
         due: Wall,
     ) -> Execution {
+        let params = &job.spec.rules().params;
+        let defaults =
+            || RunRequest { params: params.with_defaults(Values::new()), ..Default::default() };
         Execution {
             id,
             group: id,
@@ -140,6 +169,7 @@ impl Turn {
             course: ExecutionDetails {
                 expect: job.spec.rules().expect,
                 has_own_number: self.level >= Level::EACH_RUN,
+                request: (!params.is_empty()).then(|| Arc::new(defaults())),
                 ..ExecutionDetails::default()
             },
         }

@@ -14,8 +14,9 @@
 use std::sync::Arc;
 
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Trigger};
+use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::run_details::InTurn;
 use crate::jobs::run_status::Group;
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
@@ -26,6 +27,7 @@ use crate::state::execution_results::count;
 use crate::state::joins::Ending;
 use crate::state::level::Level;
 use crate::state::limits::OPEN_PER_JOB_MAX;
+use crate::state::step_runs::ALL_RESULTS_LEN_MAX;
 use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
 
@@ -36,6 +38,17 @@ pub(super) enum Verdict {
     Waits,
     /// The run is skipped, for this reason.
     Skipped(String),
+}
+
+/// Returns whether a waiting execution of `job` is the run of a workflow, which needs no node.
+pub(crate) fn begins_workflow(job: &Job, record: &Execution) -> bool {
+    record.course.workflow.is_some() || (job.spec.is_workflow() && record.attempt < 2)
+}
+
+/// Returns the turn of the execution on the node at `place`, if not all `targets` run at once.
+pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTurn> {
+    let at_once = job.spec.rules().at_once.filter(|most| (*most as usize) < targets.len())?;
+    Some(InTurn { at_once, place })
 }
 
 impl State {
@@ -58,6 +71,10 @@ impl State {
         let under_way = |state: &Self| state.open_of(job).next().map(|record| record.id);
         match (job.spec.concurrency, under_way(self)) {
             (Concurrency::Allow, _) | (_, None) => {}
+            // A regular run neither gives way to a backfill nor ends it.
+            _ if self.open_of(job).all(|record| record.backfill().is_some()) => {
+                return Verdict::Waits;
+            }
             (Concurrency::Forbid, Some(first)) => {
                 let reason = format!("concurrency forbid: execution {first} is still open");
                 return Verdict::Skipped(reason);
@@ -90,6 +107,7 @@ impl State {
         let id = turn.draw_id();
         let mut record = turn.new_row(job, id, trigger, due);
         (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
+        record.course.request = cause.request.or(record.course.request);
         let open = self.open_by_job.len_of(&job.spec.name);
         if open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX) {
             record.outcome = Outcome::Skipped;
@@ -104,10 +122,21 @@ impl State {
         Rows { first: id, count: 1, fate: Fate::Waits }
     }
 
-    /// Returns why an execution without a node may not start yet, or `None` if it may.
+    /// Returns why an execution without a node may not start yet, or `None` if it may. `job` is its
+    /// [job](Self::job_of).
     pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
-        // A pause does not stop retries of a run that has begun.
-        if let (1, Some(pause)) = (record.attempt, self.pauses.of(&job.spec))
+        if record.course.is_forced {
+            return None;
+        }
+        if job.spec.is_workflow() && self.results_len > ALL_RESULTS_LEN_MAX {
+            return Some(format!(
+                "the active runs have over {} MiB of results",
+                ALL_RESULTS_LEN_MAX >> 20
+            ));
+        }
+        // A pause does not stop the retries and steps of a run that has begun.
+        if let (1, None, Some(pause)) =
+            (record.attempt, &record.course.step, self.pauses.of(&job.spec))
             && !is_planted(Fault::WaitingRunIgnoresPause)
         {
             return Some(pause.explain());
@@ -157,23 +186,30 @@ impl State {
         let Some(record) = self.open.get(&placement.execution).filter(waits).cloned() else {
             return;
         };
-        let is_its = |job: &&Arc<Job>| job.created == record.job_created;
-        let Some(job) = self.jobs.get(&record.job).filter(is_its).cloned() else { return };
-        let Some((first, others)) = placement.targets.split_first() else {
+        let Some(job) = self.job_of(&record) else { return };
+        if placement.targets.is_empty() && placement.begins.is_none() {
             return self.give_up(turn, record, &placement.reason);
-        };
-        if self.kept_back(&job, &record).is_some() {
+        }
+        // The job may have got or lost its steps since the leader has decided.
+        let is_outdated = placement.begins.is_some() != begins_workflow(&job, &record);
+        if is_outdated || record.is_approval() || self.kept_back(&job, &record).is_some() {
             return;
         }
+        if let Some(times) = &placement.begins {
+            return self.begin_run(turn, &job, record.id, times);
+        }
+        let Some((first, others)) = placement.targets.split_first() else { return };
         self.limits.take(&job.spec, record.group);
         let mut record = Arc::unwrap_or_clone(record);
         record.outcome = Outcome::Claimed;
         record.not_before = record.not_before.max(turn.stamp);
-        for target in others {
-            let id = turn.draw_id();
-            let node = Some(target.clone());
-            self.store_open(Arc::new(Execution { id, node, ..record.clone() }));
+        for (place, target) in (1..).zip(others) {
+            let mut other =
+                Execution { id: turn.draw_id(), node: Some(target.clone()), ..record.clone() };
+            other.course.in_turn = in_turn(&job, place, &placement.targets);
+            self.store_open(Arc::new(other));
         }
+        record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &placement.targets));
         record.node = Some(first.clone());
         if let Some(group) = self.groups.get_mut(&record.group) {
             let added = u32::try_from(others.len()).unwrap_or(u32::MAX);
@@ -185,16 +221,14 @@ impl State {
     /// Ends an execution that got no node in time. A first attempt is missed; a retry has failed.
     fn give_up(&mut self, turn: &mut Turn, record: Arc<Execution>, reason: &str) {
         if record.attempt > 1 {
-            let result = RunResult {
-                outcome: Outcome::Failed,
-                reason: reason.to_owned(),
-                exit_code: None,
-                output: String::new(),
-                output_truncated: false,
-            };
+            let result = RunResult::new(Outcome::Failed, reason.to_owned());
             self.remove_open(record.id);
             self.close(turn, record, &result);
             return;
+        }
+        if record.course.step.is_some() {
+            let outcome = if record.is_approval() { Outcome::Failed } else { Outcome::Missed };
+            return self.end_waiting_step(turn, &record, outcome, reason);
         }
         self.end_waiting(turn, &record, Outcome::Missed, reason);
         self.follow_unstarted(turn, &record, Ending::Missed);
@@ -235,12 +269,15 @@ impl State {
 
     /// Cancels an execution. If it has a node, it may have started, so it ends only when its node
     /// reports the end.
-    fn cancel_row(&mut self, turn: &mut Turn, record: &Arc<Execution>, reason: &str) {
+    pub(super) fn cancel_row(&mut self, turn: &mut Turn, record: &Arc<Execution>, reason: &str) {
         if record.outcome == Outcome::Waiting {
             if record.attempt > 1 {
                 let mut record = (**record).clone();
                 record.course.cancelled = Some(reason.to_owned());
                 return self.give_up(turn, Arc::new(record), reason);
+            }
+            if record.course.step.is_some() {
+                return self.end_waiting_step(turn, record, Outcome::Cancelled, reason);
             }
             self.end_waiting(turn, record, Outcome::Cancelled, reason);
             self.follow_unstarted(turn, record, Ending::Cancelled);
@@ -257,10 +294,18 @@ impl State {
         {
             Arc::make_mut(record).course.cancelled = Some(reason.to_owned());
         }
+        if record.course.workflow.is_some() {
+            self.cancel_run(turn, record, reason);
+        }
     }
 
+    /// Cancels the regular runs of a job. A workflow is cancelled once, so that its cleanup runs.
     fn cancel_all(&mut self, turn: &mut Turn, job: &Job, reason: &str) {
-        let rows: Vec<Arc<Execution>> = self.open_of(job).cloned().collect();
+        let is_one = |it: &&Arc<Execution>| {
+            let is_ending = it.course.workflow.is_some() && it.course.cancelled.is_some();
+            it.course.step.is_none() && it.backfill().is_none() && !is_ending
+        };
+        let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
         for record in rows {
             self.cancel_row(turn, &record, reason);
         }

@@ -206,6 +206,7 @@ impl State {
         name: &JobName,
     ) -> Result<Applied, Reject> {
         let root = self.jobs.get(name).cloned().ok_or(Reject::JobNotFound)?;
+        self.parents_first(std::iter::once(name)).iter().try_for_each(|it| self.check_idle(it))?;
         let mut open = vec![name.clone()];
         while let Some(name) = open.pop() {
             open.extend(self.children_of(&name).cloned());
@@ -217,7 +218,7 @@ impl State {
     /// Starts the children of `parent` after its run `group` has ended, or records why they do not
     /// run. Only for clusters that do not match the runs of parents yet.
     pub(super) fn follow_unmatched(&mut self, turn: &mut Turn, parent: &JobName, group: Group) {
-        let cause = Cause { after: Some(group.id), lineage: None };
+        let cause = Cause { after: Some(group.id), ..Cause::default() };
         let children: Vec<JobName> = self.children_of(parent).cloned().collect();
         for child in children {
             let Some(job) = self.jobs.get(&child).cloned() else { continue };
@@ -245,7 +246,7 @@ impl State {
         parent: &JobName,
         group: Group,
     ) {
-        let cause = Cause { after: Some(group.id), lineage: None };
+        let cause = Cause { after: Some(group.id), ..Cause::default() };
         let children: Vec<JobName> = self.children_of(parent).cloned().collect();
         for child in children {
             let Some(job) = self.jobs.get(&child).cloned() else { continue };

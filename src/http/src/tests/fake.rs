@@ -134,6 +134,8 @@ impl FakeNode {
                 let edits = with_timings(&self.jobs, &part.edits, self.stamp()).unwrap();
                 Command::Transaction(part.with(edits))
             }
+            Write::Run(command) => Command::Run(command),
+            Write::RunAs(..) => panic!("only a leader can check the options of a run"),
             Write::RunWith { name: job, is_forced, settings } => {
                 let revision = self.jobs.job(&job).map(|job| job.revision).unwrap_or_default();
                 let targets = vec![Target { id: NodeId(1), name: node_name() }];

@@ -103,6 +103,7 @@ async fn an_execution_is_cancelled_once_and_only_while_it_is_open() {
         exit_code: None,
         output: String::new(),
         output_truncated: false,
+        results: Default::default(),
     };
     bench.fake.apply(Command::Finished { execution: id, result });
     let row = bench.get(&format!("/v1/jobs/a/executions/{id}")).await.json();

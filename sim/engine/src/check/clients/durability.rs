@@ -90,6 +90,8 @@ impl Durability {
             | Write::Count(..)
             | Write::Batch(_)
             | Write::Part(_)
+            | Write::RunAs(..)
+            | Write::Run(_)
             | Write::ZoneRules(_)
             | Write::Access(_) => return,
         };

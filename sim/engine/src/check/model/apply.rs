@@ -111,7 +111,7 @@ impl Model {
             Command::Count { name, counts } => self.count(name, *counts),
             Command::Access(change) => self.access.change(context.index, change),
             // Notifications are compared by a checker of their own.
-            Command::Told { .. } | Command::Delivery(_) => true,
+            Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
             Command::Raise { level, .. } => self.raise(*level),
         }
     }
@@ -291,6 +291,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Delivery(_)
         | Command::Batch(_)
         | Command::Transaction(_)
+        | Command::Run(_)
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,
     };

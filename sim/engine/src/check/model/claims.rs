@@ -143,7 +143,8 @@ fn is_turn(plan: &Plan) -> bool {
         | Plan::Skip(_)
         | Plan::SkipAll { .. }
         | Plan::Force(_)
-        | Plan::With { .. } => true,
+        | Plan::With { .. }
+        | Plan::Asked(_) => true,
         Plan::Miss(_) | Plan::MissAll { .. } | Plan::Wait { .. } => false,
     }
 }
@@ -151,9 +152,12 @@ fn is_turn(plan: &Plan) -> bool {
 /// Returns the scheduled times that a claim is about.
 fn span_of(claim: &Claim) -> Span {
     match claim.plan {
-        Plan::Run(_) | Plan::Skip(_) | Plan::Miss(_) | Plan::Force(_) | Plan::With { .. } => {
-            alone(claim.due)
-        }
+        Plan::Run(_)
+        | Plan::Skip(_)
+        | Plan::Miss(_)
+        | Plan::Force(_)
+        | Plan::With { .. }
+        | Plan::Asked(_) => alone(claim.due),
         Plan::Wait { last, count, .. }
         | Plan::SkipAll { last, count, .. }
         | Plan::MissAll { last, count, .. } => Span { first: claim.due, last, count },

@@ -58,6 +58,7 @@ impl Model {
             }
             // The settings of such a run are applied separately.
             Plan::Force(targets) | Plan::With { targets, .. } => self.begun_on(&claim.job, targets),
+            Plan::Asked(asked) => self.begun_on(&claim.job, &asked.targets),
             Plan::Run(targets) => match self.judge(context, &claim.job) {
                 StartDecision::Skipped(reason) => (Outcome::Skipped, reason),
                 StartDecision::Waits if !targets.is_empty() => self.queued(&claim.job),
@@ -452,5 +453,6 @@ fn not_run(outcome: Outcome, reason: &str) -> RunResult {
         exit_code: None,
         output: String::new(),
         output_truncated: false,
+        results: Default::default(),
     }
 }

@@ -185,7 +185,7 @@ fn wrong_in(context: &DecisionContext<'_>, decision: &Decision) -> Option<&'stat
     let is_alone = matches!(how, Concurrency::Forbid | Concurrency::Replace);
     let gives_way = decision.is_followed && (rule.policy != CatchUp::All || is_alone);
     match &decision.claim.plan {
-        Plan::Force(_) | Plan::With { .. } => None,
+        Plan::Force(_) | Plan::With { .. } | Plan::Asked(_) => None,
         Plan::Run(_) if is_too_late => Some("its grace period is over"),
         Plan::Run(_) if gives_way => Some("a later one runs instead"),
         Plan::Run(_) => too_many.then_some("misfire_max is exceeded"),

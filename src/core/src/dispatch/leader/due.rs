@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::entry_size::EntrySize;
 use super::place::waited;
-use super::{Leader, NodeView, Step, matching, no_match, shown_at, wake_at};
+use super::{Leader, NodeView, Step, matching, no_match, no_node_for, shown_at, wake_at};
 use crate::id::JobName;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
@@ -187,8 +187,8 @@ impl Leader {
             claims.push(claim(job, first, next, put_off(job, span, String::new())));
             return Some(span);
         }
-        let targets = self.choose(&job.spec.tags, nodes);
-        let is_run = !targets.is_empty();
+        let targets = self.choose_for(&job.spec, nodes);
+        let (is_run, targets) = (targets.is_some(), targets.unwrap_or_default());
         if is_run && span.count == 1 {
             claims.push(claim(job, first, next, Plan::Run(targets)));
             return Some(span);
@@ -198,7 +198,7 @@ impl Leader {
             claims.push(claim(job, first, newest, put_off(job, late, String::new())));
             claims.push(claim(job, span.last, next, Plan::Run(targets)));
         } else {
-            let reason = no_match(&job.spec.tags, nodes);
+            let reason = no_node_for(&job.spec, nodes);
             claims.push(claim(job, first, next, put_off(job, span, reason)));
         }
         Some(span)
@@ -293,8 +293,7 @@ impl Leader {
             wake_at(step, until);
             return None;
         }
-        let targets = self.choose(&job.spec.tags, nodes);
-        if !targets.is_empty() {
+        if let Some(targets) = self.choose_for(&job.spec, nodes) {
             self.unmatched.remove(&job.spec.name);
             let next = self.schedules.late_after(state, job, oldest.first);
             return Some(claim(job, oldest.first, next, Plan::Run(targets)));
@@ -337,7 +336,7 @@ impl Leader {
             return None;
         }
         let (Span { last, count, .. }, next) = self.part(state, job, oldest, now.wall - wait);
-        let reason = waited(wait, "node_wait", &no_match(&job.spec.tags, nodes));
+        let reason = waited(wait, "node_wait", &no_node_for(&job.spec, nodes));
         Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }))
     }
 

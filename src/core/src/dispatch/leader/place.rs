@@ -1,6 +1,7 @@
 //! Chooses nodes for waiting executions, ends cancelled executions, and marks those that start or
 //! end later than expected.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +9,18 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use super::entry_size::EntrySize;
-use super::{CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, matching, no_match, wake_at};
-use crate::id::{ExecutionId, JobName, NodeId};
+use super::{
+    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, able, matching, no_node_for, wake_at,
+};
+use crate::collections::string_map::StringMap;
+use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::jobs::execution::{Execution, Target, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
-use crate::state::State;
 use crate::state::command::Placement;
 use crate::state::level::Level;
+use crate::state::{State, begins_workflow};
 use crate::time::{Mono, Now};
 
 /// Maximum number of waiting executions to check in one step, of those that no limit holds back.
@@ -81,10 +85,7 @@ impl Leader {
                 break;
             }
             looks += 1;
-            let Some(job) = state.job(&record.job).filter(|job| job.created == record.job_created)
-            else {
-                continue;
-            };
+            let Some(job) = &state.job_of(record) else { continue };
             let is_of_before = record.claimed_at < super::shown_at(now, self.since);
             if is_of_before
                 && record.trigger == Trigger::Parent
@@ -96,10 +97,10 @@ impl Leader {
                 wake_at(step, now.mono + record.not_before.saturating_since(now.wall));
                 continue;
             }
-            let is_alone = job.spec.concurrency != Concurrency::Allow;
+            let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
             let has_turn = !(is_alone && begun.contains(&record.job));
             if let Some(placement) = self.place(now, state, job, record, has_turn, nodes, step) {
-                if !placement.targets.is_empty() {
+                if !placement.targets.is_empty() || placement.begins.is_some() {
                     next.start();
                     begun.insert(&record.job);
                 }
@@ -121,10 +122,7 @@ impl Leader {
         let mut looks = 0;
         for record in state.waiting().filter(|record| record.attempt == 1) {
             looks += 1;
-            let Some(job) = state.job(&record.job).filter(|job| job.created == record.job_created)
-            else {
-                continue;
-            };
+            let Some(job) = &state.job_of(record) else { continue };
             let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
             let until = record.not_before.max(record.due) + grace;
             if now.wall <= until {
@@ -132,11 +130,11 @@ impl Leader {
                 wake_at(step, now.mono + left + Duration::from_millis(1));
             } else if !size.is_full(&step.placements)
                 && !placed.contains(&record.id)
+                && !state.waits_for_backfill(job, record)
                 && let Some(kept) = state.kept_back(job, record)
             {
                 let reason = waited(grace, "misfire grace", &kept);
-                let (execution, targets) = (record.id, Vec::new());
-                step.placements.push(Placement { execution, targets, reason });
+                step.placements.push(Placement::given_up(record.id, reason));
             }
         }
         self.late_look_at = now.mono + pause_after(looks);
@@ -154,7 +152,10 @@ impl Leader {
         step: &mut Step,
     ) -> Option<Placement> {
         let execution = record.id;
-        let give_up = |reason| Some(Placement { execution, targets: Vec::new(), reason });
+        let give_up = |reason| Some(Placement::given_up(execution, reason));
+        if record.is_approval() {
+            return give_up("nobody has decided before its timeout".to_owned());
+        }
         let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
         if let Some(before) = state.found_before(record) {
             self.watch(now, before, nodes, step);
@@ -164,6 +165,9 @@ impl Leader {
         let is_too_late = now.wall.saturating_since(ready) > grace;
         let kept = state.kept_back(job, record);
         if kept.is_some() || !has_turn {
+            if state.waits_for_backfill(job, record) {
+                return None;
+            }
             if is_too_late {
                 let kept = kept.unwrap_or_else(|| "other runs came first".to_owned());
                 return give_up(waited(grace, "misfire grace", &kept));
@@ -172,18 +176,23 @@ impl Leader {
             wake_at(step, now.mono + left + Duration::from_millis(1));
             return None;
         }
+        if begins_workflow(job, record) {
+            let begins = Some(Box::new(self.schedules.run_times(state, job, record.time())));
+            return Some(Placement { begins, ..Placement::on(execution, Vec::new()) });
+        }
         let awaited = self.awaits_nodes(now, state, (&job.spec, ready + grace), nodes);
         if let Some(until) = awaited.filter(|_| record.attempt < 2) {
             wake_at(step, until);
             return None;
         }
+        let fit = fit_for(job, record, nodes);
         let targets = match record.attempt {
-            0 | 1 => self.choose(&job.spec.tags, nodes),
-            _ => self.choose_again(now, state, job, record, nodes, step).into_iter().collect(),
+            0 | 1 => self.choose(&job.spec.tags, &fit),
+            _ => self.choose_again(now, state, job, record, &fit, step).into_iter().collect(),
         };
         if !targets.is_empty() {
             self.unplaced.remove(&execution);
-            return Some(Placement { execution, targets, reason: String::new() });
+            return Some(Placement::on(execution, targets));
         }
         let since = *self.unplaced.entry(execution).or_insert(now.mono);
         if is_too_late {
@@ -376,11 +385,38 @@ fn node_of_lost(record: &Execution) -> Option<&Target> {
     record.course.recovery.as_ref().and_then(|recovery| recovery.node.as_ref())
 }
 
+/// Returns the nodes on which a step with `same_node_as` has to run; empty for other executions.
+fn required_nodes(record: &Execution) -> &[NodeName] {
+    record.course.step.as_ref().map_or(&[], |step| &step.nodes)
+}
+
+/// Returns one of the required nodes of an execution that cannot run it now.
+fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
+    let (there, _) = matching(&StringMap::default(), nodes);
+    required_nodes(record).iter().find(|name| there.iter().all(|node| node.name != **name))
+}
+
+/// Returns the nodes among which those of a waiting execution are chosen by its tags.
+fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, [NodeView]> {
+    match required_nodes(record) {
+        [] => able(
+            &job.spec.tags,
+            || record.course.step.is_some() || job.spec.uses_run_values(),
+            nodes,
+        ),
+        _ if record.attempt < 2 && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
+        required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
+    }
+}
+
 /// Returns why there is no node for a waiting execution.
 fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
+    if let Some(name) = absent(record, nodes) {
+        return format!("it has to run on {name}, which is not available");
+    }
     match node_of_lost(record).filter(|_| !matching(&job.spec.tags, nodes).0.is_empty()) {
         Some(node) => format!("only {} can run it, which is not available", node.name),
-        None => no_match(&job.spec.tags, nodes),
+        None => no_node_for(&job.spec, nodes),
     }
 }
 
@@ -388,9 +424,8 @@ fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
 fn holds_up_others(state: &State, job: &Job, record: &Execution) -> bool {
     let limits = state.limits();
     let waits_for_it = |other: &Arc<Execution>| {
-        let spec =
-            state.job(&other.job).map(|job| &job.spec).filter(|_| other.group != record.group);
-        let reached = spec.and_then(|spec| limits.reached(spec, other.group));
+        let of_other = state.job_of(other).filter(|_| other.group != record.group);
+        let reached = of_other.and_then(|it| limits.reached(&it.spec, other.group));
         reached.is_some_and(|reached| job.spec.has_label(reached.label))
     };
     limits.concerns(&job.spec) && state.waiting().take(LOOKS_MAX).any(waits_for_it)

@@ -8,6 +8,8 @@ mod tell;
 mod young;
 mod zone_rules;
 
+use std::sync::Arc;
+
 use super::*;
 use crate::collections::boxed_default::BoxedDefault;
 use crate::collections::string_map::StringMap;
@@ -133,7 +135,7 @@ impl Bench {
 fn told(claim: &Claim) -> (&str, u64, i64) {
     let span = claim.span();
     let plan = match &claim.plan {
-        Plan::Run(_) | Plan::Force(_) | Plan::With { .. } => "run",
+        Plan::Run(_) | Plan::Force(_) | Plan::With { .. } | Plan::Asked(_) => "run",
         Plan::Wait { .. } => "wait",
         Plan::Skip(_) | Plan::SkipAll { .. } => "skip",
         Plan::Miss(_) | Plan::MissAll { .. } => "miss",
@@ -147,7 +149,7 @@ fn all_told(claims: &[Claim]) -> Vec<(&str, u64, i64)> {
 
 fn reason(claim: &Claim) -> &str {
     match &claim.plan {
-        Plan::Run(_) | Plan::Force(_) | Plan::With { .. } => "",
+        Plan::Run(_) | Plan::Force(_) | Plan::With { .. } | Plan::Asked(_) => "",
         Plan::Skip(reason) | Plan::Miss(reason) => reason,
         Plan::Wait { reason, .. } | Plan::SkipAll { reason, .. } | Plan::MissAll { reason, .. } => {
             reason

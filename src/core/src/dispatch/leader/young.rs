@@ -31,7 +31,7 @@ impl Leader {
     ) -> Option<Mono> {
         let affordable = now.mono + (deadline - MARGIN).saturating_since(now.wall);
         let until = affordable.min(self.booted + FOUND_WITHIN);
-        if now.mono >= until || is_planted(Fault::YoungLeaderChoosesAtOnce) {
+        if now.mono >= until || spec.is_workflow() || is_planted(Fault::YoungLeaderChoosesAtOnce) {
             return None;
         }
         let (found, count) = matching(&spec.tags, nodes);

@@ -137,7 +137,7 @@ impl Plan {
                 Denial::OnlySomeJobs => {
                     format!("this change needs a role for all jobs, but the caller is {role}")
                 }
-                Denial::Credential | Denial::NotCovered | Denial::Hidden => {
+                Denial::Credential | Denial::NotCovered | Denial::Hidden | Denial::NotApprover => {
                     format!("the role {role} of the caller does not cover it")
                 }
             };

@@ -252,6 +252,9 @@ fn changes_setting(entry: &AuditEntry) -> bool {
         | Act::Cancel
         | Act::Forget
         | Act::Secret
+        | Act::Approval
+        | Act::Repeat
+        | Act::Backfill
         | Act::TimezoneRules => false,
     }
 }

@@ -150,6 +150,7 @@ impl<'a> Choices<'a> {
             exit_code: self.coin().then(|| i32::from(self.byte()) - 128),
             output: self.text(),
             output_truncated: self.coin(),
+            results: Default::default(),
         }
     }
 

@@ -18,9 +18,15 @@ const TIMES: [&str; 2] = ["starts_at", "expires_at"];
 /// Rewrites a job as people write it, with `timeout: 5min` or `disabled: yes`, into one with the
 /// same meaning that a server of version 0.3.0 accepts.
 pub fn normalize(job: &mut Value) {
+    rewrite_all(job, "");
+}
+
+/// Rewrites a job or a step, whose executor is `usual` if it names none.
+fn rewrite_all(job: &mut Value, usual: &str) {
     let Value::Object(fields) = job else { return };
     let context = Context::new(|name| {
-        fields.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name))?.1.as_str()
+        let field = fields.iter().rfind(|(key, _)| key.eq_ignore_ascii_case(name));
+        field.and_then(|(_, value)| value.as_str()).or((name == "executor").then_some(usual))
     });
     for (key, value) in fields {
         context.rewrite(&key.to_ascii_lowercase(), value);
@@ -61,9 +67,14 @@ impl Context {
     /// Rewrites one field, whose name is in lower case.
     pub(super) fn rewrite(&self, field: &str, value: &mut Value) {
         match field {
-            "disabled" | "ephemeral" => rewrite_as(OptionKind::Flag, value),
+            "steps" => {
+                value.as_array_mut().into_iter().flatten().for_each(|it| rewrite_all(it, "shell"))
+            }
+            "disabled" | "ephemeral" | "may_fail" => rewrite_as(OptionKind::Flag, value),
             "retries" => rewrite_as(OptionKind::Count, value),
-            "name" | "displayname" | "owner" | "tags" | "metadata" => as_texts(value),
+            "name" | "displayname" | "owner" | "tags" | "metadata" | "undoes" | "same_node_as" => {
+                as_texts(value)
+            }
             "timezone" | "concurrency" => replace(value, |text| Some(text.trim().to_owned())),
             "executor_config" => {
                 for (key, value) in value.as_object_mut().into_iter().flatten() {
@@ -105,7 +116,7 @@ fn rewrite_as(kind: OptionKind, value: &mut Value) {
                 replace(value, |text| values::duration(text).ok().map(format_go_duration));
             }
         }
-        OptionKind::Choice(_) => {}
+        OptionKind::Choice(_) | OptionKind::Object | OptionKind::Objects => {}
     }
 }
 

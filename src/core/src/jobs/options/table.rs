@@ -20,8 +20,11 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::macros::{first, options};
+use super::parameters::Params;
+use super::steps::Steps;
 use super::value::{OptionValue, is_unset, pause};
 use super::{CatchUp, Expect, JobOption, Keeps, Retry, RetryOn, RunOn};
 use crate::executors::Named;
@@ -169,4 +172,18 @@ options! {
     output: Keeps => Option<&'static str>,
         default "`tail`", level 3, section "What the job does", field keeps,
         see "[output of a run](#output-of-a-run)";
+
+    /// Typed parameters by name, up to 64. A run by hand can set them.
+    params: Params => Option<Value>,
+        default "none", level 9, section "What the job does", stored "params@2",
+        see "[parameters](workflows.md#parameters)";
+
+    /// The steps of a workflow, up to 256.
+    steps: Steps => Option<Value>,
+        default "none", level 9, section "What the job does", stored "steps@2",
+        see "[workflows](workflows.md)";
+
+    /// The most nodes on which a run is active at the same time. The others follow in turns.
+    at_once: Option<u32> => Option<u32>,
+        default "all", level 9, section "What the job does", stored "at_once@2";
 }

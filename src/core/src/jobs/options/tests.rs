@@ -11,8 +11,10 @@ use crate::jobs::view::{JobView, RulesView};
 /// Reads a job with these fields, all of which have to be known.
 fn read(mut job: Value) -> Result<JobSpec, String> {
     job["name"] = json!("a");
-    job["executor"] = json!("shell");
-    job["executor_config"] = json!({ "command": "date" });
+    if job["steps"].is_null() {
+        job["executor"] = json!("shell");
+        job["executor_config"] = json!({ "command": "date" });
+    }
     let read = parse_job_and_rest(job.to_string().as_bytes(), &|_| Ok(()));
     let (spec, unknown) = read.map_err(|error| error.to_string())?;
     assert_eq!(unknown, [] as [&str; 0]);
@@ -29,6 +31,13 @@ fn example(option: &JobOption) -> (Value, Value) {
         OptionKind::Text => (json!(12), json!("12")),
         OptionKind::Names => (json!([12, " b ", "b", ""]), json!(["12", "b"])),
         OptionKind::Choice(words) => (json!(words[1].to_uppercase()), json!(words[1])),
+        OptionKind::Object => {
+            (json!({ "Days": 3 }), json!({ "days": { "type": "integer", "default": 3 } }))
+        }
+        OptionKind::Objects => {
+            let step = |name, retries| json!([{ "name": name, "retries": retries, "executor_config": { "command": "a" } }]);
+            (step("Load", json!("0")), step("load", json!(0)))
+        }
     }
 }
 
@@ -75,14 +84,18 @@ fn flags_and_choices_are_described_with_their_real_default_and_words() {
 #[test]
 fn wrong_type_is_rejected_with_the_name_of_its_option_or_alias() {
     for name in JobOption::all().flat_map(|it| [Some(it.name), it.alias]).flatten() {
-        let error = read(json!({ name: {} })).unwrap_err();
+        let error =
+            read(json!({ name: if name == "params" { json!(1) } else { json!({}) } })).unwrap_err();
         assert!(error.starts_with(&format!("Unable to parse payload: {name} must be ")), "{error}");
     }
 }
 
 #[test]
 fn released_options_keep_their_order_in_answers_and_in_storage() {
-    let spec = read(JobOption::all().map(|it| (it.name, example(it).0)).collect()).unwrap();
+    let spec = read(
+        JobOption::all().filter(|it| it.level < 9).map(|it| (it.name, example(it).0)).collect(),
+    )
+    .unwrap();
     let assert_order = |text: String, keys: &str| {
         let places: Vec<_> = keys.split(' ').map(|key| text.find(&format!("\"{key}\":"))).collect();
         assert!(places[0].is_some() && places.is_sorted(), "{text}");

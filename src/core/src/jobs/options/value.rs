@@ -63,22 +63,8 @@ impl OptionValue for Option<Duration> {
     type Shown<'a> = Option<String>;
     const KIND: OptionKind = OptionKind::Duration;
 
-    fn read(fields: &mut Fields, &JobOption { name, .. }: &JobOption) -> Result<Self, SpecError> {
-        let value = match fields.take(name) {
-            None => return Ok(None),
-            Some(Value::Number(secs)) => {
-                secs.as_f64().and_then(|secs| Duration::try_from_secs_f64(secs).ok())
-            }
-            Some(Value::String(text)) if text.trim().is_empty() => return Ok(None),
-            Some(Value::String(text)) => parse_go_duration(text.trim()).ok(),
-            Some(other) => return Err(expected(name, "a duration", &other)),
-        };
-        let value = value.filter(|value| *value <= DURATION_MAX);
-        value.map(Some).ok_or_else(|| {
-            SpecError::Invalid(format!(
-                "{name} must be a duration of at most 10 years, for example 90s, 5min, 1h30m or 1d"
-            ))
-        })
+    fn read(fields: &mut Fields, option: &JobOption) -> Result<Self, SpecError> {
+        duration(fields, option.name)
     }
 
     fn show(&self, _: &JobOption) -> Option<String> {
@@ -86,9 +72,39 @@ impl OptionValue for Option<Duration> {
     }
 }
 
+/// Reads the duration in the field `name`.
+pub(super) fn duration(fields: &mut Fields, name: &str) -> Result<Option<Duration>, SpecError> {
+    let value = match fields.take(name) {
+        None => return Ok(None),
+        Some(Value::Number(secs)) => {
+            secs.as_f64().and_then(|secs| Duration::try_from_secs_f64(secs).ok())
+        }
+        Some(Value::String(text)) if text.trim().is_empty() => return Ok(None),
+        Some(Value::String(text)) => parse_go_duration(text.trim()).ok(),
+        Some(other) => return Err(expected(name, "a duration", &other)),
+    };
+    let value = value.filter(|value| *value <= DURATION_MAX);
+    value.map(Some).ok_or_else(|| {
+        SpecError::Invalid(format!(
+            "{name} must be a duration of at most 10 years, for example 90s, 5min, 1h30m or 1d"
+        ))
+    })
+}
+
 /// Reads a pause between two attempts.
 pub(super) fn pause(fields: &mut Fields, it: &JobOption) -> Result<Option<Duration>, SpecError> {
-    Ok(Option::<Duration>::read(fields, it)?.map(|pause| pause.max(BACKOFF_MIN)))
+    pause_of(fields, it.name)
+}
+
+/// As [`pause`], for the field `name`.
+pub(super) fn pause_of(fields: &mut Fields, name: &str) -> Result<Option<Duration>, SpecError> {
+    Ok(duration(fields, name)?.map(|pause| pause.max(BACKOFF_MIN)))
+}
+
+/// Returns an object with those of the fields that have a value.
+pub(super) fn object<const N: usize>(fields: [(&str, Option<Value>); N]) -> Value {
+    let given = fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    Value::Object(given.collect())
 }
 
 /// One short line.
@@ -156,7 +172,7 @@ impl OptionValue for Vec<JobName> {
 }
 
 /// Reads a string or a list of strings. Empty strings are ignored.
-fn list(fields: &mut Fields, field: &str) -> Result<Vec<String>, SpecError> {
+pub(super) fn list(fields: &mut Fields, field: &str) -> Result<Vec<String>, SpecError> {
     let items = match fields.take(field) {
         None => return Ok(Vec::new()),
         Some(Value::String(text)) => vec![Value::String(text)],

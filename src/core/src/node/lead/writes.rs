@@ -20,22 +20,24 @@ use crate::codec::encode;
 use crate::collections::string_map::StringMap;
 use crate::dispatch::leader::{fits, in_entries};
 use crate::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
-use crate::dispatch::{moved_runs, timing};
+use crate::dispatch::{moved_runs, run_times, timing};
 use crate::history::audit_entry::Author;
 use crate::id::{CommandId, JobName, NodeId, Revision};
 use crate::jobs::definitions::Edit;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::run_details::RunRequest;
 use crate::jobs::valid;
 use crate::node::peers::Peer;
 use crate::node::peers::message::{Message, Refusal};
-use crate::node::request::{RequestError, Write};
+use crate::node::request::{RequestError, RunOptions, Write};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::claim::{Claim, Plan};
+use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command::{Command, Stamped, Timing};
 use crate::state::level::Level;
 use crate::state::parts::Part;
+use crate::state::request_ids::ID_LEN_MAX;
 use crate::time::{Now, Wall};
 
 /// How long a manual run waits for a node that has just joined. Shorter than
@@ -132,6 +134,9 @@ impl Lead {
     /// they accept orders.
     fn awaits_node(&mut self, context: &Context<'_>, write: &Write) -> bool {
         let Some(job) = write.runs().and_then(|name| context.state.job(name)) else { return false };
+        if job.spec.is_workflow() {
+            return false;
+        }
         let is_fit = |tags: &BTreeMap<String, String>| fits(&job.spec.tags, tags);
         let nodes = self.nodes.of(context.peers);
         if nodes.iter().any(|node| node.session.is_some() && is_fit(&node.tags)) {
@@ -239,7 +244,11 @@ impl Lead {
                 let edits = with_timings_after(state, staged, &part.edits, stamp)?;
                 Ok(Command::Transaction(part.with(edits)))
             }
-            Write::RunJob(name) | Write::ForceJob(name) | Write::RunWith { name, .. } => {
+            Write::Run(command) => Ok(Command::Run(command.clone())),
+            Write::RunJob(name)
+            | Write::ForceJob(name)
+            | Write::RunWith { name, .. }
+            | Write::RunAs(name, _) => {
                 Ok(Command::Claim(vec![self.claim_by_hand(context, stamp, name, write)?]))
             }
             Write::ZoneRules(update) => moved_runs::command(state, update, stamp),
@@ -259,9 +268,8 @@ impl Lead {
         write: &Write,
     ) -> Result<Claim, String> {
         let job = context.state.job(name);
-        if let (Write::RunWith { settings, .. }, Some(job)) = (write, job) {
-            valid::check_run(&job.spec, &with_settings(&job.spec, settings))?;
-        }
+        let options = options_of(write);
+        let request = job.map(|job| request_of(context.state, job, &options, stamp)).transpose()?;
         let nodes = self.nodes.of(context.peers);
         let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading else {
             return Err("this node is no longer the leader".into());
@@ -281,17 +289,50 @@ impl Lead {
         };
         if let Plan::Run(targets) = &mut claim.plan {
             let targets = std::mem::take(targets);
-            claim.plan = if let Write::RunWith { is_forced, settings, .. } = write {
-                let (is_forced, settings) = (*is_forced, Arc::clone(settings));
-                Plan::With { targets, is_forced, settings }
-            } else if matches!(write, Write::ForceJob(_)) {
-                Plan::Force(targets)
-            } else {
-                Plan::Run(targets)
+            let RunOptions { is_forced, settings, id, .. } = options;
+            claim.plan = match (request.filter(|_| matches!(write, Write::RunAs(..))), settings) {
+                (Some(request), settings) => {
+                    let request = Arc::new(request);
+                    Plan::Asked(Box::new(Asked { targets, is_forced, settings, request, id }))
+                }
+                (None, Some(settings)) => Plan::With { targets, is_forced, settings },
+                (None, None) if is_forced => Plan::Force(targets),
+                (None, None) => Plan::Run(targets),
             };
         }
         Ok(claim)
     }
+}
+
+/// Returns what a write that runs a job gives to the run.
+fn options_of(write: &Write) -> RunOptions {
+    if let Write::RunAs(_, options) = write {
+        return RunOptions::clone(options);
+    }
+    if let Write::RunWith { is_forced, settings, .. } = write {
+        let (is_forced, settings) = (*is_forced, Some(Arc::clone(settings)));
+        return RunOptions { is_forced, settings, ..RunOptions::default() };
+    }
+    RunOptions { is_forced: matches!(write, Write::ForceJob(_)), ..RunOptions::default() }
+}
+
+/// Checks the options of a run by hand, and returns its time and its parameters.
+fn request_of(
+    state: &State,
+    job: &Job,
+    options: &RunOptions,
+    now: Wall,
+) -> Result<RunRequest, String> {
+    if let Some(settings) = &options.settings {
+        valid::check_run(&job.spec, &with_settings(&job.spec, settings))?;
+    }
+    if options.id.len() > ID_LEN_MAX {
+        return Err(format!("the id of the request is longer than {ID_LEN_MAX} bytes"));
+    }
+    let time = Some(options.time.trim()).filter(|text| !text.is_empty());
+    let time = time.map(|text| run_times::meant_by(state, job, text, now)).transpose()?;
+    let params = job.spec.rules().params.of_run(&options.params)?;
+    Ok(RunRequest { time, params, ..RunRequest::default() })
 }
 
 /// Returns an error while the store of the execution history is behind.

@@ -18,7 +18,7 @@ impl Bench {
 
     fn place_on(&mut self, execution: ExecutionId, node: &str) {
         let (targets, reason) = (vec![target(node)], String::new());
-        self.run(Command::Place(vec![Placement { execution, targets, reason }]));
+        self.run(Command::Place(vec![Placement { execution, targets, reason, begins: None }]));
     }
 
     fn starts(&mut self, execution: ExecutionId) {
@@ -61,7 +61,12 @@ fn an_attempt_without_a_node_is_the_last() {
     let run = bench.fire("a", &["n1"])[0];
     let execution = bench.finish(run, Outcome::Failed).unwrap();
     let reason = "no node answers".to_owned();
-    bench.run(Command::Place(vec![Placement { execution, targets: Vec::new(), reason }]));
+    bench.run(Command::Place(vec![Placement {
+        execution,
+        targets: Vec::new(),
+        reason,
+        begins: None,
+    }]));
     assert_eq!((bench.state.open_count(), bench.job("a").status), (0, JobStatus::Failed));
 }
 

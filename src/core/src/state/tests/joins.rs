@@ -172,7 +172,12 @@ fn child_that_is_missed_or_cancelled_while_it_waits_counts_as_failed() {
     let mut bench = pipeline();
     bench.night("extract", 1, Succeeded);
     let (execution, reason) = (bench.open_in("fast", 1), "no node".to_owned());
-    bench.run(Command::Place(vec![Placement { execution, targets: Vec::new(), reason }]));
+    bench.run(Command::Place(vec![Placement {
+        execution,
+        targets: Vec::new(),
+        reason,
+        begins: None,
+    }]));
     bench.run(Command::Cancel { execution: bench.open_in("slow", 1), reason: String::new() });
     assert_eq!(bench.nights("fast"), [(1, Missed)]);
     assert_eq!(bench.newest("load").1, "its parent slow was cancelled, and it runs on success");

@@ -70,6 +70,7 @@ impl Bench {
                     execution,
                     targets: targets.clone(),
                     reason: String::new(),
+                    begins: None,
                 };
                 let next = self.next_to_place().into_iter().take(usize::from(variant % 4));
                 self.run(Command::Place(next.map(placement).collect()));

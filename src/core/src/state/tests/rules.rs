@@ -50,8 +50,12 @@ impl Bench {
     /// Assigns this node to all waiting executions that may start.
     pub(super) fn place(&mut self, node: &str) {
         let targets = vec![target(node)];
-        let placement =
-            |execution| Placement { execution, targets: targets.clone(), reason: String::new() };
+        let placement = |execution| Placement {
+            execution,
+            targets: targets.clone(),
+            reason: String::new(),
+            begins: None,
+        };
         let waiting = self.state.waiting().map(|record| placement(record.id)).collect();
         self.run(Command::Place(waiting));
     }
@@ -232,7 +236,12 @@ fn an_attempt_that_gets_no_node_has_failed() {
     let first = bench.fire("a", &["n1"])[0];
     let execution = bench.finish(first, Outcome::Failed).unwrap();
     let reason = "no node answers".to_owned();
-    bench.run(Command::Place(vec![Placement { execution, targets: Vec::new(), reason }]));
+    bench.run(Command::Place(vec![Placement {
+        execution,
+        targets: Vec::new(),
+        reason,
+        begins: None,
+    }]));
     assert_eq!(bench.newest("a"), (Outcome::Failed, "no node answers"));
     assert_eq!((bench.state.open_count(), bench.job("a").status), (0, JobStatus::Failed));
 }

@@ -147,7 +147,7 @@ fn however_the_clock_is_set_no_instant_runs_twice_and_none_is_forgotten() {
                 let instants = (span.first.as_secs()..=span.last.as_secs()).step_by(10);
                 assert_eq!(instants.clone().count() as u64, span.count, "{seed}: {claim:?}");
                 match claim.plan {
-                    Plan::Run(_) | Plan::Force(_) | Plan::With { .. } => {
+                    Plan::Run(_) | Plan::Force(_) | Plan::With { .. } | Plan::Asked(_) => {
                         assert!(ran.insert(claim.due), "{seed}: {claim:?} again")
                     }
                     Plan::Wait { .. } => continue,

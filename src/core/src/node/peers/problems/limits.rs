@@ -83,7 +83,9 @@ impl Found {
         let alive: BTreeSet<NodeId> = alive.map(|member| member.id).collect();
         let now = known.right_time();
         let late = state.assigned().filter(|row| {
-            row.outcome == Outcome::Claimed && now.saturating_since(row.not_before) >= LATE_AFTER
+            row.outcome == Outcome::Claimed
+                && row.course.in_turn.is_none()
+                && now.saturating_since(row.not_before) >= LATE_AFTER
         });
         let nodes = late.filter_map(|row| row.node.as_ref()).filter(|it| alive.contains(&it.id));
         let nodes: BTreeSet<&NodeName> = nodes.map(|node| &node.name).collect();

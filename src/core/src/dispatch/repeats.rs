@@ -1,0 +1,83 @@
+//! Prepares another round of a run from its record in the history: [`plan`].
+
+use std::sync::Arc;
+
+use crate::jobs::execution::Execution;
+use crate::jobs::run_values::Values;
+use crate::jobs::workflow_run::{RepeatFrom, WorkflowRun};
+use crate::state::State;
+use crate::state::run_command::Repeat;
+
+/// The definition with which a run is repeated after its job was changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Version {
+    /// That of the job now. Steps are matched by name, and new ones run.
+    Current,
+    /// That of the last round of the run.
+    Original,
+}
+
+/// The reason why a run cannot be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RepeatError {
+    /// The run has not ended.
+    #[error("the run has not ended: wait for it, or cancel it")]
+    Active,
+    /// The steps of the job are not those of the run, and the client has not chosen.
+    #[error("the job has changed since this run: choose the version current or original")]
+    Changed,
+    /// The text says why, and what to do.
+    #[error("{0}")]
+    Impossible(String),
+}
+
+/// Returns the command for another round of the run `record`. `state` must not be newer than the
+/// history from which the record was read.
+///
+/// # Errors
+/// If the run cannot be repeated in this way.
+pub fn plan(
+    state: &State,
+    record: &Execution,
+    from: &RepeatFrom,
+    version: Option<Version>,
+) -> Result<Repeat, RepeatError> {
+    let impossible = |text: &str| RepeatError::Impossible(text.to_owned());
+    if record.outcome.is_open() || state.open_execution(record.id).is_some() {
+        return Err(RepeatError::Active);
+    }
+    let run = record.course.workflow.as_ref().ok_or_else(|| {
+        let job = &record.job;
+        impossible(&format!(
+            "no step has run in it: use cronclave job run {job} --for {}",
+            record.time()
+        ))
+    })?;
+    let job = state.job_of(record).ok_or_else(|| impossible("its job was deleted"))?;
+    let (steps, inherited, revision) = job.steps();
+    let (definition, params) = match version {
+        None if (&steps, &inherited) != (&run.definition, &run.inherited) => {
+            return Err(RepeatError::Changed);
+        }
+        None | Some(Version::Original) => {
+            ((run.definition.clone(), run.inherited.clone(), run.revision), run.params.clone())
+        }
+        Some(Version::Current) if steps.is_empty() => {
+            return Err(impossible("the job has no steps now"));
+        }
+        Some(Version::Current) => {
+            let declared = &job.spec.rules().params;
+            let mut kept: Values = run.params.clone();
+            kept.retain(|name, _| declared.get(name).is_ok());
+            ((steps, inherited, revision), declared.of_run(&kept).map_err(RepeatError::Impossible)?)
+        }
+    };
+    let next = WorkflowRun::new(definition, run.times.clone(), params);
+    let round = Arc::new(run.repeated(next, from).map_err(RepeatError::Impossible)?);
+    let mut record = Execution { output: Arc::from(""), ..record.clone() };
+    record.course.workflow = None;
+    let read_at = state.applied().unwrap_or_default();
+    Ok(Repeat { record: Arc::new(record), round, revision: job.revision, read_at })
+}

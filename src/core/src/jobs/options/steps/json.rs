@@ -1,0 +1,226 @@
+//! Reads the steps of a job from JSON, and shows them as JSON.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::{
+    Condition, ELEMENTS_MAX, Elements, Own, STEPS_MAX, Source, Step, StepRunOn, Steps, find,
+};
+use crate::collections::string_map::StringMap;
+use crate::executors::references::NAME_LEN_MAX;
+use crate::executors::{Named, Quoted};
+use crate::jobs::json_fields::{Fields, SpecError, expected};
+use crate::jobs::options::value::{self, Choice, OptionValue, duration, list, pause_of};
+use crate::jobs::options::{JobOption, Keeps, OptionKind, RetryOn};
+use crate::jobs::run_values::{self, Datum, RESULTS_MAX};
+use crate::schedule::format_go_duration;
+
+/// The fields of a step, for an error.
+const FIELDS: &str = "name, parents, run_on, if, may_fail, for_each, at_once, same_node_as, undoes, \
+                      results, executor, executor_config, tags, metadata, retries, retry_backoff, \
+                      retry_max_interval, retry_jitter, retry_on, retry_lost, node_wait, \
+                      max_runtime, output, processors";
+
+impl OptionValue for Steps {
+    type Shown<'a> = Option<Value>;
+    const KIND: OptionKind = OptionKind::Objects;
+
+    fn read(fields: &mut Fields, option: &JobOption) -> Result<Self, SpecError> {
+        let all = match fields.take(option.name) {
+            None => return Ok(Self::default()),
+            Some(Value::Array(all)) => all,
+            Some(other) => return Err(expected(option.name, "a list", &other)),
+        };
+        if all.len() > STEPS_MAX {
+            let text = format!("the job has {} steps: at most {STEPS_MAX} are allowed", all.len());
+            return Err(SpecError::Invalid(text));
+        }
+        let (mut names, mut rest) = (Vec::new(), Vec::new());
+        for (at, step) in all.into_iter().enumerate().filter(|(_, step)| !step.is_null()) {
+            let place = |error: SpecError| error.of(&format!("step number {}", at + 1));
+            let mut fields = Fields::of("it", step).map_err(place)?;
+            let name = name(&mut fields).map_err(place)?;
+            if names.contains(&name) {
+                return Err(place(SpecError::Invalid(format!("another step has the name {name}"))));
+            }
+            names.push(name);
+            rest.push(fields);
+        }
+        let read = |(name, fields): (&String, Fields)| {
+            step(name, fields, &names).map_err(|error| error.of(&format!("step {name}")))
+        };
+        Ok(Self(Arc::new(names.iter().zip(rest).map(read).collect::<Result<_, _>>()?)))
+    }
+
+    fn show(&self, _: &JobOption) -> Option<Value> {
+        (!self.is_empty()).then(|| self.0.iter().map(|step| self.shown(step)).collect())
+    }
+}
+
+fn name(fields: &mut Fields) -> Result<String, SpecError> {
+    let name = fields.text("name")?.trim().to_ascii_lowercase();
+    let is_good = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= NAME_LEN_MAX
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
+    if is_good {
+        return Ok(name);
+    }
+    Err(SpecError::Invalid(format!(
+        "the name {} is not valid: use up to {NAME_LEN_MAX} letters, digits, - and _",
+        Quoted::new(&name)
+    )))
+}
+
+/// Reads the step `name`. `names` are those of all steps.
+fn step(name: &str, mut fields: Fields, names: &[String]) -> Result<Step, SpecError> {
+    let mut steps = |field: &str| {
+        let position = |name: &String| find(names.iter().map(String::as_str), name);
+        let found: Result<Vec<usize>, _> = list(&mut fields, field)?.iter().map(position).collect();
+        let mut found = found.map_err(|why| SpecError::Invalid(why).of(field))?;
+        let mut seen = std::collections::BTreeSet::new();
+        found.retain(|at| seen.insert(*at));
+        Ok::<_, SpecError>(found)
+    };
+    let (parents, undoes, same_node) =
+        (steps("parents")?, steps("undoes")?, steps("same_node_as")?);
+    if same_node.len() > 1 {
+        return Err(SpecError::Invalid("same_node_as takes one step".to_owned()));
+    }
+    let conditions = match fields.take("if") {
+        None => Vec::new(),
+        Some(Value::Array(all)) => all,
+        Some(one) => vec![one],
+    };
+    let conditions: Result<_, _> = conditions.into_iter().map(Condition::read).collect();
+    let executor = fields.text("executor")?.trim().to_owned();
+    let step = Step {
+        name: name.to_owned(),
+        parents,
+        run_on: StepRunOn::parse(&fields.text("run_on")?, "run_on")?,
+        conditions: conditions.map_err(|error| error.of("if"))?,
+        may_fail: fields.flag("may_fail")?,
+        for_each: fields
+            .take("for_each")
+            .map(elements)
+            .transpose()
+            .map_err(|it| it.of("for_each"))?,
+        at_once: Some(fields.count("at_once")?).filter(|count| *count > 0),
+        same_node_as: same_node.first().copied(),
+        undoes,
+        results: results(&mut fields).map_err(|error| error.of("results"))?,
+        executor: if executor.is_empty() { "shell".to_owned() } else { executor },
+        executor_config: fields.settings("executor_config")?,
+        metadata: fields.texts("metadata")?,
+        max_runtime: duration(&mut fields, "max_runtime")?,
+        own: own(&mut fields)?,
+    };
+    fields.check_rest(FIELDS).map(|()| step)
+}
+
+fn own(fields: &mut Fields) -> Result<Own, SpecError> {
+    Ok(Own {
+        tags: fields.if_given("tags", Fields::texts)?,
+        retries: fields.if_given("retries", Fields::count)?,
+        retry_backoff: pause_of(fields, "retry_backoff")?,
+        retry_max_interval: pause_of(fields, "retry_max_interval")?,
+        retry_jitter: fields.if_given("retry_jitter", Fields::flag)?,
+        retry_on: fields.if_given("retry_on", |it, name| RetryOn::parse(&it.text(name)?, name))?,
+        retry_lost: fields.if_given("retry_lost", Fields::flag)?,
+        node_wait: duration(fields, "node_wait")?,
+        output: fields.if_given("output", |it, name| Keeps::parse(&it.text(name)?, name))?,
+        processors: fields.if_given("processors", Fields::processors)?,
+    })
+}
+
+fn elements(value: Value) -> Result<Elements, SpecError> {
+    let Value::Array(all) = value else {
+        if !value.is_object() {
+            return Err(expected("it", "a list, or an object with param or result", &value));
+        }
+        let mut fields = Fields::of("it", value)?;
+        let source = Source::read(&mut fields)?;
+        return fields.check_rest("param, result").map(|()| Elements::Of(source));
+    };
+    if all.len() > ELEMENTS_MAX {
+        let text = format!("it has {} elements: at most {ELEMENTS_MAX} are allowed", all.len());
+        return Err(SpecError::Invalid(text));
+    }
+    Ok(Elements::Written(all.iter().filter(|it| !it.is_null()).map(Datum::from).collect()))
+}
+
+/// Reads a list of names, or an object with a JSON pointer for each name.
+fn results(fields: &mut Fields) -> Result<BTreeMap<String, String>, SpecError> {
+    let is_object = fields.0.iter().any(|(key, value)| key == "results" && value.is_object());
+    let all: Vec<(String, String)> = match is_object {
+        true => BTreeMap::from(&fields.texts("results")?).into_iter().collect(),
+        false => list(fields, "results")?.into_iter().map(|name| (name, String::new())).collect(),
+    };
+    if all.len() > RESULTS_MAX {
+        let text = format!("there are {}: at most {RESULTS_MAX} are allowed", all.len());
+        return Err(SpecError::Invalid(text));
+    }
+    let read = |(name, pointer): (String, String)| match pointer.trim() {
+        it if it.is_empty() || it.starts_with('/') => Ok((run_values::name(&name)?, it.to_owned())),
+        it => Err(format!("{} is not a JSON pointer such as /order/id", Quoted::new(it))),
+    };
+    all.into_iter().map(read).collect::<Result<_, _>>().map_err(SpecError::Invalid)
+}
+
+impl Steps {
+    fn shown(&self, step: &Step) -> Value {
+        let name = |at: &usize| self.0.get(*at).map(|step| json!(step.name));
+        let names =
+            |all: &[usize]| (!all.is_empty()).then(|| all.iter().filter_map(name).collect());
+        let time = |time: Option<Duration>| time.map(|time| json!(format_go_duration(time)));
+        let texts = |texts: &StringMap| json!(texts);
+        let processors = |all: &Vec<Named>| {
+            Value::Object(all.iter().map(|it| (it.name.clone(), texts(&it.config))).collect())
+        };
+        let conditions = match &step.conditions[..] {
+            [] => None,
+            [one] => Some(one.shown()),
+            all => Some(all.iter().map(Condition::shown).collect()),
+        };
+        let for_each = step.for_each.as_ref().map(|elements| match elements {
+            Elements::Written(all) => all.iter().map(Datum::value).collect(),
+            Elements::Of(source) => value::object([source.shown()]),
+        });
+        let results = match step.results.values().all(String::is_empty) {
+            true => json!(step.results.keys().collect::<Vec<_>>()),
+            false => json!(step.results),
+        };
+        let own = &step.own;
+        value::object([
+            ("name", Some(json!(step.name))),
+            ("parents", names(&step.parents)),
+            ("run_on", (step.run_on != StepRunOn::Success).then(|| json!(step.run_on.as_str()))),
+            ("if", conditions),
+            ("may_fail", step.may_fail.then_some(json!(true))),
+            ("for_each", for_each),
+            ("at_once", step.at_once.map(Value::from)),
+            ("same_node_as", step.same_node_as.as_ref().and_then(name)),
+            ("undoes", names(&step.undoes)),
+            ("results", (!step.results.is_empty()).then_some(results)),
+            ("executor", (step.executor != "shell").then(|| json!(step.executor))),
+            (
+                "executor_config",
+                (!step.executor_config.is_empty()).then(|| texts(&step.executor_config)),
+            ),
+            ("metadata", (!step.metadata.is_empty()).then(|| texts(&step.metadata))),
+            ("max_runtime", time(step.max_runtime)),
+            ("tags", own.tags.as_ref().map(texts)),
+            ("retries", own.retries.map(Value::from)),
+            ("retry_backoff", time(own.retry_backoff)),
+            ("retry_max_interval", time(own.retry_max_interval)),
+            ("retry_jitter", own.retry_jitter.map(Value::from)),
+            ("retry_on", own.retry_on.map(|on| json!(on.as_str()))),
+            ("retry_lost", own.retry_lost.map(Value::from)),
+            ("node_wait", time(own.node_wait)),
+            ("output", own.output.map(|keeps| json!(keeps.as_str()))),
+            ("processors", own.processors.as_ref().map(processors)),
+        ])
+    }
+}

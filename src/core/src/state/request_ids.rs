@@ -1,0 +1,64 @@
+//! The ids with which clients have asked for runs, so that a repeated request starts no second one.
+
+use std::time::Duration;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ExecutionId, LogIndex};
+use crate::time::Wall;
+
+/// How long an id is remembered.
+pub const REMEMBERED_FOR: Duration = Duration::from_secs(86_400);
+
+/// The most ids that are remembered. Beyond it the oldest are forgotten.
+pub const IDS_MAX: usize = 100_000;
+
+/// The most bytes of an id.
+pub const ID_LEN_MAX: usize = 256;
+
+/// The entry that has created a job, and the id of a request for it.
+type Key = (LogIndex, String);
+
+/// The runs that requests with an id have created.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(from = "Vec<(ExecutionId, (Key, Wall))>", into = "Vec<(ExecutionId, (Key, Wall))>")]
+pub(super) struct RequestIds {
+    by_run: OrdMap<ExecutionId, (Key, Wall)>,
+    by_key: OrdMap<Key, ExecutionId>,
+}
+
+impl RequestIds {
+    /// Returns the run that a request with this id has created within [`REMEMBERED_FOR`].
+    pub(super) fn run_of(&self, key: &Key, now: Wall) -> Option<ExecutionId> {
+        let run = self.by_key.get(key)?;
+        let (_, at) = self.by_run.get(run)?;
+        (now.saturating_since(*at) < REMEMBERED_FOR).then_some(*run)
+    }
+
+    pub(super) fn remember(&mut self, key: Key, run: ExecutionId, now: Wall) {
+        if let Some(earlier) = self.by_key.insert(key.clone(), run) {
+            self.by_run.remove(&earlier);
+        }
+        self.by_run.insert(run, (key, now));
+        while let Some((oldest, (key, at))) = self.by_run.get_min().cloned()
+            && (self.by_run.len() > IDS_MAX || now.saturating_since(at) >= REMEMBERED_FOR)
+        {
+            self.by_run.remove(&oldest);
+            self.by_key.remove(&key);
+        }
+    }
+}
+
+impl From<Vec<(ExecutionId, (Key, Wall))>> for RequestIds {
+    fn from(all: Vec<(ExecutionId, (Key, Wall))>) -> Self {
+        let by_key = all.iter().map(|(run, (key, _))| (key.clone(), *run)).collect();
+        Self { by_run: all.into_iter().collect(), by_key }
+    }
+}
+
+impl From<RequestIds> for Vec<(ExecutionId, (Key, Wall))> {
+    fn from(ids: RequestIds) -> Self {
+        ids.by_run.into_iter().collect()
+    }
+}
