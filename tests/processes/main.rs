@@ -28,6 +28,7 @@ mod quorum;
 mod recovery;
 mod refusals;
 mod released;
+mod report;
 mod runs;
 mod service;
 mod signals;

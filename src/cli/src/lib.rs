@@ -41,6 +41,7 @@
 //! | `notify` | `notify`: notification rules |
 //! | `raft` | `raft`: voters, leader, recovery without a quorum |
 //! | `rehearse` | `rehearse`: starts the program `cronclave-rehearse` |
+//! | `report` | `report`: a verdict for each scheduled time of a period |
 //! | `schema` | `schema`: JSON Schemas of job files and of settings |
 //! | `rules` | `calendar`, `limit`, `misfire`, `pauses` |
 //! | `secret` | `secret`: secrets that jobs use |
@@ -95,6 +96,7 @@ mod notify;
 mod print_config;
 mod raft;
 mod rehearse;
+mod report;
 mod rules;
 mod schema;
 mod secret;
@@ -238,6 +240,8 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
+    /// Account for each scheduled time of a period: on time, late, failed, missed, and why
+    Report(report::ReportArgs),
     /// Explain a schedule, and show its next scheduled times
     Schedule {
         #[command(flatten)]
@@ -326,6 +330,7 @@ fn carry_out(
         Command::Secret { command, asking } => secret::run(&command, &asking),
         Command::Notify { command, asking } => notify::run(&command, &asking),
         Command::Audit { args, asking } => access::audit(&args, &asking),
+        Command::Report(args) => report::run(&args),
         Command::Activity(command) => activity::run(&command),
         Command::Rules(command) => rules::run(&command),
         Command::Completions(args) => {

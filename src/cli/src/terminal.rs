@@ -61,7 +61,7 @@ impl Tone {
     /// Returns the tone of a status, an outcome or a severity.
     pub(super) fn of(word: &str) -> Option<Self> {
         match word {
-            "alive" | "success" | "succeeded" => Some(Self::Good),
+            "alive" | "success" | "succeeded" | "on_time" => Some(Self::Good),
             "warning" | "late" | "paused" | "skipped" | "cancelled" | "waiting" | "overdue" => {
                 Some(Self::Warning)
             }

@@ -6,6 +6,7 @@
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
 //! | [`yaml`] | reads YAML, and keeps values as they are written |
 //! | [`json`] | finds repeated keys in JSON |
+//! | [`report_csv`] | writes the report of a period for spreadsheets |
 //! | [`zoneinfo`] | reads time zone rules from a folder |
 //! | [`setting_values`] | the error for an unknown value of a setting, and the mask for secrets |
 //! | [`wording`] | singular and plural in messages |
@@ -13,6 +14,7 @@
 pub mod cluster_file;
 pub mod job_definition;
 pub mod json;
+pub mod report_csv;
 pub mod setting_values;
 pub mod wording;
 pub mod yaml;

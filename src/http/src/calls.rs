@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use axum::handler::Handler;
 use axum::http::Method;
 use axum::routing::{MethodFilter, MethodRouter};
+use cronclave_core::dispatch::report::result::Report;
 use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
 use cronclave_core::schedule::ZoneRulesJson;
@@ -18,8 +19,8 @@ use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
 use super::{
     Api, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs, metrics,
-    notifications, openapi, output, plan, problems, restore, rules, runs, schedules, secrets,
-    tokens, zone_rules,
+    notifications, openapi, output, plan, problems, report, restore, rules, runs, schedules,
+    secrets, tokens, zone_rules,
 };
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
@@ -135,6 +136,7 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_access());
     calls.extend(of_secrets_and_notifications());
     calls.extend(of_audit());
+    calls.push(of_reports());
     calls
 }
 
@@ -523,4 +525,25 @@ fn of_audit() -> Vec<Call> {
         .asks(&[STALE])
         .gives::<Vec<audit::AuditEntryView<'static>>>(),
     ]
+}
+
+fn of_reports() -> Call {
+    const REPORT: &[Param] = &[
+        Param::text("from", "First day or time of the period. By default yesterday."),
+        Param::text("to", "Last day or time of the period, which is included. By default now."),
+        Param::text("timezone", "Time zone of the days and times. By default that of the cluster."),
+        Param::text("job", "Only these jobs: names or patterns with *, separated by commas."),
+        Param::text("label", "Only jobs with this label: key, or key=value. Repeatable."),
+        Param::duration(
+            "late_after",
+            "Delay beyond which a run is late. By default the job's expect_start_within, or 1m.",
+        ),
+        Param::flag("details", "Also list the scheduled times."),
+        Param::text("only", "List the scheduled times with these verdicts, separated by commas."),
+        Param::choice("format", report::FORMATS, "Format of the answer. By default json."),
+        STALE,
+    ];
+    get("/v1/report", report::show, "Account for each scheduled time of a period")
+        .asks(REPORT)
+        .gives_or_csv::<Report>()
 }

@@ -14,7 +14,7 @@
 //!
 //! **Invariants**
 //! - A call is answered within [`ANSWER_TIMEOUT`] after its body has arrived, with or without a
-//!   leader, unless it asks to wait, or plans or saves many jobs.
+//!   leader, unless it asks to wait, plans or saves many jobs, or asks for a report.
 //! - A call that is answered with 4xx has changed nothing, except that a skipped run is recorded.
 //! - No input from a client causes a 500.
 //!
@@ -25,7 +25,8 @@
 //!   lists pages with full access.
 //! - A check of the header `Host`, which would stop a page whose own host name resolves to this
 //!   machine (DNS rebinding): it would need a list of all names of the server.
-//! - Times in the job's time zone, which Dkron returns in one list only: all times are in UTC.
+//! - Times in the job's time zone, which Dkron returns in one list only: all times are in UTC,
+//!   except in a report, which names its time zone.
 
 mod any_backend;
 mod audit;
@@ -55,6 +56,7 @@ mod page;
 mod plan;
 mod problems;
 mod query;
+mod report;
 mod restore;
 mod routing;
 mod rules;
@@ -221,6 +223,7 @@ fn all_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         reads,
         open,
         runs,
+        reports: Semaphore::new(report::REPORTS_MAX),
     }));
     let mut router = Router::new();
     for call in calls {
@@ -255,6 +258,7 @@ fn gauge_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         reads: reads(),
         open: Arc::new(OpenCalls::new(0)),
         runs: Arc::new(OpenCalls::new(0)),
+        reports: Semaphore::new(0),
     }));
     Router::new()
         .route("/metrics", get(metrics::show))
@@ -294,6 +298,8 @@ struct Common {
     open: Arc<OpenCalls>,
     /// The callers that wait for the end of a run.
     runs: Arc<OpenCalls>,
+    /// The places for reports in progress.
+    reports: Semaphore,
 }
 
 /// The caller, passed on to the code that runs after the handler.

@@ -53,6 +53,8 @@ pub(super) enum Shape {
     Json(Schema),
     /// A JSON list, with the length of the whole list in a header.
     List(Schema),
+    /// JSON, or CSV on request.
+    JsonOrCsv(Schema),
     Text,
     Events,
     /// Metrics for Prometheus.
@@ -120,6 +122,10 @@ impl Call {
 
     pub(super) fn gives_with<T: JsonSchema>(self, status: u16) -> Self {
         self.answers(status, Shape::Json(schema::<T>))
+    }
+
+    pub(super) fn gives_or_csv<T: JsonSchema>(self) -> Self {
+        self.answers(200, Shape::JsonOrCsv(schema::<T>))
     }
 
     pub(super) fn lists<T: JsonSchema>(self) -> Self {
@@ -220,6 +226,10 @@ impl Shape {
         let streams = |kind: &str| json!({ kind: { "schema": { "type": "string" } } });
         let content = match self {
             Self::Json(schema) | Self::List(schema) => json_content(&schema(generator)),
+            Self::JsonOrCsv(schema) => {
+                json!({ "application/json": { "schema": schema(generator) },
+                        "text/csv": { "schema": { "type": "string" } } })
+            }
             Self::Text => {
                 json!({ "text/plain": { "schema": { "type": "string" } },
                         "text/event-stream": { "schema": { "type": "string" } } })

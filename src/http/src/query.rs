@@ -103,6 +103,12 @@ impl Params {
         found.map(|(_, value)| value.as_str())
     }
 
+    /// Returns all values of the parameter `key` that are not empty.
+    pub(super) fn values<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+        let found = self.0.iter().filter(move |(k, v)| k == key && !v.is_empty());
+        found.map(|(_, value)| value.as_str())
+    }
+
     /// Returns the names of all parameters, also of empty and repeated ones.
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(key, _)| key.as_str())

@@ -39,6 +39,7 @@ mod origins;
 mod outputs;
 mod page;
 mod ready;
+mod report;
 mod rules;
 mod schedules;
 mod secrets;

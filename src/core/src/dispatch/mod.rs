@@ -4,7 +4,7 @@
 //! [`leader`] derives from the replicated state which runs to claim, to assign and to give up.
 //! [`agent`] runs each execution at most once and reports its result. [`explain`] and [`forecast`]
 //! show to users what the leader did and will do, and [`plan`] what it would do after a change.
-//! None of them does I/O or uses Raft.
+//! [`report`] accounts for the scheduled times of a period. None of them does I/O or uses Raft.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod agent;
@@ -17,5 +17,6 @@ pub mod moved_runs;
 mod outbox;
 pub mod output;
 pub mod plan;
+pub mod report;
 pub mod timing;
 pub mod trace;

@@ -71,6 +71,16 @@ pub enum Select {
         /// The most executions to return.
         limit: u64,
     },
+    /// Ended executions of the job that are [for](Execution::time) scheduled times in a period,
+    /// sorted by id, without output. [`Page::scan`] says where the next page begins.
+    Scheduled {
+        /// Start of the period, which is included.
+        from: Wall,
+        /// End of the period, which is included.
+        to: Wall,
+        /// Only executions after this one.
+        after: Option<ExecutionId>,
+    },
 }
 
 /// The period in which executions ended.
@@ -126,4 +136,17 @@ pub struct Page {
     pub total: u64,
     /// The entries of the audit log, if the query asked for them.
     pub deeds: Vec<Arc<AuditEntry>>,
+    /// What a page of [`Select::Scheduled`] leaves out.
+    pub scan: Scan,
+}
+
+/// The records that a page of [`Select::Scheduled`] leaves out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Scan {
+    /// The value of `after` for the next page; `None` on the last one.
+    pub next: Option<ExecutionId>,
+    /// The limits of the history may have deleted records of the job's runs that were created
+    /// before this time.
+    pub complete_from: Option<Wall>,
 }

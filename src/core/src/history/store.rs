@@ -33,6 +33,7 @@ mod audit_log;
 mod by_time;
 mod error;
 mod page;
+mod scheduled;
 mod tables;
 #[cfg(test)]
 mod tests;

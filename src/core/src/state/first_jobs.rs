@@ -21,7 +21,7 @@ const FIRST_JOBS_MAX: usize = 256;
 
 impl State {
     /// Returns the first jobs of a job. A job without parents is its own.
-    pub(super) fn firsts_of(&self, job: &JobName) -> Arc<[JobName]> {
+    pub(crate) fn firsts_of(&self, job: &JobName) -> Arc<[JobName]> {
         self.firsts.get(job).cloned().unwrap_or_else(|| Arc::from([job.clone()]))
     }
 

@@ -8,11 +8,12 @@
 
 use std::time::Duration;
 
+use chrono::{NaiveDate, NaiveTime};
 use chrono_tz::Tz;
 use serde_json::Value;
 
 use crate::schedule::{Zone, Zones, parse_duration, parse_time};
-use crate::time::Wall;
+use crate::time::{TICK, Wall};
 
 #[cfg(test)]
 mod tests;
@@ -155,6 +156,22 @@ pub fn time_from(text: &str, now: Wall, zone: Tz) -> Result<Wall, ValueError> {
 pub fn time_from_in(text: &str, now: Wall, zone: &Zone) -> Result<Wall, ValueError> {
     let from_now = || relative_time(&text.trim().to_ascii_lowercase(), now, zone);
     time_in(text, Some(zone)).ok().or_else(from_now).ok_or(ValueError::RELATIVE_TIME)
+}
+
+/// Reads the end of a period as [`time_from_in`] does, except that a day without a time of day
+/// means its last moment.
+///
+/// # Errors
+/// As [`time_from`].
+pub fn end_from_in(text: &str, now: Wall, zone: &Zone) -> Result<Wall, ValueError> {
+    let (time, text) = (time_from_in(text, now, zone)?, text.trim().to_ascii_lowercase());
+    let is_word = matches!(text.as_str(), "yesterday" | "today" | "tomorrow");
+    let day = is_word.then(|| zone.local(time).date_naive());
+    let Some(day) = day.or_else(|| NaiveDate::parse_from_str(&text, "%Y-%m-%d").ok()) else {
+        return Ok(time);
+    };
+    let next = day.succ_opt().and_then(|next| zone.first_at(next.and_time(NaiveTime::MIN)));
+    next.map(|next| next - TICK).ok_or(ValueError::RELATIVE_TIME)
 }
 
 fn relative_time(text: &str, now: Wall, zone: &Zone) -> Option<Wall> {

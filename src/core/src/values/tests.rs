@@ -78,3 +78,18 @@ proptest! {
         let _ = (duration(&text), size(&text), time_from(&text, Wall::EPOCH, Tz::Pacific__Apia));
     }
 }
+
+#[test]
+fn a_period_ends_with_the_last_moment_of_its_day() {
+    let zone = built_in(Tz::Europe__Vienna);
+    let now = time("2026-10-26 12:00Z", None).unwrap();
+    let hours = |day: &str| {
+        let (first, last) = (time_from_in(day, now, &zone), end_from_in(day, now, &zone));
+        (last.unwrap() + TICK).saturating_since(first.unwrap()).as_secs_f64() / 3_600.0
+    };
+    let days = ["2026-03-29", " 2026-10-25", "Yesterday", "today"];
+    assert_eq!(days.map(hours), [23.0, 25.0, 25.0, 24.0]);
+    for text in ["2026-03-29 00:00", "today 00:00", "2 days ago", "now"] {
+        assert_eq!(end_from_in(text, now, &zone), time_from_in(text, now, &zone), "{text}");
+    }
+}

@@ -80,7 +80,8 @@ impl FakeNode {
         if let Select::Deeds { .. }
         | Select::Ended { .. }
         | Select::During { .. }
-        | Select::OnNode { .. } = select
+        | Select::OnNode { .. }
+        | Select::Scheduled { .. } = select
         {
             let page = self.history.page(&Query { job, open: Vec::new(), select }).unwrap();
             return Reply::Executions(Box::new(page));

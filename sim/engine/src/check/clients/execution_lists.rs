@@ -176,7 +176,8 @@ fn is_page_of(
         Select::Deeds { .. }
         | Select::Ended { .. }
         | Select::During { .. }
-        | Select::OnNode { .. } => return None,
+        | Select::OnNode { .. }
+        | Select::Scheduled { .. } => return None,
         Select::One(id) => rows.retain(|row| row.id == id),
         Select::Part { sort, order, skip, limit, .. } => {
             match sort {

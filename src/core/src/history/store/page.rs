@@ -70,6 +70,9 @@ impl Store {
             Select::OnNode { node, limit } => {
                 by_time::on_node(&txn, node, limit.min(PAGE_ROWS_MAX))
             }
+            Select::Scheduled { from, to, after } => {
+                self.scheduled(&txn, job, &query.open, (from, to), after)
+            }
             Select::Deeds { of, before, limit } => {
                 let job = Some(&query.job).filter(|_| of == Subject::Job);
                 let deeds = audit_log::recent(&txn, job, before, limit)?;

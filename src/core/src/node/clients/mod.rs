@@ -257,7 +257,8 @@ impl Clients {
             Select::Deeds { .. }
             | Select::Ended { .. }
             | Select::During { .. }
-            | Select::OnNode { .. } => Vec::new(),
+            | Select::OnNode { .. }
+            | Select::Scheduled { .. } => Vec::new(),
             Select::One(_) | Select::Part { .. } => {
                 let open = replica.read(|state| {
                     let stored = state.job(&job)?;

@@ -111,6 +111,7 @@ impl Model {
                 let rows = rows.filter(|row| row.node.as_ref().is_some_and(|it| it.id == node));
                 return Page { rows: rows.take(limit as usize).collect(), ..Page::default() };
             }
+            Select::Scheduled { .. } => unreachable!("the tests of reports make this query"),
             Select::One(id) => rows.remove(&id).into_iter().collect(),
             Select::Part { sort, order, skip, limit, output_len_max } => {
                 let mut rows: Vec<_> = rows.into_values().collect();

@@ -1,0 +1,294 @@
+//! The report of a period, which gives each scheduled time one verdict: [`Reporter`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`result`] | the report, as the API returns it |
+//! | `lifetimes` | the definitions that jobs had during the period, from the audit log |
+//! | `timetable` | the scheduled times that follow from these definitions |
+//! | `runs` | the verdict of one run, from its executions |
+//! | `findings` | verdicts for ranges of time, of which later ones replace earlier ones |
+//! | `account` | the verdicts of one job, from its timetable, its records and the state |
+//! | `summary` | the counts, lines and notes of one job |
+//!
+//! **Invariants**
+//! - A scheduled time without a record never counts as a success, and never as missed.
+//! - A report shows one state of the cluster, however long the history takes to read.
+//! - The work depends on the number of records and of days, and not on that of scheduled times.
+
+mod account;
+mod findings;
+mod lifetimes;
+pub mod result;
+mod runs;
+mod summary;
+#[cfg(test)]
+mod tests;
+mod timetable;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::account::{Account, Records, Workflow};
+use self::lifetimes::{Lifetime, Lifetimes};
+use self::result::{JobReport, Report, Verdict};
+use self::summary::Summary;
+use crate::history::query::{Page, Select};
+use crate::id::{ExecutionId, JobName};
+use crate::jobs::access::Role;
+use crate::jobs::job::JobSpec;
+use crate::jobs::wildcard::matches;
+use crate::schedule::Zone;
+use crate::state::State;
+use crate::state::level::Level;
+use crate::time::Wall;
+
+/// The longest period: a year and some days. Counting scheduled times takes time for each day.
+const PERIOD_MAX: Duration = Duration::from_secs(370 * 86_400);
+
+/// The most records of one job in the period. They are in memory together.
+const RECORDS_MAX: usize = 250_000;
+
+/// The most lines about scheduled times in one report.
+const LINES_MAX: usize = 100_000;
+
+/// The content of a report.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// The first moment of the period.
+    pub from: Wall,
+    /// The last moment of the period.
+    pub to: Wall,
+    /// The time zone in which times are shown.
+    pub zone: Zone,
+    /// Only the jobs that this role covers.
+    pub role: Role,
+    /// Only the jobs that match one of these names or patterns, if there are any.
+    pub jobs: Vec<String>,
+    /// Only the jobs that have all of these labels.
+    pub labels: Vec<String>,
+    /// The delay beyond which a run is late, in place of the `expect_start_within` of its job.
+    pub late_after: Option<Duration>,
+    /// The verdicts whose scheduled times are listed; `None` for counts alone.
+    pub details: Option<Vec<Verdict>>,
+}
+
+impl Options {
+    /// Returns the options for the counts of all jobs that `role` covers.
+    pub fn new(from: Wall, to: Wall, zone: Zone, role: Role) -> Self {
+        let (jobs, labels) = (Vec::new(), Vec::new());
+        Self { from, to, zone, role, jobs, labels, late_after: None, details: None }
+    }
+
+    fn selects(&self, spec: &JobSpec) -> bool {
+        let is_named = |pattern: &String| matches(pattern, spec.name.as_str());
+        self.role.covers(spec)
+            && (self.jobs.is_empty() || self.jobs.iter().any(is_named))
+            && self.labels.iter().all(|label| spec.has_label(label))
+    }
+
+    /// Returns a time in RFC 3339, with the offset of the report's time zone.
+    fn show(&self, time: Wall) -> String {
+        self.zone.local(time).to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true)
+    }
+}
+
+/// The reason why there is no report.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReportError {
+    /// The period ends before its start.
+    #[error("the period ends at {1}, before its start at {0}: swap from and to")]
+    Reversed(String, String),
+    /// The period has not begun.
+    #[error("the period begins in the future, at {0}: a forecast lists future runs")]
+    Future(String),
+    /// The period is too long.
+    #[error("the period is longer than {} days: divide it", PERIOD_MAX.as_secs() / 86_400)]
+    TooLong,
+    /// A name or a pattern matches no job.
+    #[error("no job matches {0:?}")]
+    NoJob(String),
+    /// A job has too many records.
+    #[error("job {0} has more than {RECORDS_MAX} executions in the period: choose a shorter one")]
+    TooManyRecords(JobName),
+    /// There are too many details.
+    #[error(
+        "the details have more than {LINES_MAX} lines: choose a shorter period, fewer jobs, or \
+         only some verdicts"
+    )]
+    TooManyLines,
+}
+
+/// A job whose records have to be read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Task {
+    /// The lifetime of the job whose scheduled times it has: its first job, or itself.
+    first: usize,
+    /// Its own lifetime, if it is another one.
+    child: Option<usize>,
+}
+
+/// Makes a report from pages of the execution history: call [`Reporter::read`] with the answer to
+/// each [`Reporter::next_query`], and then [`Reporter::finish`].
+#[derive(Debug)]
+pub struct Reporter {
+    state: State,
+    options: Options,
+    lifetimes: Lifetimes,
+    /// The jobs that are still to be read, the next one last. Children follow their first job.
+    tasks: Vec<Task>,
+    records: Records,
+    /// The last record that was read of the next job.
+    after: Option<ExecutionId>,
+    /// What the first job that was read last passes on to its children.
+    workflow: Option<Workflow>,
+    /// The finished jobs, each with its lifetime.
+    jobs: Vec<(usize, JobReport)>,
+    lines_left: usize,
+}
+
+impl Reporter {
+    /// Begins a report about `state`. A period that has not ended is reported up to `now`.
+    ///
+    /// # Errors
+    /// If the period is empty, in the future or too long.
+    pub fn new(state: &State, mut options: Options, now: Wall) -> Result<Self, ReportError> {
+        let (from, now) = (options.from, now.max(state.last_stamp()));
+        if from > now {
+            return Err(ReportError::Future(options.show(from)));
+        }
+        if options.to < from {
+            return Err(ReportError::Reversed(options.show(from), options.show(options.to)));
+        }
+        options.to = options.to.min(now);
+        if options.to.saturating_since(from) > PERIOD_MAX {
+            return Err(ReportError::TooLong);
+        }
+        Ok(Self {
+            lifetimes: Lifetimes::new(state, from, now),
+            state: state.clone(),
+            options,
+            tasks: Vec::new(),
+            records: Records::default(),
+            after: None,
+            workflow: None,
+            jobs: Vec::new(),
+            lines_left: LINES_MAX,
+        })
+    }
+
+    /// Returns the next query of the execution history, or `None` if all is read.
+    pub fn next_query(&self) -> Option<(JobName, Select)> {
+        if let Some(select) = self.lifetimes.next_query() {
+            return Some((JobName::least(), select));
+        }
+        let task = self.tasks.last()?;
+        let name = self.lifetimes.all[task.child.unwrap_or(task.first)].spec.name.clone();
+        let (from, to) = (self.options.from, self.options.to);
+        Some((name, Select::Scheduled { from, to, after: self.after }))
+    }
+
+    /// Takes the answer to the last query. The history must be at least as new as the state.
+    ///
+    /// # Errors
+    /// If a name matches no job, or the report exceeds a limit.
+    pub fn read(&mut self, page: Page) -> Result<(), ReportError> {
+        if self.lifetimes.next_query().is_some() {
+            self.lifetimes.read(&page.deeds);
+            return if self.lifetimes.next_query().is_none() { self.plan() } else { Ok(()) };
+        }
+        let Some(task) = self.tasks.last().cloned() else { return Ok(()) };
+        let life = &self.lifetimes.all[task.child.unwrap_or(task.first)];
+        let Some(job) = life.job.clone() else { return Ok(()) };
+        // What was created after the state is left out, and what is open in the state stays open.
+        let stored = page.rows.into_iter().filter(|record| {
+            record.job_created == job.created && Some(record.id.claim) <= self.state.applied()
+        });
+        self.records.all.extend(stored.map(|record| (record.id, record)));
+        self.records.complete_from = self.records.complete_from.max(page.scan.complete_from);
+        if self.records.all.len() > RECORDS_MAX {
+            return Err(ReportError::TooManyRecords(job.spec.name.clone()));
+        }
+        self.after = page.scan.next;
+        if self.after.is_some() {
+            return Ok(());
+        }
+        let period = self.options.from..=self.options.to;
+        let open = self.state.open_of(&job).filter(|record| period.contains(&record.time()));
+        self.records.all.extend(open.map(|record| (record.id, Arc::clone(record))));
+        self.tasks.pop();
+        self.account(&task)
+    }
+
+    /// Lists the jobs to read. Deleted ones have no records, and are finished at once.
+    fn plan(&mut self) -> Result<(), ReportError> {
+        let (all, options) = (&self.lifetimes.all, &self.options);
+        let is_matched = |pattern: &&String| {
+            let mut visible = all.iter().filter(|life| options.role.covers(&life.spec));
+            visible.any(|life| matches(pattern, life.spec.name.as_str()))
+        };
+        if let Some(pattern) = options.jobs.iter().find(|pattern| !is_matched(pattern)) {
+            return Err(ReportError::NoJob(pattern.clone()));
+        }
+        let present = all.iter().enumerate().filter(|(_, life)| life.job.is_some());
+        let by_name: BTreeMap<_, _> = present.map(|(at, life)| (&life.spec.name, at)).collect();
+        let first_of = |life: &Lifetime| {
+            let firsts = self.state.firsts_of(&life.spec.name);
+            let [first] = &*firsts else { return None };
+            let first = by_name.get(first).copied().filter(|at| !all[*at].spec.is_child());
+            first.filter(|_| life.spec.is_child() && self.state.level() >= Level::JOINS)
+        };
+        let (mut tasks, mut deleted) = (Vec::new(), Vec::new());
+        for (at, life) in all.iter().enumerate().filter(|(_, life)| options.selects(&life.spec)) {
+            let alone = Task { first: at, child: None };
+            if life.job.is_none() {
+                deleted.push(alone);
+            } else if let Some(first) = first_of(life) {
+                tasks.extend([None, Some(at)].map(|child| Task { first, child }));
+            } else {
+                tasks.push(alone);
+            }
+        }
+        tasks.sort_unstable_by(|a, b| b.cmp(a));
+        tasks.dedup();
+        self.tasks = tasks;
+        deleted.iter().try_for_each(|task| self.account(task))
+    }
+
+    /// Finishes a job whose records are read.
+    fn account(&mut self, task: &Task) -> Result<(), ReportError> {
+        let at = task.child.unwrap_or(task.first);
+        let (life, records) = (&self.lifetimes.all[at], std::mem::take(&mut self.records));
+        let first = task.child.and(self.workflow.as_ref());
+        let first = first.map(|workflow| (&self.lifetimes.all[task.first], workflow));
+        let sources = (&self.state, &self.lifetimes, &self.options);
+        let mut account = Account::new(sources, life, first, &records);
+        if self.options.selects(&life.spec) && life.begins_by(self.options.to) {
+            let summary = Summary { account: &mut account, lines_left: &mut self.lines_left };
+            self.jobs.push((at, summary.finish()?));
+        }
+        if task.child.is_none() && self.tasks.last().is_some_and(|next| next.first == at) {
+            self.workflow = Some(account.into_workflow(&records));
+        }
+        Ok(())
+    }
+
+    /// Returns the report.
+    pub fn finish(mut self) -> Report {
+        // Of jobs with the same name, the one that was deleted first comes first.
+        self.jobs.sort_by(|(a, one), (b, other)| one.job.cmp(&other.job).then(b.cmp(a)));
+        let jobs: Vec<JobReport> = self.jobs.into_iter().map(|(_, job)| job).collect();
+        let total = |verdict| jobs.iter().map(|job| job.count(verdict)).sum();
+        Report {
+            from: self.options.show(self.options.from),
+            to: self.options.show(self.options.to),
+            timezone: self.options.zone.name().to_owned(),
+            scheduled: jobs.iter().map(|job| job.scheduled).sum(),
+            counts: Verdict::ALL.into_iter().map(|verdict| (verdict, total(verdict))).collect(),
+            notes: summary::general_notes(&self.lifetimes, &self.options),
+            jobs,
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The counts, lines and notes of one job, from its account: [`Summary`].
+
+use super::account::Account;
+use super::findings::Finding;
+use super::lifetimes::Lifetimes;
+use super::result::{Gap, JobReport, Line, Verdict};
+use super::timetable::Timetable;
+use super::{Options, ReportError};
+use crate::jobs::late_times::Span;
+use crate::time::{TICK, Wall};
+
+/// The longest range whose scheduled times get a line each.
+const LISTED_MAX: u64 = 100;
+
+/// Writes the report of one job.
+pub(super) struct Summary<'a, 'b> {
+    pub(super) account: &'a mut Account<'b>,
+    /// Number of lines that the whole report can still have.
+    pub(super) lines_left: &'a mut usize,
+}
+
+impl Summary<'_, '_> {
+    /// Returns the report of the job.
+    ///
+    /// # Errors
+    /// If it has too many lines.
+    pub(super) fn finish(self) -> Result<JobReport, ReportError> {
+        let notes = notes(self.account);
+        let Account { options, life, timetable, findings, gaps, .. } = self.account;
+        let mut counts = Verdict::ALL.map(|verdict| (verdict, 0_u64));
+        let mut lines = Vec::new();
+        for (first, piece) in &findings.pieces {
+            let recorded = piece.count.map(|count| Span { first: *first, last: piece.last, count });
+            let Some(span) = recorded.or_else(|| timetable.span(*first, piece.last)) else {
+                continue;
+            };
+            let verdict = piece.finding.verdict;
+            let count = &mut counts[verdict as usize].1;
+            *count = count.saturating_add(span.count);
+            if options.details.as_ref().is_some_and(|listed| listed.contains(&verdict)) {
+                let spans = divided(timetable, span);
+                *self.lines_left =
+                    self.lines_left.checked_sub(spans.len()).ok_or(ReportError::TooManyLines)?;
+                lines.extend(spans.into_iter().map(|span| line(options, span, &piece.finding)));
+            }
+        }
+        gaps.sort();
+        let gap = |((from, to), reason): &((Wall, Wall), String)| Gap {
+            from: options.show(*from),
+            to: options.show(*to),
+            reason: reason.clone(),
+        };
+        Ok(JobReport {
+            job: life.spec.name.to_string(),
+            deleted: life.deleted.is_some(),
+            scheduled: counts.iter().fold(0, |sum, (_, count)| sum.saturating_add(*count)),
+            counts: counts.into(),
+            gaps: gaps.iter().map(gap).collect(),
+            notes,
+            times: options.details.is_some().then_some(lines),
+        })
+    }
+}
+
+/// Returns each time of a short range, if the timetable has them all, and else the whole range.
+fn divided(timetable: &mut Timetable<'_>, span: Span) -> Vec<Span> {
+    let is_short = (2..=LISTED_MAX).contains(&span.count);
+    if !is_short || timetable.span(span.first, span.last) != Some(span) {
+        return vec![span];
+    }
+    let next = |time: &Wall| timetable.first(*time + TICK, span.last);
+    let times = std::iter::successors(Some(span.first), next);
+    times.map(|time| Span { first: time, last: time, count: 1 }).collect()
+}
+
+fn line(options: &Options, span: Span, finding: &Finding) -> Line {
+    Line {
+        due: options.show(span.first),
+        due_last: (span.count > 1).then(|| options.show(span.last)),
+        count: span.count,
+        verdict: finding.verdict,
+        reason: finding.reason.clone(),
+        run: finding.run.map(|id| id.to_string()),
+        started_at: finding.started_at.map(|time| options.show(time)),
+        finished_at: finding.finished_at.map(|time| options.show(time)),
+        delay_seconds: finding.delay.map(|delay| delay.as_micros() as f64 / 1e6),
+        attempts: finding.attempts,
+        nodes: finding.nodes.iter().map(ToString::to_string).collect(),
+    }
+}
+
+/// Returns the facts that explain the number of a job's scheduled times.
+fn notes(account: &Account<'_>) -> Vec<String> {
+    let Account { options, life, .. } = account;
+    let period = (options.from, options.to);
+    let since_start = |time: Option<Wall>| time.filter(|time| *time >= options.from);
+    let mut notes = Vec::new();
+    let mut note = |text: &str, time: Option<Wall>| {
+        notes.extend(time.map(|time| format!("{text} {}", options.show(time))));
+    };
+    note("created at", since_start(life.created));
+    for (name, time) in life.names.iter().rev() {
+        note(&format!("renamed from {name} at"), since_start(Some(*time)));
+    }
+    let changes = life.versions.windows(2).filter(|it| !it[0].spec.has_times_of(&it[1].spec));
+    let mut changes = changes.map(|pair| pair[0].since);
+    let last = changes.find(|time| *time <= options.to);
+    note("its scheduled times were last changed at", since_start(last));
+    note("deleted at", life.deleted);
+    if let Some(version) = life.versions.iter().find(|it| it.within(period).is_some()) {
+        let spec = &version.spec;
+        note("starts at", spec.starts_at.filter(|time| *time > options.from));
+        note("expired at", spec.expires_at.filter(|time| *time < options.to));
+        if !spec.rules().calendars.is_empty() {
+            notes.push(format!(
+                "not scheduled on the days of {}",
+                spec.rules().calendars.join(", ")
+            ));
+        }
+    }
+    if !account.unscheduled.is_empty() {
+        notes.push("its times after other jobs are counted by its own records alone".to_owned());
+    }
+    notes
+}
+
+/// Returns the sentences about jobs that a report cannot list.
+pub(super) fn general_notes(lifetimes: &Lifetimes, options: &Options) -> Vec<String> {
+    let start = lifetimes.log_start.map(|start| {
+        let start = options.show(start);
+        format!("the audit log begins at {start}: jobs that were deleted before are not listed")
+    });
+    let count = Some(lifetimes.ephemeral).filter(|count| *count > 0 && !options.role.is_narrow());
+    let ephemeral = count.map(|count| {
+        format!("ephemeral jobs that were deleted after their success are not listed: {count}")
+    });
+    start.into_iter().chain(ephemeral).collect()
+}

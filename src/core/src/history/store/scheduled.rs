@@ -1,0 +1,89 @@
+//! The query for the executions of one job that are for the scheduled times of a period.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use redb::{ReadTransaction, ReadableTable};
+
+use super::Store;
+use super::error::HistoryError;
+use super::tables::{
+    BareRow, ENDS, JobRecord, ROWS, end_of, id_of, key_of, keys_of, read_sort_value,
+};
+use crate::history::query::{Page, Sort};
+use crate::id::ExecutionId;
+use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX};
+use crate::time::{TICK, Wall};
+
+/// The most records that one query reads, whether they match or not. Writes wait meanwhile.
+const EXAMINED_MAX: usize = 2_000;
+
+/// A store with less room than this counts as full: it is more than the largest record.
+const ROOM_LEN: u64 = 2 * OUTPUT_LEN_MAX as u64;
+
+impl Store {
+    /// Returns a page of [`Select::Scheduled`](crate::history::query::Select::Scheduled). The last
+    /// page ends with those of `unwritten` that match.
+    pub(super) fn scheduled(
+        &self,
+        txn: &ReadTransaction,
+        job: Option<JobRecord>,
+        unwritten: &[Arc<Execution>],
+        (from, to): (Wall, Wall),
+        after: Option<ExecutionId>,
+    ) -> Result<Page, HistoryError> {
+        let matches = |record: &Execution| {
+            record.time() <= to && record.span.map_or(record.time(), |span| span.last) >= from
+        };
+        let mut page = Page::default();
+        page.scan.complete_from = self.complete_from(txn, job)?;
+        if let Some(job) = job {
+            let (start, end) = keys_of(job).into_inner();
+            let start = after.map_or(Bound::Included(start), |id| Bound::Excluded(key_of(job, id)));
+            let table = txn.open_table(ROWS)?;
+            for (count, item) in (1..).zip(table.range((start, Bound::Included(end)))?) {
+                let (key, value) = item?;
+                let (key, value) = (key.value(), value.value());
+                // No scheduled time of a record is later than both of these.
+                let due = read_sort_value(value, Sort::Due)?;
+                if due.max(read_sort_value(value, Sort::FinishedAt)?) >= Some(from.as_micros()) {
+                    let record = BareRow::decode(key, value)?.execution;
+                    page.rows.extend(matches(&record).then(|| Arc::new(record)));
+                }
+                if count == EXAMINED_MAX {
+                    page.scan.next = Some(id_of(key));
+                    return Ok(page);
+                }
+            }
+        }
+        page.rows.extend(unwritten.iter().filter(|record| matches(record)).cloned());
+        Ok(page)
+    }
+
+    /// Returns the time before which the present limits may have deleted records of new runs of a
+    /// job.
+    fn complete_from(
+        &self,
+        txn: &ReadTransaction,
+        job: Option<JobRecord>,
+    ) -> Result<Option<Wall>, HistoryError> {
+        let ends = txn.open_table(ENDS)?;
+        let Some(oldest) = ends.first()?.map(|(key, _)| Wall::from_micros(key.value().0)) else {
+            return Ok(None);
+        };
+        let mut from = oldest + TICK;
+        if self.meta.bytes.saturating_add(ROOM_LEN) <= self.limits.bytes {
+            from = from.min(self.meta.newest - self.limits.age);
+        }
+        if let Some(job) = job.filter(|job| job.rows >= self.limits.rows_per_job)
+            && let Some((key, value)) =
+                txn.open_table(ROWS)?.range(keys_of(job))?.next().transpose()?
+        {
+            let first = BareRow::decode(key.value(), value.value())?.execution;
+            // Later executions of a run have its time stamp, and not that of their own creation.
+            from =
+                from.max(if first.id == first.group { first.claimed_at } else { end_of(&first) });
+        }
+        Ok(Some(from))
+    }
+}
