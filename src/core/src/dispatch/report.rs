@@ -92,6 +92,11 @@ impl Options {
     fn show(&self, time: Wall) -> String {
         self.zone.local(time).to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true)
     }
+
+    /// As [`Options::show`], without the fraction of the second.
+    fn show_second(&self, time: Wall) -> String {
+        self.show(Wall::from_secs(time.as_secs()))
+    }
 }
 
 /// The reason why there is no report.
@@ -99,7 +104,7 @@ impl Options {
 #[non_exhaustive]
 pub enum ReportError {
     /// The period ends before its start.
-    #[error("the period ends at {1}, before its start at {0}: swap from and to")]
+    #[error("the period ends at {1}, before its start at {0}: choose an earlier start")]
     Reversed(String, String),
     /// The period has not begun.
     #[error("the period begins in the future, at {0}: a forecast lists future runs")]

@@ -33,8 +33,9 @@ pub(super) struct Workflow {
     inherited: Vec<((Wall, Wall), Option<u64>, Finding)>,
     /// The times of the first job's runs by hand, which are no scheduled times.
     by_hand: BTreeSet<Wall>,
-    /// The scheduled times that a later run of the first job has made up for, with that run.
-    made_up: BTreeMap<Wall, ExecutionId>,
+    /// The scheduled times that the first job was late for or has made up for, with its run. The
+    /// runs that follow it are not on time either.
+    delayed: BTreeMap<Wall, (ExecutionId, Verdict)>,
 }
 
 /// The scheduled times of one job, and what became of them.
@@ -164,7 +165,7 @@ impl<'a> Account<'a> {
 
     /// Marks all times as unknown, each with the most likely reason why it may lack a record.
     fn add_unknown(&mut self, complete_from: Option<Wall>) {
-        let (life, show) = (self.life, |time| self.options.show(time));
+        let (life, show) = (self.life, |time| self.options.show_second(time));
         let limited = complete_from.map(|from| {
             let settings = "history-rows-per-job, history-age or history-bytes";
             (from - TICK, format!("the history no longer reaches back that far: see {settings}"))
@@ -242,10 +243,12 @@ impl<'a> Account<'a> {
                 repeats.extend(finding.verdict.is_success().then_some((time, finding)));
                 continue;
             }
-            let again = workflow.and_then(|it| it.made_up.get(&time));
-            if finding.verdict.is_success() && again.is_some_and(|run| *run < first.group) {
-                finding.verdict = Verdict::MadeUp;
-                "its first job was run again for this time".clone_into(&mut finding.reason);
+            if let Some((run, verdict)) = workflow.and_then(|it| it.delayed.get(&time))
+                && finding.verdict.is_success()
+                && *run < first.group
+            {
+                let what = if *verdict == Verdict::Late { "late" } else { "run again" };
+                (finding.verdict, finding.reason) = (*verdict, format!("its first job was {what}"));
             }
             let (last, count) = first.span.map_or((time, 1), |span| (span.last, span.count));
             self.findings.set((time, last), Some(count), finding);
@@ -270,7 +273,7 @@ impl<'a> Account<'a> {
     /// Returns what follows from this account of a first job for the jobs after it.
     pub(super) fn into_workflow(self, records: &Records) -> Workflow {
         let name = &self.life.spec.name;
-        let (mut inherited, mut made_up) = (Vec::new(), BTreeMap::new());
+        let (mut inherited, mut delayed) = (Vec::new(), BTreeMap::new());
         for (first, piece) in &self.findings.pieces {
             let Finding { verdict, reason, .. } = &*piece.finding;
             let (verdict, what) = match verdict {
@@ -279,12 +282,11 @@ impl<'a> Account<'a> {
                 Verdict::Skipped => (Verdict::Skipped, format!("was skipped: {reason}")),
                 Verdict::Disabled => (Verdict::Disabled, "was disabled".to_owned()),
                 Verdict::Pending => (Verdict::Pending, "has not ended".to_owned()),
-                Verdict::MadeUp => {
-                    made_up.extend(piece.finding.run.map(|run| (*first, run)));
+                Verdict::Late | Verdict::MadeUp => {
+                    delayed.extend(piece.finding.run.map(|run| (*first, (run, *verdict))));
                     continue;
                 }
                 Verdict::OnTime
-                | Verdict::Late
                 | Verdict::Failed
                 | Verdict::Lost
                 | Verdict::Cancelled
@@ -299,7 +301,7 @@ impl<'a> Account<'a> {
         }
         let by_hand = records.all.values().filter(|it| it.trigger == Trigger::Manual);
         let by_hand = by_hand.filter(|it| it.time() == it.due).map(|it| it.due).collect();
-        Workflow { inherited, by_hand, made_up }
+        Workflow { inherited, by_hand, delayed }
     }
 
     /// Returns the times for which a job after this one has an open execution.

@@ -96,7 +96,7 @@ fn notes(account: &Account<'_>) -> Vec<String> {
     let since_start = |time: Option<Wall>| time.filter(|time| *time >= options.from);
     let mut notes = Vec::new();
     let mut note = |text: &str, time: Option<Wall>| {
-        notes.extend(time.map(|time| format!("{text} {}", options.show(time))));
+        notes.extend(time.map(|time| format!("{text} {}", options.show_second(time))));
     };
     note("created at", since_start(life.created));
     for (name, time) in life.names.iter().rev() {
@@ -127,7 +127,7 @@ fn notes(account: &Account<'_>) -> Vec<String> {
 /// Returns the sentences about jobs that a report cannot list.
 pub(super) fn general_notes(lifetimes: &Lifetimes, options: &Options) -> Vec<String> {
     let start = lifetimes.log_start.map(|start| {
-        let start = options.show(start);
+        let start = options.show_second(start);
         format!("the audit log begins at {start}: jobs that were deleted before are not listed")
     });
     let count = Some(lifetimes.ephemeral).filter(|count| *count > 0 && !options.role.is_narrow());

@@ -199,7 +199,7 @@ fn child_has_the_scheduled_times_of_its_first_job() {
     world.put("c", &json!({ "parents": ["b"] }));
     world.succeed_at([10, 13]);
     world.run_by_hand("a");
-    world.succeed_at([13, 40]);
+    world.succeed_at([13, 42]);
     world.wall = minute(50);
     world.work(&mut |it| fail_if(it.job == name("b")));
     world.wall = minute(51);
@@ -210,7 +210,12 @@ fn child_has_the_scheduled_times_of_its_first_job() {
     let options = Options { jobs: vec!["c".to_owned()], ..World::options(0, 90) };
     let report = world.report_on(&world.state, options).unwrap();
     let [child] = &report.jobs[..] else { panic!("{report:?}") };
-    assert_eq!(counts(child), "on_time 2, made_up 1, skipped 2, pending 1", "{:?}", lines(child));
+    assert_eq!(
+        counts(child),
+        "on_time 1, late 1, made_up 1, skipped 2, pending 1",
+        "{:?}",
+        lines(child)
+    );
     assert_eq!(lines(child)[5], "01:00 pending: it waits for its parent jobs");
 }
 
