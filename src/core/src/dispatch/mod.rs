@@ -5,7 +5,7 @@
 //! [`agent`] runs each execution at most once and reports its result. [`explain`] and [`forecast`]
 //! show to users what the leader did and will do, and [`plan`] what it would do after a change.
 //! [`run_times`] finds the time that a run is for; [`repeats`] and [`backfills`] prepare commands.
-//! None of them does I/O or uses Raft.
+//! [`report`] accounts for the scheduled times of a period. None of them does I/O or uses Raft.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod agent;
@@ -20,6 +20,7 @@ mod outbox;
 pub mod output;
 pub mod plan;
 pub mod repeats;
+pub mod report;
 mod run_context;
 pub mod run_times;
 pub mod timing;
