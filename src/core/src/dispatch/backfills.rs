@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::timing::{Schedules, parse_in};
+use crate::history::query::Page;
 use crate::id::ExecutionId;
 use crate::jobs::backfill::{
     AT_ONCE_MAX, Backfill, BackfillOptions, BackfillTimes, Redo, TIMES_MAX,
@@ -62,8 +63,8 @@ pub struct BackfillPlan {
     pub all: Vec<(Wall, Earlier)>,
 }
 
-/// Returns the plan for a backfill of `job`. `history` has all executions of the job, open ones
-/// too. Those of steps are ignored.
+/// Returns the plan for a backfill of `job`. `history` has the pages of
+/// [`Select::Scheduled`](crate::history::query::Select::Scheduled) for its period.
 ///
 /// # Errors
 /// If the job cannot have this backfill. The text says why.
@@ -71,7 +72,7 @@ pub fn plan(
     state: &State,
     job: &Job,
     mut options: BackfillOptions,
-    history: &[Arc<Execution>],
+    history: &[Page],
     now: Wall,
 ) -> Result<BackfillPlan, String> {
     check(state, job, &options)?;
@@ -83,14 +84,16 @@ pub fn plan(
         job.next.is_some_and(|next| time >= next && time > job.cursor)
             || job.late.spans.iter().any(|span| (span.first..=span.last).contains(&time))
     };
-    let (known, since) = known(history);
+    let since = history.iter().filter_map(|page| page.scan.complete_from).max();
+    let rows = history.iter().flat_map(|page| &page.rows).chain(state.open_of(job));
+    let known = known(&rows.map(|row| &**row).collect::<Vec<_>>());
     let mut schedules = Schedules::default();
     let next = schedules.unbounded(state, job).ok_or("the job has no schedule")?;
     let times = std::iter::successors(next(options.from - TICK), |time| next(*time));
     let earlier = |time: Wall| match known.get(&time) {
         _ if is_own(time) => Earlier::Active,
         Some(earlier) => *earlier,
-        None if since.is_some_and(|since| since <= time) => Earlier::NotRun,
+        None if since.is_none_or(|since| since <= time) => Earlier::NotRun,
         None => Earlier::Unknown,
     };
     let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
@@ -118,7 +121,7 @@ pub fn plan_rest(
     state: &State,
     job: &Job,
     backfill: &Backfill,
-    history: &[Arc<Execution>],
+    history: &[Page],
     now: Wall,
 ) -> Result<BackfillPlan, String> {
     let whole = &backfill.plan.options;
@@ -155,8 +158,8 @@ fn check(state: &State, job: &Job, options: &BackfillOptions) -> Result<(), Stri
     Err(why)
 }
 
-/// Returns the best result for each time that has a record, and since when the history is whole.
-fn known(history: &[Arc<Execution>]) -> (BTreeMap<Wall, Earlier>, Option<Wall>) {
+/// Returns the best result for each time that has a record.
+fn known(history: &[&Execution]) -> BTreeMap<Wall, Earlier> {
     let rows = || history.iter().filter(|row| row.course.step.is_none());
     let retried: BTreeSet<ExecutionId> =
         rows().filter(|it| it.attempt > 1).filter_map(|it| it.course.after).collect();
@@ -186,5 +189,5 @@ fn known(history: &[Arc<Execution>]) -> (BTreeMap<Wall, Earlier>, Option<Wall>) 
         let best = known.entry(time).or_insert(earlier);
         *best = earlier.max(*best);
     }
-    (known, rows().map(|row| row.due).min())
+    known
 }

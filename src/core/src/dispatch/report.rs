@@ -221,7 +221,10 @@ impl Reporter {
             return Ok(());
         }
         let period = self.options.from..=self.options.to;
-        let open = self.state.open_of(&job).filter(|record| period.contains(&record.time()));
+        let open = self
+            .state
+            .open_of(&job)
+            .filter(|record| record.course.step.is_none() && period.contains(&record.time()));
         self.records.all.extend(open.map(|record| (record.id, Arc::clone(record))));
         self.tasks.pop();
         self.account(&task)

@@ -72,7 +72,8 @@ pub enum Select {
         limit: u64,
     },
     /// Ended executions of the job that are [for](Execution::time) scheduled times in a period,
-    /// sorted by id, without output. [`Page::scan`] says where the next page begins.
+    /// sorted by id, without output and without those of steps. [`Page::scan`] says where the next
+    /// page begins.
     Scheduled {
         /// Start of the period, which is included.
         from: Wall,
@@ -80,6 +81,22 @@ pub enum Select {
         to: Wall,
         /// Only executions after this one.
         after: Option<ExecutionId>,
+    },
+    /// A page of the job's executions without those of steps, newest first, without output.
+    WithoutSteps {
+        /// The number of executions to skip.
+        skip: u64,
+        /// The most executions to return.
+        limit: u64,
+    },
+    /// A page of the executions of the steps of one run, oldest first, without output.
+    StepsOf {
+        /// The run.
+        run: ExecutionId,
+        /// The number of executions to skip.
+        skip: u64,
+        /// The most executions to return.
+        limit: u64,
     },
 }
 

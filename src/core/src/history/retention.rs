@@ -7,7 +7,7 @@ use std::time::Duration;
 /// have the same limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The most records of one job.
+    /// The most records of one job. The run of a workflow counts as one.
     pub rows_per_job: u64,
     /// The most bytes of all records together. It includes their output, but not the overhead of
     /// the database.

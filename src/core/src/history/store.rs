@@ -34,6 +34,7 @@ mod by_time;
 mod error;
 mod page;
 mod scheduled;
+mod step_index;
 mod tables;
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use crate::jobs::late_times::Span;
 use crate::jobs::lineage::Lineage;
 use crate::jobs::options::Expect;
 use crate::jobs::run_details::{InTurn, RunRequest, StepExecution};
-use crate::jobs::run_values::Values;
+use crate::jobs::run_values::{Values, len_of};
 use crate::jobs::workflow_run::WorkflowRun;
 use crate::time::{TICK, Wall};
 
@@ -285,6 +285,15 @@ impl Execution {
     /// Returns the id of its run: that of the run's record in a workflow, and else `group`.
     pub fn run(&self) -> ExecutionId {
         self.course.step.as_ref().map_or(self.group, |step| step.run)
+    }
+
+    /// Returns about how many bytes its parameters, its results and the progress of its steps have.
+    pub fn values_len(&self) -> usize {
+        let ExecutionDetails { request, results, workflow, step, .. } = &self.course;
+        request.as_ref().map_or(0, |it| len_of(&it.params) + len_of(&it.inputs))
+            + results.as_deref().map_or(0, len_of)
+            + step.as_ref().and_then(|it| it.item.as_ref()).map_or(0, |item| item.json().len())
+            + workflow.as_ref().map_or(0, |run| run.weight())
     }
 
     /// Returns whether it is the approval step of a workflow.

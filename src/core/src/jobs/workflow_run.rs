@@ -221,6 +221,16 @@ impl WorkflowRun {
         }
     }
 
+    /// Returns about how many bytes the run has in the history.
+    pub(crate) fn weight(&self) -> usize {
+        let of_step = |(step, progress): (&Step, &StepProgress)| {
+            let settings = step.executor_config.iter().map(|(key, text)| key.len() + text.len());
+            let parts = progress.parts.iter().map(|part| 32 + part.reason.len());
+            128 + progress.reason.len() + settings.chain(parts).sum::<usize>()
+        };
+        self.results_len + self.iter().map(of_step).sum::<usize>()
+    }
+
     /// Returns one line for each step, as the output of the run.
     pub(crate) fn summary(&self) -> String {
         let line = |(step, it): (&Step, &StepProgress)| match (it.status, it.reason.as_str()) {

@@ -176,6 +176,8 @@ fn is_page_of(
         Select::Deeds { .. }
         | Select::Ended { .. }
         | Select::During { .. }
+        | Select::WithoutSteps { .. }
+        | Select::StepsOf { .. }
         | Select::OnNode { .. }
         | Select::Scheduled { .. } => return None,
         Select::One(id) => rows.retain(|row| row.id == id),

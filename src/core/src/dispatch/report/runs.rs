@@ -35,7 +35,8 @@ pub(super) fn judge(
     let started = |attempts: &Vec<&Execution>| attempts.iter().find_map(|it| it.lateness());
     let placed = || run.iter().filter_map(|it| Some((it, it.node.as_ref()?)));
     let nodes: BTreeSet<_> = placed().map(|(_, node)| &node.name).collect();
-    let has_ended = !nodes.is_empty() && run.iter().all(|it| !it.outcome.is_open());
+    let has_run = !nodes.is_empty() || first.course.workflow.is_some();
+    let has_ended = has_run && run.iter().all(|it| !it.outcome.is_open());
     let mut finding = Finding {
         verdict: Verdict::OnTime,
         reason: String::new(),

@@ -1,6 +1,6 @@
 //! Queries of the history store: [`Store::page`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::tables::{
     BareRow, JOBS, JobRecord, OUTPUTS, ROWS, RowKey, id_of, key_of, keys_of, read_sort_value,
     sort_value,
 };
-use super::{Store, audit_log, by_time};
+use super::{Store, audit_log, by_time, step_index};
 use crate::history::query::{Order, Page, Query, Select, Sort, Subject};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::Execution;
@@ -60,6 +60,17 @@ impl Store {
                 let len_max = usize::try_from(output_len_max).unwrap_or(usize::MAX);
                 let rows = rows(&txn, job, query, &ids, len_max)?;
                 Ok(Page { rows, total, ..Page::default() })
+            }
+            Select::WithoutSteps { skip, limit } => {
+                let mut steps = step_ids(&txn, job, query, None)?;
+                let mut all = candidates(&txn, job, query, Sort::Id)?;
+                all.retain(|it| !steps.remove(&it.id));
+                all.sort_unstable_by(|a, b| b.cmp(a));
+                part(&txn, job, query, all.iter().map(|it| it.id), (skip, limit))
+            }
+            Select::StepsOf { run, skip, limit } => {
+                let steps = step_ids(&txn, job, query, Some(run))?;
+                part(&txn, job, query, steps.into_iter(), (skip, limit))
             }
             Select::Ended { after } => {
                 Ok(Page { rows: ended(&txn, &query.job, after)?, ..Page::default() })
@@ -110,6 +121,35 @@ fn ended(
         }
     }
     Ok(found)
+}
+
+/// Returns the stored and open executions of steps: those of one run, or of all.
+fn step_ids(
+    txn: &ReadTransaction,
+    job: Option<JobRecord>,
+    query: &Query,
+    run: Option<ExecutionId>,
+) -> Result<BTreeSet<ExecutionId>, HistoryError> {
+    let mut ids =
+        job.map(|job| step_index::ids(txn, job.number, run)).transpose()?.unwrap_or_default();
+    let is_one =
+        |it: &&Arc<Execution>| it.course.step.is_some() && run.is_none_or(|run| run == it.run());
+    ids.extend(query.open.iter().filter(is_one).map(|it| it.id));
+    Ok(ids)
+}
+
+/// Returns a page of the executions `ids`, without output.
+fn part(
+    txn: &ReadTransaction,
+    job: Option<JobRecord>,
+    query: &Query,
+    ids: impl ExactSizeIterator<Item = ExecutionId>,
+    (skip, limit): (u64, u64),
+) -> Result<Page, HistoryError> {
+    let (total, number) = (ids.len() as u64, |it: u64| usize::try_from(it).unwrap_or(usize::MAX));
+    let ids: Vec<ExecutionId> =
+        ids.skip(number(skip)).take(number(limit.min(PAGE_ROWS_MAX))).collect();
+    Ok(Page { rows: rows(txn, job, query, &ids, 0)?, total, ..Page::default() })
 }
 
 fn job_of(txn: &ReadTransaction, name: &JobName) -> Result<Option<JobRecord>, HistoryError> {
@@ -187,11 +227,17 @@ fn rows(
     for id in ids {
         let key = job.map(|job| key_of(job, *id));
         let stored = key.map(|key| table.get(key)).transpose()?.flatten();
-        if let (Some(key), Some(value)) = (key, stored) {
-            found.push(Found::Stored(key, Box::new(BareRow::decode(key, value.value())?)));
-        } else if let Some(row) = open.get(id) {
-            found.push(Found::Open(row));
-        }
+        let stored =
+            key.zip(stored).map(|(key, it)| BareRow::decode(key, it.value()).map(|row| (key, row)));
+        let round = |row: &Execution| row.course.workflow.as_ref().map(|run| run.round);
+        // The store has the earlier round of a run that is being repeated.
+        found.extend(match (stored.transpose()?, open.get(id)) {
+            (Some((_, row)), Some(open)) if round(open) > round(&row.execution) => {
+                Some(Found::Open(open))
+            }
+            (Some((key, row)), _) => Some(Found::Stored(key, Box::new(row))),
+            (None, open) => open.map(|open| Found::Open(open)),
+        });
     }
     let wanted: usize = found.iter().map(|row| row.output_len().min(len_max)).sum();
     let share = PAGE_OUTPUT_LEN_MAX / found.len().max(1);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use redb::{ReadTransaction, ReadableTable};
 
-use super::Store;
 use super::error::HistoryError;
 use super::tables::{
     BareRow, ENDS, JobRecord, ROWS, end_of, id_of, key_of, keys_of, read_sort_value,
 };
+use super::{Store, step_index};
 use crate::history::query::{Page, Sort};
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX};
@@ -33,7 +33,9 @@ impl Store {
         after: Option<ExecutionId>,
     ) -> Result<Page, HistoryError> {
         let matches = |record: &Execution| {
-            record.time() <= to && record.span.map_or(record.time(), |span| span.last) >= from
+            record.course.step.is_none()
+                && record.time() <= to
+                && record.span.map_or(record.time(), |span| span.last) >= from
         };
         let mut page = Page::default();
         page.scan.complete_from = self.complete_from(txn, job)?;
@@ -75,7 +77,9 @@ impl Store {
         if self.meta.bytes.saturating_add(ROOM_LEN) <= self.limits.bytes {
             from = from.min(self.meta.newest - self.limits.age);
         }
-        if let Some(job) = job.filter(|job| job.rows >= self.limits.rows_per_job)
+        if let Some(job) = job
+            && job.rows.saturating_sub(step_index::count(txn, job.number)?)
+                >= self.limits.rows_per_job
             && let Some((key, value)) =
                 txn.open_table(ROWS)?.range(keys_of(job))?.next().transpose()?
         {

@@ -7,6 +7,7 @@
 //! | `rows` | the job's number, the execution's id | the record without its output |
 //! | `outputs` | the same | the output, if it is not empty |
 //! | `ends` | the end of the execution, then the same | nothing |
+//! | `steps`, `step_counts` | see `step_index` | |
 //!
 //! A value in `rows` begins with a checksum of the rest. The sort keys follow, then the length and
 //! the checksum of the output, and then the record as [`codec::value`] writes it. So records can be
@@ -143,7 +144,7 @@ pub(super) fn end_key(row: &Execution, key: RowKey) -> EndKey {
 pub(super) fn weight(row: &Execution, output_len: usize) -> u64 {
     let node = row.node.as_ref().map_or(0, |target| target.name.as_str().len());
     let texts = output_len + row.reason.len() + row.job.as_str().len() + node;
-    ROW_OVERHEAD + texts as u64
+    ROW_OVERHEAD + (texts + row.values_len()) as u64
 }
 
 /// Returns the sort key of a record. Records with the same key are sorted by id.

@@ -7,6 +7,7 @@ use redb::{ReadableTable, Table, WriteTransaction};
 
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
+use super::step_index::StepIndex;
 use super::tables::{
     BareRow, ENDS, EndKey, JOBS, JobRecord, Meta, OUTPUTS, ROW_OVERHEAD, ROWS, RowKey, encode_row,
     end_key, end_of, key_of, keys_of, weight, write_meta,
@@ -31,6 +32,7 @@ pub(super) struct Writer<'t> {
     rows: Table<'t, RowKey, &'static [u8]>,
     outputs: Table<'t, RowKey, &'static [u8]>,
     ends: Table<'t, EndKey, ()>,
+    steps: StepIndex<'t>,
     deeds: AuditTables<'t>,
     /// The records with the earliest end, the next one to delete last; empty until it is needed.
     oldest: Vec<EndKey>,
@@ -51,6 +53,7 @@ impl<'t> Writer<'t> {
             rows: txn.open_table(ROWS)?,
             outputs: txn.open_table(OUTPUTS)?,
             ends: txn.open_table(ENDS)?,
+            steps: StepIndex::open(txn)?,
             deeds: AuditTables::open(txn)?,
             oldest: Vec::new(),
         })
@@ -97,6 +100,9 @@ impl<'t> Writer<'t> {
             self.outputs.insert(key, row.output.as_bytes())?;
         }
         self.ends.insert(end_key(row, key), ())?;
+        if let Some(step) = &row.course.step {
+            self.steps.set(step.run, key, true)?;
+        }
         if self.oldest.last().is_some_and(|oldest| end_of(row).as_micros() <= oldest.0) {
             self.oldest.clear();
         }
@@ -117,14 +123,14 @@ impl<'t> Writer<'t> {
         // added.
         let making_up = weight(added, added.output.len()).div_ceil(ROW_OVERHEAD);
         let mut drops = DROPS_MAX + making_up;
-        if let Some(job) = self.job(&added.job)? {
-            let rows = job.rows - u64::from(is_planted(Fault::HistoryRowTooMany));
+        if let Some(job) = self.job(&added.job)?.filter(|job| job.rows > self.limits.rows_per_job) {
+            let rows = job.rows.saturating_sub(self.steps.count(job.number)?);
+            let rows = rows.saturating_sub(u64::from(is_planted(Fault::HistoryRowTooMany)));
             let excess = rows.saturating_sub(self.limits.rows_per_job).min(drops);
             drops -= excess;
             for _ in 0..excess {
-                let oldest = self.rows.range(keys_of(job))?.next().transpose()?;
-                let Some(key) = oldest.map(|(key, _)| key.value()) else { break };
-                self.drop_row(key)?;
+                let Some(key) = self.oldest_run(job)? else { break };
+                self.drop_run(key)?;
             }
         }
         while drops > 0 {
@@ -135,10 +141,37 @@ impl<'t> Writer<'t> {
                 break;
             }
             let first = self.created_first(first)?;
-            self.drop_row((first.1, first.2, first.3))?;
+            self.drop_run((first.1, first.2, first.3))?;
             drops -= 1;
         }
         Ok(())
+    }
+
+    /// Returns the first record of a job that does not belong to a step.
+    fn oldest_run(&self, job: JobRecord) -> Result<Option<RowKey>, HistoryError> {
+        let has_steps = self.steps.count(job.number)? > 0;
+        for item in self.rows.range(keys_of(job))? {
+            let (key, value) = item?;
+            if !has_steps
+                || BareRow::decode(key.value(), value.value())?.execution.course.step.is_none()
+            {
+                return Ok(Some(key.value()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Deletes a record. If it is a part of the ended run of a workflow, it deletes all of that.
+    fn drop_run(&mut self, key: RowKey) -> Result<(), HistoryError> {
+        let record = self.drop_row(key)?;
+        let run = record.run();
+        let of_run = (key.0, run.claim.0, run.slot);
+        if record.course.step.is_some() && self.rows.get(of_run)?.is_some() {
+            self.drop_row(of_run)?;
+        } else if record.course.workflow.is_none() {
+            return Ok(());
+        }
+        self.steps.of_run(key.0, run)?.into_iter().try_for_each(|key| self.drop_row(key).map(drop))
     }
 
     /// Returns the record that was created first of those that ended together with `first`, the
@@ -171,6 +204,7 @@ impl<'t> Writer<'t> {
         }
         self.rows.retain_in(keys_of(job), |_, _| false)?;
         self.outputs.retain_in(keys_of(job), |_, _| false)?;
+        self.steps.forget(job.number)?;
         self.jobs.remove(name.as_str())?;
         self.meta.rows = self.meta.rows.saturating_sub(job.rows);
         if !is_planted(Fault::HistoryBytesNotFreed) {
@@ -204,7 +238,7 @@ impl<'t> Writer<'t> {
     }
 
     /// Deletes a record, and the job's entry in `jobs` with the last one.
-    fn drop_row(&mut self, key: RowKey) -> Result<(), HistoryError> {
+    fn drop_row(&mut self, key: RowKey) -> Result<Execution, HistoryError> {
         let lost = |what: &str| HistoryError::Damaged(format!("{what} of a record is missing"));
         let row = self.take(key)?.ok_or_else(|| lost("the content"))?;
         let name = &row.execution.job;
@@ -216,7 +250,7 @@ impl<'t> Writer<'t> {
         } else {
             self.jobs.insert(name.as_str(), <(u64, u64, u64)>::from(job))?;
         }
-        Ok(())
+        Ok(row.execution)
     }
 
     /// Removes a record from all tables except `jobs`.
@@ -228,6 +262,9 @@ impl<'t> Writer<'t> {
             self.outputs.remove(key)?;
         }
         self.ends.remove(end_key(&row.execution, key))?;
+        if let Some(step) = &row.execution.course.step {
+            self.steps.set(step.run, key, false)?;
+        }
         self.meta.rows = self.meta.rows.saturating_sub(1);
         self.meta.bytes = self.meta.bytes.saturating_sub(row.weight());
         Ok(Some(row))

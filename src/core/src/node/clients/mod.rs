@@ -259,7 +259,10 @@ impl Clients {
             | Select::During { .. }
             | Select::OnNode { .. }
             | Select::Scheduled { .. } => Vec::new(),
-            Select::One(_) | Select::Part { .. } => {
+            Select::One(_)
+            | Select::Part { .. }
+            | Select::WithoutSteps { .. }
+            | Select::StepsOf { .. } => {
                 let open = replica.read(|state| {
                     let stored = state.job(&job)?;
                     Some(state.open_of(stored).cloned().collect())

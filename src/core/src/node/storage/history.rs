@@ -18,6 +18,7 @@ use crate::history::change::Change;
 use crate::history::query::Query;
 use crate::id::{LogIndex, RequestId};
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, RunResult};
+use crate::jobs::run_values::len_of;
 use crate::node::io::{Event, Output};
 use crate::planted::stress::{Limit, limit};
 
@@ -175,13 +176,13 @@ fn weight(change: &Change) -> u64 {
 }
 
 fn texts(record: &Execution) -> u64 {
-    (record.output.len() + record.reason.len()) as u64
+    (record.output.len() + record.reason.len() + record.values_len()) as u64
 }
 
 /// Returns the size that a result will have in the history.
 pub(crate) fn weight_of(result: &RunResult) -> u64 {
     let output = result.output.len().min(OUTPUT_LEN_MAX);
-    CHANGE_OVERHEAD + (output + result.reason.len()) as u64
+    CHANGE_OVERHEAD + (output + result.reason.len() + len_of(&result.results)) as u64
 }
 
 #[cfg(test)]

@@ -112,6 +112,9 @@ impl Model {
                 return Page { rows: rows.take(limit as usize).collect(), ..Page::default() };
             }
             Select::Scheduled { .. } => unreachable!("the tests of reports make this query"),
+            Select::WithoutSteps { .. } | Select::StepsOf { .. } => {
+                unreachable!("the tests of steps make these")
+            }
             Select::One(id) => rows.remove(&id).into_iter().collect(),
             Select::Part { sort, order, skip, limit, output_len_max } => {
                 let mut rows: Vec<_> = rows.into_values().collect();
