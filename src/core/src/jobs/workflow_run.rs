@@ -5,7 +5,8 @@
 //! [`Part`], or one for each element of its `for_each`. A part runs like a small job: it gets its
 //! nodes, is retried, and ends.
 //!
-//! `decisions` has the rules for steps, and `repeat` begins another round.
+//! `decisions` has the rules for steps, `repeat` begins another round, and [`walk`] tries the rules
+//! with invented outcomes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,9 @@ use crate::time::Wall;
 
 mod decisions;
 mod repeat;
+#[cfg(test)]
+mod tests;
+pub mod walk;
 
 pub(crate) use decisions::Event;
 pub use repeat::{ROUNDS_MAX, RepeatFrom};

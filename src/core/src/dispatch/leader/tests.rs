@@ -4,6 +4,7 @@ mod orders;
 mod pauses;
 mod rules;
 mod sizes;
+mod steps;
 mod tell;
 mod young;
 mod zone_rules;

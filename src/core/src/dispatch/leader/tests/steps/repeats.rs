@@ -1,0 +1,103 @@
+use super::*;
+use crate::dispatch::repeats::{RepeatError, Version, plan};
+use crate::jobs::workflow_run::RepeatFrom;
+
+impl Cluster {
+    fn plan(
+        &self,
+        run: ExecutionId,
+        from: RepeatFrom,
+        version: Option<Version>,
+    ) -> Result<RunCommand, RepeatError> {
+        plan(&self.bench.state, &self.row(run), &from, version).map(RunCommand::Repeat)
+    }
+
+    fn repeat(&mut self, run: ExecutionId, from: RepeatFrom, version: Option<Version>) {
+        self.command(self.plan(run, from, version).unwrap()).unwrap();
+    }
+
+    /// Returns a cluster in which the run of [`nightly`] for 20 December has failed in `us`.
+    fn after_a_bad_night() -> (Self, ExecutionId) {
+        let mut cluster = Self::new(nightly());
+        let run = cluster.ask(&json!({ "for": "2026-12-20" })).first;
+        cluster.transform("us");
+        cluster.succeed("stop-db");
+        (cluster, run)
+    }
+}
+
+#[test]
+fn repeat_runs_the_failed_element_and_what_was_undone() {
+    let (mut cluster, run) = Cluster::after_a_bad_night();
+    assert!(cluster.row(run).reason.ends_with("2 of 3 succeeded; us: exit code 1"));
+    let stale = cluster.plan(run, RepeatFrom::Failures, None).unwrap();
+    cluster.pass(MINUTE * 600);
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    assert_eq!(cluster.active(), "start-db transform[us]");
+    assert_eq!(cluster.plan(run, RepeatFrom::Start, None), Err(RepeatError::Active));
+    assert_eq!(cluster.command(stale.clone()), Err(Reject::RunIsActive));
+    assert_eq!(cluster.variable("transform[us]", "IN_URL"), "s3://a");
+    cluster.give("transform[us]", json!({ "file": "again" }));
+    cluster.succeed("start-db");
+    assert_eq!(
+        cluster.order("load").0.run.values["${result:transform.file}"],
+        r#"["eu","again","asia"]"#
+    );
+    assert_eq!(cluster.variable("load", "DATE"), "2026-12-20");
+    cluster.succeed("load report stop-db");
+    assert_eq!(cluster.row(run).outcome, Outcome::Succeeded);
+    assert_eq!(cluster.command(stale), Err(Reject::Changed), "it would load the night twice");
+    let rounds = cluster.page(Select::StepsOf { run, skip: 0, limit: 99 }).rows;
+    let rounds = rounds.iter().filter_map(|row| row.course.step.as_ref()).map(|step| step.round);
+    assert_eq!(rounds.filter(|round| *round == 1).count(), 9);
+    assert!(matches!(
+        cluster.plan(run, RepeatFrom::Failures, None),
+        Err(RepeatError::Impossible(_))
+    ));
+}
+
+#[test]
+fn repeat_from_a_step_waits_for_what_was_undone_before_its_parents() {
+    let steps = json!([
+        { "name": "up" }, { "name": "a", "parents": "up" }, { "name": "b", "parents": "a" },
+        { "name": "down", "run_on": "always", "undoes": "up" },
+    ]);
+    let mut cluster = Cluster::new(json!({ "steps": steps }));
+    let run = cluster.run();
+    cluster.succeed("up a b down");
+    cluster.repeat(run, RepeatFrom::Step("b".to_owned()), None);
+    assert_eq!(cluster.active(), "up");
+    cluster.fail("up");
+    cluster.succeed("down");
+    assert_eq!(cluster.outcome(run), "failed: failed succeeded blocked succeeded");
+}
+
+#[test]
+fn repeat_after_a_change_needs_a_version_and_the_results_that_it_reads() {
+    let (mut cluster, run) = Cluster::after_a_bad_night();
+    let mut job = nightly();
+    job["steps"][1]["results"] = json!(["rows", "url", "size"]);
+    job["steps"][5]["executor_config"] = json!({ "command": "report ${result:extract.size}" });
+    cluster.put(job);
+    assert_eq!(cluster.plan(run, RepeatFrom::Failures, None), Err(RepeatError::Changed));
+    let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
+    assert!(error.to_string().ends_with("repeat from extract"), "{error}");
+    cluster.repeat(run, RepeatFrom::Failures, Some(Version::Original));
+    cluster.give("transform[us]", json!({ "file": "" }));
+    cluster.succeed("start-db load");
+    assert_eq!(cluster.order("report").0.config["command"], "true");
+}
+
+#[test]
+fn repeat_obeys_the_concurrency_policy_and_starts_the_children_that_were_blocked() {
+    let (mut cluster, run) = Cluster::after_a_bad_night();
+    cluster.put(json!({ "name": "child", "parents": ["job"], "tags": { "dc": "1:1" } }));
+    let other = cluster.run();
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    assert_eq!(cluster.row(run).outcome, Outcome::Waiting);
+    cluster.cancel(other);
+    cluster.succeed("stop-db");
+    cluster.give("transform[us]", json!({ "file": "" }));
+    cluster.succeed("start-db load report stop-db");
+    assert_eq!(cluster.variable("child", "DATE"), "2026-12-20");
+}
