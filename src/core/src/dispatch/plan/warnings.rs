@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::edits::Plan;
 use crate::id::JobName;
 use crate::jobs::access::Role;
+use crate::jobs::backfill::BackfillStatus;
 use crate::jobs::definitions::{DefinitionKind, Edit, Key};
 use crate::jobs::job::JobSpec;
 use crate::state::State;
 
-/// Returns warnings about the jobs that a plan renames or deletes. They name only settings that
-/// `reader` may read.
+/// Returns warnings about the jobs that a plan changes, renames or deletes. They name only settings
+/// that `reader` may read.
 pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
     let creates = |edit: &Edit| edit.before.job().is_none() && edit.after.job().is_some();
     let may_be_rename = plan.edits.iter().any(creates);
@@ -27,6 +28,9 @@ pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
             );
             warnings.push((key.clone(), text));
         }
+        if edit.after.job().is_some_and(|new| new != old) {
+            warnings.extend(of_change(&plan.before, &old.name).map(|text| (key.clone(), text)));
+        }
         if plan.after.job(&old.name).is_none() {
             gone.insert(old.name.as_str(), key);
         }
@@ -41,6 +45,19 @@ pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
         }
     }
     warnings
+}
+
+/// Returns what a change of a job means for its active workflow runs and its backfill.
+fn of_change(state: &State, job: &JobName) -> impl Iterator<Item = String> {
+    let runs = match state.job(job).map_or(0, |job| state.active_runs(job).count()) {
+        0 => None,
+        1 => Some("1 active run keeps the steps with which it began".to_owned()),
+        count => Some(format!("{count} active runs keep the steps with which they began")),
+    };
+    let backfill = state.backfill_of(job).filter(|it| it.status == BackfillStatus::Running);
+    let backfill = backfill.filter(|it| !it.remaining().is_empty());
+    runs.into_iter()
+        .chain(backfill.map(|it| format!("its backfill {} pauses until it is resumed", it.id)))
 }
 
 fn has_run(state: &State, job: &JobName) -> bool {
