@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cronclave_core::id::JobName;
+use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::time::Wall;
 use serde::Serialize;
@@ -37,21 +38,32 @@ pub(super) fn findings(
 ) -> Vec<Finding> {
     let usual = by_job(usual);
     let mut alike: BTreeMap<_, Vec<&Incident>> = BTreeMap::new();
-    for (key @ (name, kind, cause), all) in by_job(incidents) {
+    for (key @ ((name, step), kind, cause), all) in by_job(incidents) {
         let is_usual = usual.get(&key).is_some_and(|usual| {
             runs(&all) <= runs(usual) && delay(&all) <= delay(usual) + scenario.late_after
         });
         if !is_usual {
-            let case = Case { backup, record, job: &scenario.jobs[name], kind, cause, all: &all };
+            let case = Case {
+                backup,
+                record,
+                job: scenario.jobs[name].part(step),
+                kind,
+                cause,
+                all: &all,
+            };
             alike
-                .entry((kind, case.why() + &case.children(), case.remedy()))
+                .entry((kind, step, case.why() + &case.children() + &case.end(), case.remedy()))
                 .or_default()
                 .extend(&all);
         }
     }
-    let finding = |((kind, why, advice), all): ((Kind, String, String), Vec<&Incident>)| {
+    let finding = |((kind, step, why, advice), all): (
+        (Kind, Option<&str>, String, String),
+        Vec<&Incident>,
+    )| {
         let jobs: BTreeSet<JobName> = all.iter().map(|it| it.job.clone()).collect();
-        let text = format!("{}: {}{why}.", names(&jobs), what(backup, kind, &all));
+        let step = step.map(|step| format!(", step {step}")).unwrap_or_default();
+        let text = format!("{}{step}: {}{why}.", names(&jobs), what(backup, kind, &all));
         Finding { kind, jobs, text, advice }
     };
     alike.into_iter().map(finding).collect()
@@ -65,10 +77,15 @@ fn names(jobs: &BTreeSet<JobName>) -> String {
     }
 }
 
-fn by_job(incidents: &[Incident]) -> BTreeMap<(&JobName, Kind, &Cause), Vec<&Incident>> {
+/// A job, and one of its steps or none.
+type Subject<'a> = (&'a JobName, Option<&'a str>);
+
+fn by_job(incidents: &[Incident]) -> BTreeMap<(Subject<'_>, Kind, &Cause), Vec<&Incident>> {
     let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for incident in incidents {
-        jobs.entry((&incident.job, incident.kind, &incident.cause)).or_default().push(incident);
+        jobs.entry(((&incident.job, incident.step.as_deref()), incident.kind, &incident.cause))
+            .or_default()
+            .push(incident);
     }
     jobs
 }
@@ -133,6 +150,7 @@ impl Case<'_> {
             Cause::EarlierRun => "an earlier run has not ended",
             Cause::Parent => "a parent job does not succeed",
             Cause::Duration => &format!("a run takes {}", length(self.job.duration)),
+            Cause::Steps => "",
             Cause::SkippedHour => {
                 "the local time does not exist: the job runs when the clocks change"
             }
@@ -152,6 +170,19 @@ impl Case<'_> {
             open.extend(self.record.state.children_of(job).filter(|it| all.insert((*it).clone())));
         }
         if all.is_empty() { String::new() } else { format!(". That also affects {}", names(&all)) }
+    }
+
+    /// Says when and how the run of a workflow ends, if all incidents belong to the same one.
+    fn end(&self) -> String {
+        let run = self.all[0]
+            .run
+            .as_ref()
+            .filter(|_| self.all.iter().all(|it| it.run == self.all[0].run));
+        let Some((run, end)) = run.and_then(|run| Some((run, run.finished_at?))) else {
+            return String::new();
+        };
+        let how = if run.outcome == Outcome::Succeeded { "ends" } else { "fails" };
+        format!(". The run {how} at {}", clock(end, &self.backup.zone))
     }
 
     fn tags(&self) -> String {
@@ -207,6 +238,7 @@ impl Case<'_> {
             (_, Cause::EarlierRun) => "Leave more time between the runs, or change concurrency.",
             (_, Cause::Parent) => "Remove the cause at the earlier job, or give that job retries.",
             (_, Cause::Duration) => "Make the job faster, or raise expect_end_by and max_runtime.",
+            (_, Cause::Steps) => "Make the steps faster, or raise expect_end_by and max_runtime.",
             (_, Cause::SkippedHour | Cause::RepeatedHour) => {
                 "If that matters, choose another hour, or set timezone: UTC."
             }

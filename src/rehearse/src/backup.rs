@@ -22,6 +22,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::options::{Options, given};
+use super::steps;
 use super::times::{length, read_duration};
 
 /// The most nodes. Their simulated addresses differ in one byte.
@@ -64,6 +65,28 @@ pub(super) struct Job {
     pub(super) fails: bool,
     /// The machines that match its tags.
     pub(super) hosts: Vec<usize>,
+    /// Its steps by name, each as a job of its own.
+    pub(super) steps: BTreeMap<String, Self>,
+}
+
+impl Job {
+    fn new(spec: JobSpec, anchor: Wall) -> Self {
+        let steps = spec.rules().steps.all().iter();
+        let steps =
+            steps.map(|step| (step.name.clone(), Self::new(spec.of_step(step), anchor))).collect();
+        Self { spec, anchor, duration: Duration::ZERO, fails: false, hosts: Vec::new(), steps }
+    }
+
+    /// Returns the step with this name, or the job itself.
+    pub(super) fn part(&self, step: Option<&str>) -> &Self {
+        step.and_then(|step| self.steps.get(step)).unwrap_or(self)
+    }
+
+    /// Changes the job and each of its steps. `change` also gets the name of the step.
+    pub(super) fn change_all(&mut self, mut change: impl FnMut(&mut Self, Option<&str>)) {
+        self.steps.iter_mut().for_each(|(name, step)| change(step, Some(name)));
+        change(self, None);
+    }
 }
 
 /// The cluster of a backup, with the changes of the options.
@@ -110,9 +133,13 @@ impl Backup {
             rules: Vec::new(),
             patience: Patience::default(),
         };
+        let has_steps = file.lines.iter().any(|(key, job)| key == "job" && job["steps"].is_array());
+        let elements = steps::element_counts(executions(if has_steps { &text } else { &[] }));
         for (key, value) in &file.lines {
             let name = value["name"].as_str().unwrap_or_default();
-            backup.add(key, value).map_err(|why| format!("{key} {name:?} of the backup: {why}"))?;
+            backup
+                .add(key, value, &elements)
+                .map_err(|why| format!("{key} {name:?} of the backup: {why}"))?;
         }
         if let Some(grace) = given(&options.misfire_grace).next() {
             backup.patience.misfire_grace = read_duration(grace)?;
@@ -150,7 +177,12 @@ impl Backup {
         hosts.iter().map(|&host| self.nodes[host].name.as_str()).collect::<Vec<_>>().join(", ")
     }
 
-    fn add(&mut self, key: &str, value: &Value) -> Result<(), String> {
+    fn add(
+        &mut self,
+        key: &str,
+        value: &Value,
+        elements: &BTreeMap<String, usize>,
+    ) -> Result<(), String> {
         let rule = |rule: Option<ClusterRule>| rule.ok_or("it is not valid");
         match key {
             "timezone_rules" => {
@@ -169,13 +201,11 @@ impl Backup {
                 return Err(format!("a rehearsal has at most {JOBS_MAX} jobs"));
             }
             "job" => {
-                let spec = read_job(value, &self.zones())?;
+                let spec = read_job(value, &self.zones(), elements)?;
                 // Older backups have no anchor. The last scheduled time has the same phase.
                 let anchor = time(value, "anchor").or_else(|| time(value, "cursor"));
                 let anchor = anchor.unwrap_or(self.taken_at);
-                let job =
-                    Job { spec, anchor, duration: Duration::ZERO, fails: false, hosts: vec![] };
-                self.jobs.insert(job.spec.name.clone(), job);
+                self.jobs.insert(spec.name.clone(), Job::new(spec, anchor));
             }
             _ => {}
         }
@@ -214,7 +244,13 @@ impl Backup {
             node.tags = node.tags.iter().map(|(key, value)| real_tag(key, value)).collect();
         }
         for job in self.jobs.values_mut() {
-            job.hosts = (0..all).filter(|&at| fits(&job.spec.tags, &self.nodes[at].tags)).collect();
+            job.change_all(|job, _| {
+                // The run of a workflow needs no node. Its steps do.
+                let runs = |at: &usize| {
+                    job.spec.is_workflow() || fits(&job.spec.tags, &self.nodes[*at].tags)
+                };
+                job.hosts = (0..all).filter(runs).collect();
+            });
         }
         let dead = self.names(&self.hosts(|node| !node.alive));
         if !dead.is_empty() {
@@ -236,17 +272,29 @@ impl Backup {
                 continue;
             };
             let name = name.trim().to_lowercase();
-            if self.jobs.keys().all(|job| job.as_str() != name) {
-                return Err(format!("--duration {text}: the backup has no job {name:?}"));
+            let is_it = |job: &Job| {
+                let mut parts = job.steps.keys().map(|step| Some(step.as_str()));
+                let has_name = |step| steps::key(job.spec.name.as_str(), step) == name;
+                if job.steps.is_empty() { has_name(None) } else { parts.any(has_name) }
+            };
+            if !self.jobs.values().any(is_it) {
+                return Err(format!(
+                    "--duration {text}: the backup has no job {name:?}; name a step as JOB.STEP"
+                ));
             }
             usual.insert(name, (read_duration(duration)?, false));
         }
         let (mut unknown, mut failing) = (0, 0);
         for (name, job) in &mut self.jobs {
-            let known = usual.get(name.as_str()).copied();
-            (job.duration, job.fails) = known.unwrap_or((default, false));
-            unknown += usize::from(known.is_none() && !job.spec.disabled);
-            failing += usize::from(job.fails);
+            let (mut is_unknown, mut fails) = (false, false);
+            job.change_all(|job, step| {
+                let known = usual.get(&steps::key(name.as_str(), step)).copied();
+                (job.duration, job.fails) = known.unwrap_or((default, false));
+                is_unknown |= known.is_none() && job.steps.is_empty();
+                fails |= job.fails && job.steps.is_empty();
+            });
+            unknown += usize::from(is_unknown && !job.spec.disabled);
+            failing += usize::from(fails);
         }
         if unknown > 0 {
             notes.push(format!(
@@ -265,14 +313,23 @@ impl Backup {
 }
 
 /// Reads a job without its action, which may contain secrets or need a plugin.
-fn read_job(value: &Value, zones: &Zones) -> Result<JobSpec, String> {
-    let text = value.to_string();
+fn read_job(
+    value: &Value,
+    zones: &Zones,
+    elements: &BTreeMap<String, usize>,
+) -> Result<JobSpec, String> {
+    let (mut job, name) = (value.clone(), value["name"].as_str().unwrap_or_default());
+    let count = |step: &str| elements.get(&steps::key(name, Some(step))).copied().unwrap_or(1);
+    steps::simplify(&mut job, count, real_tag);
+    let text = job.to_string();
     let read = json::parse_job_with_plugins(text.as_bytes(), &Plugins::Any, &|spec| {
         valid::check_schedule_in(spec, zones)
     });
     let (mut spec, _) = read.map_err(|error| error.to_string())?;
-    spec.executor = "shell".to_owned();
-    spec.executor_config = [("command".to_owned(), "true".to_owned())].into();
+    if !spec.is_workflow() {
+        spec.executor = "shell".to_owned();
+        spec.executor_config = [("command".to_owned(), "true".to_owned())].into();
+    }
     spec.tags = spec.tags.iter().map(|(key, value)| real_tag(key, value)).collect();
     let mut rules = spec.rules().clone();
     rules.processors.clear();
@@ -303,21 +360,27 @@ fn read_node(text: &str, is_server: bool, region: &str) -> Result<Node, String> 
     Ok(Node { name, tags, alive: true, leader: false })
 }
 
-/// Returns for each job whether most of its newest executions failed, and the median duration of
+/// Returns the executions in a backup.
+fn executions(text: &[u8]) -> impl Iterator<Item = Value> {
+    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    let read =
+        |line| serde_json::from_slice::<Value>(line).ok()?.get_mut("execution").map(Value::take);
+    lines.filter(|line| line.starts_with(EXECUTION)).filter_map(read)
+}
+
+/// Returns for each job and step whether most of its newest executions failed, and the median duration of
 /// those with the usual result.
 fn usual_runs(text: &[u8]) -> BTreeMap<String, (Duration, bool)> {
-    let read = |line: &[u8]| {
-        let line: Value = serde_json::from_slice(line).ok()?;
-        let row = &line["execution"];
+    let read = |row: Value| {
+        let row = &row;
         let start = time(row, "started_at").filter(|start| *start > Wall::EPOCH)?;
         let (took, fails) =
             (time(row, "finished_at")?.saturating_since(start), row["outcome"] == "failed");
-        let job = saved_rules::text(row, "job_name")?;
+        let job = steps::key(row["job_name"].as_str()?, row["step"].as_str());
         (fails || row["outcome"] == "succeeded").then_some((job, (start, took, fails)))
     };
     let mut jobs: BTreeMap<String, Vec<(Wall, Duration, bool)>> = BTreeMap::new();
-    let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
-    for (job, run) in lines.filter(|line| line.starts_with(EXECUTION)).filter_map(read) {
+    for (job, run) in executions(text).filter_map(read) {
         jobs.entry(job).or_default().push(run);
     }
     let usual = |mut runs: Vec<(Wall, Duration, bool)>| {

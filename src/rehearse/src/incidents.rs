@@ -1,6 +1,7 @@
 //! Finds the runs that did not go as scheduled, each with its cause: [`find`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::dispatch::timing::Schedules;
@@ -67,6 +68,8 @@ pub(super) enum Cause {
     Parent,
     /// The duration of the run itself.
     Duration,
+    /// The time that its steps take or wait.
+    Steps,
     SkippedHour,
     RepeatedHour,
     Unknown,
@@ -76,6 +79,12 @@ pub(super) enum Cause {
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Incident {
     pub(super) job: JobName,
+    /// The step of the job, if it happened to one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) step: Option<String>,
+    /// The record of the step's run.
+    #[serde(skip)]
+    pub(super) run: Option<Arc<Execution>>,
     pub(super) kind: Kind,
     #[serde(serialize_with = "as_text")]
     pub(super) due: Wall,
@@ -122,8 +131,14 @@ pub(super) fn find(
         let times =
             processes.map(|it| (it.start, it.end)).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
         if let Some((start, end)) = times {
-            started.entry(&rows[0].job).or_default().push((start, end, rows[0]));
+            if rows[0].course.step.is_none() {
+                started.entry(&rows[0].job).or_default().push((start, end, rows[0]));
+            }
             finder.check_start(rows, start);
+        } else if let (Some(_), Some(start)) = (&rows[0].course.workflow, rows[0].started_at) {
+            let end = rows[0].finished_at.unwrap_or(NEVER);
+            started.entry(&rows[0].job).or_default().push((start, end, rows[0]));
+            finder.check_workflow(rows[0], start);
         }
         finder.check_results(rows);
     }
@@ -136,17 +151,43 @@ pub(super) fn find(
     (started.values().map(Vec::len).sum(), finder.found)
 }
 
-impl Finder<'_> {
+impl<'a> Finder<'a> {
+    /// Returns the job of an execution, or its step.
+    fn job_of(&self, row: &Execution) -> &'a Job {
+        self.scenario.jobs[&row.job].part(row.course.step.as_ref().map(|step| step.name.as_str()))
+    }
+
+    /// Returns when the process of an execution has started, or the run of a workflow has begun.
+    fn start_of(&self, row: &Execution) -> Option<Wall> {
+        let process = self.record.processes.get(&row.id).map(|process| process.start);
+        process.or(row.started_at.filter(|_| row.course.workflow.is_some()))
+    }
+
+    /// Checks the times of the run of a workflow that has begun at `start`.
+    fn check_workflow(&mut self, row: &Execution, start: Wall) {
+        let is_late = start > row.due + self.scenario.late_after;
+        if is_late {
+            self.add(row, Kind::Late, self.delay(row));
+        }
+        if row.course.marks.is_late || row.course.marks.is_overdue {
+            self.add(row, Kind::Overdue, if is_late { self.delay(row) } else { Cause::Steps });
+        }
+    }
+
     fn add(&mut self, row: &Execution, kind: Kind, cause: Cause) {
-        let start = self.record.processes.get(&row.id).map(|process| process.start);
+        let (start, step) = (self.start_of(row), row.course.step.as_ref());
+        let run = self.record.executions.get(&row.run()).filter(|it| it.course.workflow.is_some());
+        let due = run.map_or(row.due, |run| run.due);
         if matches!(kind, Kind::Missed | Kind::Lost | Kind::Skipped | Kind::Replaced) {
-            self.unsuccessful.insert(row.group);
+            self.unsuccessful.insert(row.run());
         }
         self.found.push(Incident {
             job: row.job.clone(),
+            step: step.map(|step| step.name.clone()),
+            run: run.cloned(),
             kind,
-            due: row.due,
-            due_last: row.span.map_or(row.due, |span| span.last),
+            due,
+            due_last: row.span.map_or(due, |span| span.last),
             count: row.span.map_or(1, |span| span.count),
             lateness: start.map(|start| start.saturating_since(row.due).as_secs_f64()),
             reason: row.reason.clone(),
@@ -196,16 +237,10 @@ impl Finder<'_> {
 
     /// Returns why an execution did not start on time.
     fn delay(&self, row: &Execution) -> Cause {
-        let start = self.record.processes.get(&row.id).map(|process| process.start);
-        let until = start.or(row.finished_at).unwrap_or(self.scenario.to);
+        let until = self.start_of(row).or(row.finished_at).unwrap_or(self.scenario.to);
         let before = row.course.after.filter(|_| row.attempt > 1);
         let before = before.and_then(|id| self.host_of(self.record.executions.get(&id)?));
-        self.cause(
-            &self.scenario.jobs[&row.job],
-            row.due,
-            until,
-            before.or_else(|| self.host_of(row)),
-        )
+        self.cause(self.job_of(row), row.due, until, before.or_else(|| self.host_of(row)))
     }
 
     /// Checks when and where a run has started. Its first process started at `start`.
@@ -218,9 +253,11 @@ impl Finder<'_> {
         {
             self.add(row, Kind::Late, self.delay(row));
         }
-        let job = &self.scenario.jobs[&rows[0].job];
+        let job = self.job_of(rows[0]);
         let counts = job.spec.tags.iter().filter_map(|(_, it)| it.split_once(':')?.1.parse().ok());
-        let wanted = counts.fold(job.hosts.len(), usize::min);
+        // A step without tags of its own has those nodes on which another one has run.
+        let is_bound = rows[0].course.step.is_some() && job.spec.tags.is_empty();
+        let wanted = counts.fold(if is_bound { 0 } else { job.hosts.len() }, usize::min);
         let is_out = |host: &&usize| {
             self.backup.nodes[**host].alive && self.is_down(**host, rows[0].due, start)
         };
@@ -259,7 +296,7 @@ impl Finder<'_> {
     }
 
     fn result(&self, row: &Execution) -> Option<(Kind, Cause)> {
-        let (job, end) = (&self.scenario.jobs[&row.job], self.scenario.to);
+        let (job, end) = (self.job_of(row), self.scenario.to);
         let node = || self.host_of(row).map_or(Cause::Unknown, Cause::Node);
         match row.outcome {
             Outcome::Lost => Some((Kind::Lost, node())),
@@ -278,6 +315,8 @@ impl Finder<'_> {
             {
                 None
             }
+            // The cause is reported for another step, or for the run.
+            Outcome::Cancelled | Outcome::Skipped if row.course.step.is_some() => None,
             Outcome::Missed => Some((Kind::Missed, self.delay(row))),
             Outcome::Cancelled => Some((Kind::Replaced, Cause::EarlierRun)),
             Outcome::Skipped if row.reason.contains(" paused at ") => None,
@@ -345,6 +384,8 @@ impl Finder<'_> {
             for Span { first, last, count } in stored.late.spans.iter().copied().chain(unclaimed) {
                 self.found.push(Incident {
                     job: job.spec.name.clone(),
+                    step: None,
+                    run: None,
                     kind: self.waiting(job, None),
                     due: first,
                     due_last: last,

@@ -25,6 +25,7 @@ mod record;
 mod report;
 mod run;
 mod scenario;
+mod steps;
 mod times;
 
 use self::backup::Backup;

@@ -33,7 +33,9 @@ pub(super) fn scenarios(
     if options.each_server_once {
         for &host in &alive {
             let is_only = |job: &Job| {
-                !job.spec.disabled && job.hosts.iter().filter(|it| alive.contains(it)).eq([&host])
+                let needs =
+                    |job: &Job| job.hosts.iter().filter(|it| alive.contains(it)).eq([&host]);
+                !job.spec.disabled && job.steps.values().chain([job]).any(needs)
             };
             if backup.nodes[host].is_server() || backup.jobs.values().any(is_only) {
                 all.extend(losses(calm, backup.nodes[host].name.as_str(), &[host]));
@@ -64,7 +66,7 @@ pub(super) fn scenarios(
     }
     if options.double_load {
         let mut slow = backup.jobs.clone();
-        slow.values_mut().for_each(|job| job.duration *= 2);
+        slow.values_mut().for_each(|job| job.change_all(|job, _| job.duration *= 2));
         for (name, jobs) in [("each job twice", twice(&backup.jobs)), ("runs twice as long", slow)]
         {
             all.push(Scenario { name: name.to_owned(), jobs: Arc::new(jobs), ..calm.clone() });

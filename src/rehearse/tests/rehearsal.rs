@@ -273,3 +273,26 @@ fn the_example_in_the_docs_has_these_findings() {
     says(&report, "The limit of heavy is reached for 1h40m");
     findings.iter().for_each(|line| says(&report, line));
 }
+
+#[test]
+fn workflow_ends_later_if_the_node_of_a_step_is_down() {
+    let ask = json!({ "name": "ask", "parents": ["extract"], "executor": "approval" });
+    let steps = json!([
+        { "name": "extract", "tags": { "site": "a:1" }, "results": ["files"],
+          "executor_config": { "command": "extract ${run:date}" } },
+        ask,
+        { "name": "load", "parents": ["ask"], "for_each": { "result": "extract.files" },
+          "executor_config": { "command": "load ${run:item}" } },
+    ]);
+    let more = json!({ "executor": "steps", "executor_config": {}, "steps": steps, "misfire_grace": "3h" });
+    let durations = ["nightly.extract=10m", "nightly.load=40m"];
+    let options = json!({ "hours": 6, "duration": durations, "down": ["db@02:05..03:30"] });
+    let report = run(&[job("nightly", "0 2 * * *", more)], options);
+    assert_eq!(incidents(&report, "no faults"), [] as [&str; 0]);
+    assert_eq!(scenario(&report, "no faults")["started"], 1);
+    says(
+        &report,
+        "nightly, step load: the run of Thu 02:00 is 1h20m late, because db is unavailable",
+    );
+    says(&report, "The run ends at Thu 04:10");
+}

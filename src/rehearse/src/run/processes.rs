@@ -34,7 +34,8 @@ fn end_of(start: Wall, duration: Duration) -> Wall {
 
 impl Run<'_> {
     pub(super) fn launch(&mut self, host: usize, spec: LaunchSpec) {
-        let (execution, job) = (spec.execution, &self.scenario.jobs[&spec.job]);
+        let step = spec.run.variables.get("CRONCLAVE_STEP").map(String::as_str);
+        let (execution, job) = (spec.execution, self.scenario.jobs[&spec.job].part(step));
         let start = self.cluster.now();
         let end = end_of(start, job.duration);
         let outcome = if job.fails { Outcome::Failed } else { Outcome::Succeeded };
