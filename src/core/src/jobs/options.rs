@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::ExecutionId;
 use crate::jobs::run_status::JobStatus;
 
+pub mod hook;
 mod macros;
 pub mod parameters;
 pub mod steps;

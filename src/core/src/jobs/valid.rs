@@ -46,6 +46,9 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             "parameter {name}: it needs a default, unless the schedule is @manually"
         ));
     }
+    if let Some(hook) = &rules.hook {
+        hook.check(&rules.params).map_err(|why| format!("hook: {why}"))?;
+    }
     if !spec.is_workflow() {
         if spec.executor == STEPS
             && !matches!(plugins, Plugins::Only(_) if plugins.has(PluginKind::Executor, STEPS))

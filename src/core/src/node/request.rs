@@ -181,6 +181,8 @@ pub struct RunOptions {
     pub time: String,
     /// An [id](crate::state::request_ids) that a repeated request has too; may be empty.
     pub id: String,
+    /// Whether the request has come by the job's [hook](crate::jobs::options::hook).
+    pub is_hook: bool,
 }
 
 /// The effect of a [`Write`] on one job, on which the leader's rules depend.

@@ -101,6 +101,8 @@ pub struct Asked {
     pub request: Arc<RunRequest>,
     /// An [id](super::request_ids) that a repeated request has too; may be empty.
     pub id: String,
+    /// Whether the request has come by the job's hook, whose rate is limited.
+    pub is_hook: bool,
 }
 
 impl Plan {

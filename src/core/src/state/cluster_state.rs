@@ -109,6 +109,8 @@ pub struct State {
     /// The jobs with a backfill that the entry that is being applied has touched.
     pub(super) stirred: OrdSet<JobName>,
     pub(super) request_ids: RequestIds,
+    /// For each job with a hook, the start of a minute and the runs that the hook has started in it.
+    pub(super) deliveries: OrdMap<JobName, (Wall, u32)>,
     /// The last entry that has ended a repeat of a run.
     pub(super) repeat_ended: LogIndex,
     /// The number of bytes of the results in all open runs of workflows.
@@ -182,6 +184,8 @@ struct Image {
     request_ids: RequestIds,
     #[serde(default, rename = "repeat_ended@2")]
     repeat_ended: LogIndex,
+    #[serde(default, rename = "deliveries@2")]
+    deliveries: Vec<(JobName, (Wall, u32))>,
 }
 
 impl State {
@@ -373,6 +377,7 @@ impl From<State> for Image {
             backfills: state.backfills.values().cloned().collect(),
             request_ids: state.request_ids,
             repeat_ended: state.repeat_ended,
+            deliveries: state.deliveries.into_iter().collect(),
         }
     }
 }
@@ -404,6 +409,7 @@ impl From<Image> for State {
             staged: image.staged,
             request_ids: image.request_ids,
             repeat_ended: image.repeat_ended,
+            deliveries: image.deliveries.into_iter().collect(),
             ..Self::default()
         };
         for job in image.jobs {
@@ -473,6 +479,7 @@ impl State {
         self.pauses.forget(name);
         self.problems.remove(name);
         self.backfills.remove(name);
+        self.deliveries.remove(name);
         self.forget_owner(&Definition::Pause(Scope::Job(name.clone()), None));
         Some(job)
     }

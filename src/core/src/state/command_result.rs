@@ -210,4 +210,7 @@ pub enum Reject {
     /// The backfills of the cluster have reached their limit.
     #[error("the cluster has as many backfills as it can: wait for one, or cancel one")]
     TooManyBackfills,
+    /// The hook of the job has started as many runs in this minute as it may.
+    #[error("the hook has started {0} runs within a minute: try again, or raise its per_minute")]
+    TooManyDeliveries(u32),
 }

@@ -6,6 +6,7 @@
 //! - An execution's id is the log index of the entry that created it, and its number in that entry.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::late_runs::Timeliness;
 use super::turn::{Cause, REASON_LEN_MAX, Turn};
@@ -13,7 +14,7 @@ use super::waiting_runs::{Verdict, in_turn};
 use crate::collections::string_map::StringMap;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, Target, Trigger};
-use crate::jobs::job::Job;
+use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::Group;
 use crate::jobs::text_ends::head;
@@ -22,6 +23,7 @@ use crate::state::State;
 use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::limits::OPEN_PER_JOB_MAX;
+use crate::time::Wall;
 
 /// Claims: decisions about scheduled times, and manual runs.
 impl State {
@@ -52,19 +54,36 @@ impl State {
         claim: &Claim,
         asked: &Asked,
     ) -> Result<Rows, Reject> {
-        let Asked { targets, is_forced, settings, request, id } = asked;
+        let Asked { targets, is_forced, settings, request, id, is_hook } = asked;
         let job = self.jobs.get(&claim.job).ok_or(Reject::JobNotFound)?;
-        let key = (job.created, id.clone());
+        let (spec, key) = (Arc::clone(&job.spec), (job.created, id.clone()));
         if let Some(first) = self.request_ids.run_of(&key, turn.stamp) {
             return Ok(Rows { first, count: 1, fate: Fate::Known });
         }
+        let deliveries = is_hook.then(|| self.next_delivery(&spec, turn.stamp)).transpose()?;
         let rows =
             self.claim_with(turn, claim, (targets, *is_forced), settings.as_ref(), Some(request))?;
+        self.deliveries.extend(deliveries.map(|count| (claim.job.clone(), count)));
         // A request whose run was skipped can be sent again.
         if !id.is_empty() && rows.fate != Fate::Ends {
             self.request_ids.remember(key, rows.first, turn.stamp);
         }
         Ok(rows)
+    }
+
+    /// Returns the start of the minute in which the deliveries to a hook are counted, and their
+    /// number with one more.
+    fn next_delivery(&self, spec: &JobSpec, now: Wall) -> Result<(Wall, u32), Reject> {
+        let hook = spec.rules().hook.as_ref().ok_or(Reject::RuleNotFound)?;
+        let is_current =
+            |(since, _): &&(Wall, u32)| (*since..*since + Duration::from_secs(60)).contains(&now);
+        match self.deliveries.get(&spec.name).filter(is_current).copied().unwrap_or((now, 0)) {
+            _ if spec.disabled => Err(Reject::Disabled),
+            (_, count) if count >= hook.per_minute => {
+                Err(Reject::TooManyDeliveries(hook.per_minute))
+            }
+            (since, count) => Ok((since, count + 1)),
+        }
     }
 
     /// Creates a manual run with its own settings, time or parameters.

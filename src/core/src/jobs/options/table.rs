@@ -16,12 +16,14 @@
 //!
 //! **A new option** has `stored` and is the last entry, because fields are stored by position.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::hook::Hook;
 use super::macros::{first, options};
 use super::parameters::Params;
 use super::steps::Steps;
@@ -186,4 +188,9 @@ options! {
     /// The most nodes on which a run is active at the same time. The others follow in turns.
     at_once: Option<u32> => Option<u32>,
         default "all", level 9, section "What the job does", stored "at_once@2";
+
+    /// Lets another system start the job, with parameters from its request.
+    hook: Option<Arc<Hook>> => Option<Value>,
+        default "none", level 9, section "When it runs", stored "hook@2",
+        see "[hooks](workflows.md#hooks)";
 }

@@ -31,6 +31,10 @@ fn example(option: &JobOption) -> (Value, Value) {
         OptionKind::Text => (json!(12), json!("12")),
         OptionKind::Names => (json!([12, " b ", "b", ""]), json!(["12", "b"])),
         OptionKind::Choice(words) => (json!(words[1].to_uppercase()), json!(words[1])),
+        OptionKind::Object if option.name == "hook" => {
+            let shown = json!({ "header": "Authorization", "secret": "a" });
+            (json!({ "Token": { "secret": "a" } }), json!({ "token": shown }))
+        }
         OptionKind::Object => {
             (json!({ "Days": 3 }), json!({ "days": { "type": "integer", "default": 3 } }))
         }
@@ -84,8 +88,10 @@ fn flags_and_choices_are_described_with_their_real_default_and_words() {
 #[test]
 fn wrong_type_is_rejected_with_the_name_of_its_option_or_alias() {
     for name in JobOption::all().flat_map(|it| [Some(it.name), it.alias]).flatten() {
-        let error =
-            read(json!({ name: if name == "params" { json!(1) } else { json!({}) } })).unwrap_err();
+        let error = read(
+            json!({ name: if ["params", "hook"].contains(&name) { json!(1) } else { json!({}) } }),
+        )
+        .unwrap_err();
         assert!(error.starts_with(&format!("Unable to parse payload: {name} must be ")), "{error}");
     }
 }

@@ -289,11 +289,18 @@ impl Lead {
         };
         if let Plan::Run(targets) = &mut claim.plan {
             let targets = std::mem::take(targets);
-            let RunOptions { is_forced, settings, id, .. } = options;
+            let RunOptions { is_forced, settings, id, is_hook, .. } = options;
             claim.plan = match (request.filter(|_| matches!(write, Write::RunAs(..))), settings) {
                 (Some(request), settings) => {
                     let request = Arc::new(request);
-                    Plan::Asked(Box::new(Asked { targets, is_forced, settings, request, id }))
+                    Plan::Asked(Box::new(Asked {
+                        targets,
+                        is_forced,
+                        settings,
+                        request,
+                        id,
+                        is_hook,
+                    }))
                 }
                 (None, Some(settings)) => Plan::With { targets, is_forced, settings },
                 (None, None) if is_forced => Plan::Force(targets),

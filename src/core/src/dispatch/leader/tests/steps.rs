@@ -175,8 +175,14 @@ impl Cluster {
         let Plan::Run(targets) = claim.plan else { panic!("{claim:?}") };
         let request = Arc::new(RunRequest { time, params, ..RunRequest::default() });
         let (is_forced, id) = (asked["force"] == true, asked["id"].as_str().unwrap_or("").into());
-        claim.plan =
-            Plan::Asked(Box::new(Asked { targets, is_forced, settings: None, request, id }));
+        claim.plan = Plan::Asked(Box::new(Asked {
+            targets,
+            is_forced,
+            settings: None,
+            request,
+            id,
+            is_hook: false,
+        }));
         let Applied::Claimed(rows) = self.apply(Command::Claim(vec![claim])) else { panic!() };
         rows[0].unwrap()
     }
