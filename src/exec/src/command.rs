@@ -22,7 +22,10 @@ use rustix::process::Pid;
 use tokio::process::{Child, Command};
 
 use super::environment::AGENT;
-use super::secrets::{Known, VARIABLE};
+use super::result_file::{self, ResultFile};
+use super::results::Results;
+use super::run_values::{self, Marked};
+use super::secrets::VARIABLE;
 use super::{Allowed, Task, environment, program_protocol, supplementary_groups};
 
 /// The command of an execution.
@@ -31,11 +34,21 @@ pub(super) struct ShellCommand {
     /// The job's settings.
     pub(super) settings: ShellSettings,
     /// Variables that identify the execution for the process.
-    ours: Vec<(&'static str, String)>,
-    /// Variables with the secrets of the job's script.
-    secrets: Vec<(String, String)>,
+    ours: Vec<(String, String)>,
+    /// Variables with the secrets and the values in the job's script.
+    inserted: Vec<(String, String)>,
+    /// The file for its results, if something reads them.
+    wanted: Option<WantedFile>,
     /// Whether the program is a plugin, which a node allows by its name and not by its account.
     is_plugin: bool,
+}
+
+/// The file for results that a command gets.
+#[derive(Clone, Debug)]
+struct WantedFile {
+    prefix: String,
+    /// Whether the command must not run without it. Most jobs with children give no results.
+    is_needed: bool,
 }
 
 /// A started process, and its output.
@@ -48,6 +61,8 @@ pub(super) struct Started {
     pub(super) output: io::PipeReader,
     /// Has to be dropped after the process was waited for.
     pub(super) awaited: Awaited,
+    /// The file for its results.
+    pub(super) result_file: Option<ResultFile>,
 }
 
 /// Reason why an execution could not be started. The text is stored as the reason of the execution,
@@ -66,6 +81,12 @@ pub(super) enum StartError {
     /// The command is not allowed here.
     #[error("{0}")]
     NotAllowed(String),
+    /// A reference is in a place of the script that cannot be made safe.
+    #[error("command: {0}")]
+    Reference(String),
+    /// The file for the results cannot be created.
+    #[error("cannot create the file for the results: {0}")]
+    ResultFile(io::Error),
     /// The working directory cannot be used.
     #[error("{0}: cannot run {1} in the working directory {2}")]
     Directory(io::Error, Quoted, Quoted),
@@ -82,11 +103,12 @@ impl StartError {
     /// files or memory, or the program file is being written.
     pub(super) fn may_pass(&self) -> bool {
         let error = match self {
-            Self::Spawn(error, _) | Self::SpawnAs(error, ..) => error,
+            Self::Spawn(error, _) | Self::SpawnAs(error, ..) | Self::ResultFile(error) => error,
             Self::Settings(_)
             | Self::Account(..)
             | Self::Forbidden(..)
             | Self::NotAllowed(_)
+            | Self::Reference(_)
             | Self::Directory(..) => return false,
         };
         let passing = [Errno::EAGAIN, Errno::EMFILE, Errno::ENFILE, Errno::ENOMEM, Errno::ETXTBSY];
@@ -95,33 +117,44 @@ impl StartError {
 }
 
 impl ShellCommand {
-    /// Parses the settings of an execution, and fills in its secrets. The process gets the name of
-    /// its `agent` in its environment.
+    /// Parses the settings of an execution, and fills in its secrets and values. The process gets
+    /// the name of its `agent` in its environment.
     ///
     /// # Errors
     /// If a setting is invalid, or the command is not allowed.
     pub(super) fn parse(task: &Task, allowed: &Allowed, agent: &str) -> Result<Self, StartError> {
-        let Task { executor, spec, secrets, .. } = task;
-        let is_program = *executor == Executor::Exec;
+        let (spec, marked) = (&task.spec, Marked::new(task));
+        let is_program = task.executor == Executor::Exec;
         let mut settings = match is_program {
-            true => ProgramSettings::parse(&spec.config)?,
-            false => ShellSettings::parse(&spec.config)?,
+            true => ProgramSettings::parse(&marked.config)?,
+            false => ShellSettings::parse(&marked.config)?,
         };
-        allowed.check_command(&settings).map_err(StartError::NotAllowed)?;
-        let variables = fill(&mut settings, secrets);
+        settings.command = spec.config.get("command").cloned().unwrap_or_default();
+        if !allowed.commands.is_empty() {
+            let finished = finished(task, &marked, settings.clone());
+            allowed.check_command(&finished).map_err(StartError::NotAllowed)?;
+        }
+        let inserted = fill(task, &marked, &mut settings).map_err(StartError::Reference)?;
         if is_program {
-            settings.payload = program_protocol::request(spec, secrets);
+            settings.payload = program_protocol::request(spec, &marked);
         }
         let mut ours = environment::variables(spec);
-        ours.push((AGENT, agent.to_owned()));
-        Ok(Self { settings, ours, secrets: variables, is_plugin: false })
+        ours.push((AGENT.to_owned(), agent.to_owned()));
+        if !is_program {
+            ours.push((result_file::VARIABLE.to_owned(), "/dev/null".to_owned()));
+        }
+        let wanted = Results::of(spec).filter(|_| !is_program).map(|_| WantedFile {
+            prefix: result_file::prefix(agent, Some(spec.execution)),
+            is_needed: spec.run.is_step,
+        });
+        Ok(Self { settings, ours, inserted, wanted, is_plugin: false })
     }
 
     /// Returns the command that starts a plugin for an execution.
     pub(super) fn of_plugin(task: &Task, settings: ShellSettings, agent: &str) -> Self {
         let mut ours = environment::variables(&task.spec);
-        ours.push((AGENT, agent.to_owned()));
-        Self { settings, ours, secrets: Vec::new(), is_plugin: true }
+        ours.push((AGENT.to_owned(), agent.to_owned()));
+        Self { settings, ours, inserted: Vec::new(), wanted: None, is_plugin: true }
     }
 
     /// Starts the process with these resource limits. Blocks: looks up accounts, forks, and waits
@@ -144,13 +177,27 @@ impl ShellCommand {
         if let Some(directory) = &settings.directory {
             self.check_directory(directory)?;
         }
-        self.spawn(identity.as_ref(), limits).map_err(|error| {
+        let file = self.result_file(user)?;
+        self.spawn(identity.as_ref(), limits, file).map_err(|error| {
             let command = Quoted::new(&settings.command);
             match &settings.account {
                 Some(account) => StartError::SpawnAs(error, command, quoted(account)),
                 None => StartError::Spawn(error, command),
             }
         })
+    }
+
+    /// Creates the file for the results of a command that runs as `user`, if it gets one.
+    fn result_file(&self, user: Uid) -> Result<Option<ResultFile>, StartError> {
+        let Some(WantedFile { prefix, is_needed }) = &self.wanted else { return Ok(None) };
+        match ResultFile::create(prefix, Some(user.as_raw())) {
+            Ok(file) => Ok(Some(file)),
+            Err(error) if *is_needed => Err(StartError::ResultFile(error)),
+            Err(error) => {
+                tracing::warn!(%error, "cannot create a file for results: child jobs get none");
+                Ok(None)
+            }
+        }
     }
 
     /// Checks the working directory. After a failed start, the system does not say whether the
@@ -165,7 +212,12 @@ impl ShellCommand {
         Err(StartError::Directory(error, Quoted::new(&self.settings.command), directory))
     }
 
-    fn spawn(&self, identity: Option<&Identity>, limits: &Inherited) -> io::Result<Started> {
+    fn spawn(
+        &self,
+        identity: Option<&Identity>,
+        limits: &Inherited,
+        result_file: Option<ResultFile>,
+    ) -> io::Result<Started> {
         let settings = &self.settings;
         // Both streams share one pipe, because the order of writing would be lost with two.
         let (output, writer) = io::pipe()?;
@@ -187,7 +239,8 @@ impl ShellCommand {
         // Variables of the job replace those of its account, and ours replace those of the job.
         command.envs(settings.environment.iter().map(|(key, value)| (key, value)));
         command.envs(self.ours.iter().map(|(key, value)| (key, value)));
-        command.envs(self.secrets.iter().map(|(key, value)| (key, value)));
+        command.envs(self.inserted.iter().map(|(key, value)| (key, value)));
+        command.envs(result_file.as_ref().map(|file| (result_file::VARIABLE, file.path())));
         command.stdin(stdin);
         command.stdout(writer.try_clone()?);
         command.stderr(writer);
@@ -207,7 +260,7 @@ impl ShellCommand {
         if let Some(id) = id {
             limits.give(id);
         }
-        Ok(Started { child, input, output, awaited })
+        Ok(Started { child, input, output, awaited, result_file })
     }
 }
 
@@ -225,26 +278,38 @@ fn share(pipe: &impl AsFd, others: Mode, identity: Option<&Identity>) {
     }
 }
 
-/// Fills secrets into the command and its variables. A script gets its secrets in variables, which
-/// are returned.
-fn fill(settings: &mut ShellSettings, secrets: &Known) -> Vec<(String, String)> {
-    let mut variables = Vec::new();
-    if settings.is_script {
+/// Returns the settings as `allow-commands` judges them: with the values of the run, but without
+/// those of secrets, since a refusal quotes the command.
+fn finished(task: &Task, marked: &Marked<'_>, mut settings: ShellSettings) -> ShellSettings {
+    match settings.arguments.last_mut().filter(|_| settings.is_script) {
+        Some(script) => *script = run_values::finished_script(task, &settings.command),
+        None => marked.insert(&mut settings.arguments),
+    }
+    settings
+}
+
+/// Fills secrets and values into the command and its variables. A script gets them in variables,
+/// which are returned.
+fn fill(
+    task: &Task,
+    marked: &Marked<'_>,
+    settings: &mut ShellSettings,
+) -> Result<Vec<(String, String)>, String> {
+    let (mut secrets, mut values) = (Vec::new(), Vec::new());
+    if let Some(script) = settings.arguments.last_mut().filter(|_| settings.is_script) {
         let variable = |name: &str| {
-            let variable = format!("{VARIABLE}{}", variables.len());
-            variables.push((variable.clone(), secrets.get(name).unwrap_or_default().to_owned()));
+            let variable = format!("{VARIABLE}{}", secrets.len());
+            secrets.push((variable.clone(), task.secrets.get(name).unwrap_or_default().to_owned()));
             variable
         };
-        if let Some(script) = settings.arguments.last_mut() {
-            *script = secret_refs::in_script(script, variable);
-        }
+        let with_values = run_values::in_script(task, &settings.command, &mut values)?;
+        *script = secret_refs::in_script(&with_values, variable);
+    } else {
+        settings.arguments.iter_mut().for_each(|word| *word = marked.filled(word));
+        settings.program = secret_refs::fill(&settings.program, |name| task.secrets.get(name));
     }
-    let texts = settings.environment.iter_mut().map(|(_, text)| text);
-    let texts = texts.chain(settings.arguments.iter_mut()).chain([&mut settings.program]);
-    for text in texts {
-        *text = secret_refs::fill(text, |name| secrets.get(name));
-    }
-    variables
+    settings.environment.iter_mut().for_each(|(_, text)| *text = marked.filled(text));
+    Ok([secrets, values].concat())
 }
 
 /// User and groups of a process.

@@ -75,10 +75,11 @@ pub(super) async fn carry_out(
     on_start: impl Future<Output = ()>,
     killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let settings = match filled(&task, ContainerSettings::parse) {
-        Ok(settings) => settings,
+    let (mut settings, marked) = match filled(&task, ContainerSettings::parse) {
+        Ok(parsed) => parsed,
         Err(reason) => return failed(reason),
     };
+    marked.insert_command(&mut settings.command, &mut settings.environment);
     let limit = settings.timeout.clone();
     let written = Written::begin(outputs, &task);
     let run = Run {

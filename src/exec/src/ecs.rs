@@ -225,10 +225,11 @@ pub(super) async fn carry_out(
     on_start: impl Future<Output = ()>,
     killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let settings = match filled(&task, TaskSettings::parse) {
-        Ok(settings) => settings,
+    let (mut settings, marked) = match filled(&task, TaskSettings::parse) {
+        Ok(parsed) => parsed,
         Err(reason) => return failed(reason),
     };
+    marked.insert_command(&mut settings.command, &mut settings.environment);
     let written = Written::begin(outputs, &task);
     let ended = async {
         // This is never interrupted, so it is always known whether there is a task.
@@ -380,9 +381,7 @@ fn call(
     definition: &Value,
     container: &str,
 ) -> Value {
-    let ours = variables(spec);
-    let ours = ours.iter().map(|(key, value)| (key.to_string(), value.to_string()));
-    let environment = settings.environment.iter().cloned().chain(ours);
+    let environment = settings.environment.iter().cloned().chain(variables(spec));
     let environment = environment.map(|(name, value)| json!({ "name": name, "value": value }));
     let mut change = json!({ "name": container, "environment": environment.collect::<Vec<_>>() });
     if !settings.command.is_empty() {

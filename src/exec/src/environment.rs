@@ -8,8 +8,8 @@ pub(super) const AGENT: &str = "CRONCLAVE_AGENT";
 /// Variable with the execution of a process.
 pub(super) const EXECUTION: &str = "CRONCLAVE_EXECUTION";
 
-/// Returns the variables that identify an execution for its process.
-pub(super) fn variables(spec: &LaunchSpec) -> Vec<(&'static str, String)> {
+/// Returns the variables that identify an execution for its process, and those of its run.
+pub(super) fn variables(spec: &LaunchSpec) -> Vec<(String, String)> {
     let trace = Some(spec.trace).filter(|trace| !trace.is_none());
     let trace = trace.map(|trace| ("TRACEPARENT", trace.parent(spec.execution)));
     let time = if spec.time.is_empty() { spec.due.to_string() } else { spec.time.clone() };
@@ -21,5 +21,6 @@ pub(super) fn variables(spec: &LaunchSpec) -> Vec<(&'static str, String)> {
         ("CRONCLAVE_ATTEMPT", spec.attempt.to_string()),
         ("ENV_JOB_NAME", spec.job.to_string()),
     ];
-    ours.into_iter().chain(trace).collect()
+    let ours = ours.into_iter().chain(trace).map(|(name, value)| (name.to_owned(), value));
+    spec.run.variables.clone().into_iter().chain(ours).collect()
 }

@@ -11,6 +11,8 @@ use reqwest::{Client, Method, Response, StatusCode};
 use tokio::sync::oneshot;
 
 use super::outputs::Outputs;
+use super::results::SOURCE_LEN_MAX;
+use super::run_values::Marked;
 use super::server_calls::{Written, within};
 use super::{Task, failed};
 
@@ -29,12 +31,11 @@ pub(super) async fn carry_out(
     on_start: impl Future<Output = ()>,
     killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let Task { spec, secrets, .. } = &task;
-    let mut settings = match HttpSettings::parse(&spec.config) {
+    let spec = &task.spec;
+    let mut settings = match settings(&Marked::new(&task)) {
         Ok(settings) => settings,
-        Err(error) => return failed(error.to_string()),
+        Err(reason) => return failed(reason),
     };
-    settings.fill(|name| secrets.get(name));
     let is_traced = settings.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(TRACE));
     if !(spec.trace.is_none() || is_traced) {
         settings.headers.push((TRACE.to_owned(), spec.trace.parent(spec.execution)));
@@ -54,6 +55,15 @@ pub(super) async fn carry_out(
     written.end(ended)
 }
 
+/// Returns the settings of a request, with its secrets and the values of its run.
+fn settings(marked: &Marked<'_>) -> Result<HttpSettings, String> {
+    let mut settings = HttpSettings::parse(&marked.config).map_err(|error| error.to_string())?;
+    settings.headers.iter().try_for_each(|(name, text)| marked.check_header(name, text))?;
+    let url = marked.url(&settings.url)?;
+    settings.fill(|name| marked.get(name));
+    Ok(HttpSettings { url, ..settings })
+}
+
 /// Sends the request, and checks whether the answer is a success.
 async fn talk(client: &Client, settings: &HttpSettings, to: &Written<'_>) -> Result<(), String> {
     let method = Method::from_bytes(settings.method.as_bytes());
@@ -71,21 +81,24 @@ async fn talk(client: &Client, settings: &HttpSettings, to: &Written<'_>) -> Res
         to.push(shown_response(&response).as_bytes()).await;
     }
     let status = response.status();
-    let mut searched = Vec::new();
+    let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(tell)? {
         to.push(&chunk).await;
-        if settings.pattern.is_some() {
-            let room = SEARCHED_LEN_MAX - searched.len();
-            searched.extend_from_slice(&chunk[..chunk.len().min(room)]);
+        if settings.pattern.is_some() || to.has_results() {
+            // One more byte shows that a response is too long for results.
+            let room = SEARCHED_LEN_MAX.max(SOURCE_LEN_MAX + 1) - body.len();
+            body.extend_from_slice(&chunk[..chunk.len().min(room)]);
         }
     }
+    to.read_response(&body);
+    let searched = &body[..body.len().min(SEARCHED_LEN_MAX)];
     if !settings.codes.have(status.as_u16()) {
         let refused = [StatusCode::UNAUTHORIZED, StatusCode::PROXY_AUTHENTICATION_REQUIRED];
         let login = if refused.contains(&status) { ", login rejected" } else { "" };
         return Err(format!("status {status}{login}; expected {}", settings.codes));
     }
     match &settings.pattern {
-        Some(pattern) if !pattern.is_match(&String::from_utf8_lossy(&searched)) => {
+        Some(pattern) if !pattern.is_match(&String::from_utf8_lossy(searched)) => {
             let part = match searched.len() < SEARCHED_LEN_MAX {
                 true => String::new(),
                 false => format!(" in its first {} MiB", SEARCHED_LEN_MAX >> 20),

@@ -3,7 +3,8 @@
 //! Each execution has its own task, which passes it to the executor that its job names and reports
 //! its end once. `process` contains the executors `shell` and `exec`, `container` contains
 //! `docker`, `http` the one of this name, `message` all that send a message, and `plugin` starts
-//! the plugins of Dkron.
+//! the plugins of Dkron. `run_values` inserts the values of a run into their settings, and
+//! `results` reads what they give to later steps.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
@@ -37,6 +38,9 @@ mod pod;
 mod pod_log;
 mod process;
 mod program_protocol;
+mod result_file;
+mod results;
+mod run_values;
 mod secrets;
 mod server_calls;
 mod sinks;
@@ -365,6 +369,7 @@ impl Executor {
                 shared.engine.clean().await;
             }
             while clearing.join_next().await.is_some() {}
+            shared.machine.remove_result_files(None).await;
         };
         if timeout(UNKNOWN_MAX, all).await.is_err() {
             tracing::warn!("processes of the previous agent process may still be running");
@@ -456,6 +461,7 @@ impl Shared {
             #[cfg(not(feature = "aws"))]
             Some(Workload::Task { .. }) => 0,
         };
+        self.machine.remove_result_files(Some(execution)).await;
         self.forget(execution).await;
         count
     }

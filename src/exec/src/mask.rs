@@ -28,6 +28,14 @@ impl Mask {
         Self { secrets, held: Vec::new() }
     }
 
+    /// Returns whether `text` contains a secret, as it is or with the escapes of JSON.
+    pub(super) fn is_in(&self, text: &str) -> bool {
+        self.secrets.iter().map(|secret| String::from_utf8_lossy(secret)).any(|secret| {
+            let json = serde_json::Value::from(&*secret).to_string();
+            text.contains(&*secret) || text.contains(&json[1..json.len() - 1])
+        })
+    }
+
     /// Takes the next bytes, and returns the output that can be shown now.
     pub(super) fn pass<'a>(&mut self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
         if self.secrets.is_empty() {

@@ -7,12 +7,13 @@ use std::future::Future;
 use std::sync::Arc;
 
 use cronclave_brokers::Brokers;
-use cronclave_core::executors::Service;
+use cronclave_core::executors::{MessageSettings, Service};
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_net::outbound::Clients;
 use tokio::sync::oneshot;
 
 use super::outputs::Outputs;
+use super::run_values::Marked;
 use super::server_calls::{Written, filled, within};
 use super::{Task, failed};
 
@@ -27,7 +28,8 @@ pub(super) async fn carry_out(
     on_start: impl Future<Output = ()>,
     killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let settings = match filled(&task, |config| service.parse(config)) {
+    let parsed = filled(&task, |config| service.parse(config));
+    let settings = match parsed.and_then(|(parsed, marked)| with_values(service, parsed, &marked)) {
         Ok(settings) => settings,
         Err(reason) => return failed(reason),
     };
@@ -35,8 +37,32 @@ pub(super) async fn carry_out(
     let talk = async {
         let place = brokers.send(service, &settings, clients).await?;
         written.push(format!("{place}\n").as_bytes()).await;
+        // A method of gRPC can give several responses, each on its own line.
+        written.read_response(place.lines().next().unwrap_or_default().as_bytes());
         Ok(())
     };
     let ended = within(settings.timeout, killed, on_start, talk).await;
     written.end(ended)
+}
+
+/// Inserts the values of the run into a message.
+fn with_values(
+    service: Service,
+    mut settings: MessageSettings,
+    marked: &Marked<'_>,
+) -> Result<MessageSettings, String> {
+    if service == Service::Grpc {
+        settings.attributes.iter().try_for_each(|(name, text)| marked.check_header(name, text))?;
+    }
+    let texts = settings.attributes.values_mut().chain(&mut settings.key);
+    marked.insert(texts.chain([&mut settings.rabbit.message_id]));
+    settings.body = match String::from_utf8(settings.body) {
+        Ok(mut text) => {
+            marked.insert([&mut text]);
+            text.into_bytes()
+        }
+        // A body that was given as base64 has no references.
+        Err(error) => error.into_bytes(),
+    };
+    Ok(settings)
 }

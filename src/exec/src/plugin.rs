@@ -25,6 +25,7 @@ pub(super) use self::host::Host;
 use self::host::{Failure, Running};
 use super::output_tail::{Tail, Text};
 use super::outputs::Outputs;
+use super::run_values::Marked;
 use super::{Task, failed, succeeded};
 
 mod dirs;
@@ -50,7 +51,9 @@ pub(super) async fn carry_out(
     killed: oneshot::Receiver<String>,
 ) -> RunResult {
     let (spec, live) = (&task.spec, outputs.begin(&task));
-    let config = filled(&task, spec.config.iter().map(|(key, text)| (&**key, &**text)));
+    let marked = Marked::new(&task);
+    let config = marked.config.iter().map(|(key, text)| (key.clone(), marked.filled(text)));
+    let config: BTreeMap<String, String> = config.collect();
     let (sender, mut updates) = mpsc::channel::<Bytes>(1);
     #[cfg(feature = "grpc")]
     let call = |plugin| grpc::execute(plugin, spec.job.to_string(), config, sender);

@@ -26,6 +26,7 @@ use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
 use super::pod_log::PodLog;
+use super::run_values::Marked;
 use super::server_calls::{SILENCE_MAX, Written, exited, mark, may_go_on, stop};
 use super::{Task, failed};
 
@@ -164,11 +165,12 @@ pub(super) async fn carry_out(
     on_start: impl Future<Output = ()>,
     killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let mut settings = match PodSettings::parse(&task.spec.config) {
+    let marked = Marked::new(&task);
+    let mut settings = match PodSettings::parse(&marked.config) {
         Ok(settings) => settings,
         Err(error) => return failed(error.to_string()),
     };
-    settings.fill(&|name| task.secrets.get(name));
+    settings.fill(&|name| marked.get(name));
     let containers = match settings.awaited(&task.spec.config) {
         Ok(containers) => containers,
         Err(error) => return failed(error.to_string()),
@@ -285,6 +287,7 @@ impl<'a> Run<'a> {
             };
             let mut result =
                 tokio::join!(end, self.copy(container, written, ended, &broke_off)).0?;
+            written.read_last_line();
             if containers.len() > 1 && result.outcome != Outcome::Succeeded {
                 result.reason = format!("container {container}: {}", result.reason);
             }

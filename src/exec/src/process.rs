@@ -47,6 +47,8 @@ use super::execution_notes::{Leader, Notes, Workload};
 use super::grace::{Grace, KILL_GRACE};
 use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
+use super::result_file::{self, ResultFile};
+use super::results::Results;
 use super::{Allowed, Task, cancelled, failed, succeeded};
 
 /// How long the output of an ended process may stay open before it is abandoned.
@@ -107,6 +109,14 @@ impl Machine {
         let cgroups = Cgroups::find();
         Self { left_open, turns, limits, allowed, cgroups, outputs, notes, agent }
     }
+
+    /// Removes the files for results that were left when this agent was killed: that of one
+    /// execution, or all.
+    pub(super) async fn remove_result_files(&self, execution: Option<ExecutionId>) {
+        let prefix = result_file::prefix(&self.agent, execution);
+        // It fails only during shutdown.
+        let _ = spawn_blocking(move || result_file::remove_left(&prefix)).await;
+    }
 }
 
 /// Runs a process to its end, or until `killed`. `on_start` runs as soon as the process has
@@ -122,15 +132,27 @@ pub(super) async fn carry_out(
         Err(error) => return failed(error.to_string()),
     };
     match start(machine, &task, command, &mut killed).await {
-        Ok((started, settings)) => {
+        Ok((mut started, settings)) => {
+            let file = started.result_file.take();
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
-            let program = (task.executor == Executor::Exec).then(ProgramOutput::default);
-            let output = Written { execution, live, program: Arc::new(Mutex::new(program)) };
+            let program = (task.executor == Executor::Exec).then(|| ProgramOutput::new(&task.spec));
+            let program = Arc::new(Mutex::new(program));
+            let output = Written { execution, live, program: Arc::clone(&program) };
             let mut measured = DKRON.command(&task.spec.job, leader_of(&started.child).as_raw());
             let supervised = supervise(machine, started, settings, &task.grace, output, killed);
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;
             drop(measured);
+            let results = match file {
+                Some(file) => results_in(file, &task).await,
+                None => {
+                    let mut program = program.lock().expect("no holder of this lock panics");
+                    program.as_mut().and_then(ProgramOutput::take_results)
+                }
+            };
+            if let Some(results) = results {
+                result = results.given_to(result, &task.secrets);
+            }
             if task.executor == Executor::Shell {
                 exit_status::add(&mut result);
             }
@@ -138,6 +160,17 @@ pub(super) async fn carry_out(
         }
         Err(reason) => failed(reason),
     }
+}
+
+/// Reads the results in the file of an ended command, and removes it.
+async fn results_in(file: ResultFile, task: &Task) -> Option<Results> {
+    let read = spawn_blocking(move || file.take()).await;
+    let mut results = Results::of(&task.spec)?;
+    match read.unwrap_or_else(|error| Err(format!("cannot read the results: {error}"))) {
+        Ok(bytes) => results.read_file(&bytes),
+        Err(reason) => results.fail(reason),
+    }
+    Some(results)
 }
 
 /// Starts the process, or returns the reason why it cannot be started. Retries for a while if the
@@ -263,7 +296,7 @@ async fn supervise(
     written: Written,
     mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
-    let Started { mut child, input, output, awaited } = started;
+    let Started { mut child, input, output, awaited, .. } = started;
     let payload = std::mem::take(&mut settings.payload);
     let outputs = Arc::clone(&machine.outputs);
     let mut reader = tokio::spawn(read_output(output, written.clone(), outputs));

@@ -1,17 +1,17 @@
 //! Protocol of programs that act as an executor (executor `exec`): [`ProgramOutput`].
 //!
 //! The program gets its execution as one line of JSON on its standard input, and writes lines.
-//! Lines that are JSON objects with `output` or `result` are interpreted, and all others are output
-//! as they are.
+//! Lines that are JSON objects with `output` or `result` are interpreted, and so is an object
+//! `results` if something reads them. All others are output as they are.
 
 use std::collections::BTreeMap;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::executors::secret_refs;
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 
-use super::secrets::Known;
+use super::results::{Fields, Results, with_exact_integers};
+use super::run_values::Marked;
 
 /// Longer lines are output as they are.
 const LINE_LEN_MAX: usize = 1 << 20;
@@ -31,14 +31,13 @@ struct Request<'a> {
 }
 
 /// Returns the line for the program's standard input.
-pub(super) fn request(spec: &LaunchSpec, secrets: &Known) -> Vec<u8> {
-    let fill = |text: &str| secret_refs::fill(text, |name| secrets.get(name));
+pub(super) fn request(spec: &LaunchSpec, marked: &Marked<'_>) -> Vec<u8> {
     let request = Request {
         job: spec.job.as_str(),
         execution: spec.execution.to_string(),
         due: spec.due.to_string(),
         attempt: spec.attempt,
-        config: spec.config.iter().map(|(key, text)| (key.as_str(), fill(text))).collect(),
+        config: marked.config.iter().map(|(key, text)| (&**key, marked.filled(text))).collect(),
     };
     let mut line = serde_json::to_vec(&request).expect("texts and numbers are JSON");
     line.push(b'\n');
@@ -52,6 +51,12 @@ struct Line {
     result: Option<Verdict>,
     #[serde(default)]
     reason: String,
+}
+
+/// A line from the program with results for later steps.
+#[derive(Debug, Deserialize)]
+struct ResultsLine {
+    results: Fields,
 }
 
 /// Result of the execution, as the program reports it.
@@ -72,9 +77,31 @@ pub(super) struct ProgramOutput {
     /// The last bytes, without white space, of what was output of a JSON line that is too long.
     overlong: Option<Vec<u8>>,
     said: Option<(Verdict, String)>,
+    /// Its results, if something reads them.
+    results: Option<Results>,
 }
 
 impl ProgramOutput {
+    /// Returns the interpreter for the program of an execution.
+    pub(super) fn new(spec: &LaunchSpec) -> Self {
+        Self { results: Results::of(spec), ..Self::default() }
+    }
+
+    /// Returns the results of a program that has ended, if something reads them.
+    pub(super) fn take_results(&mut self) -> Option<Results> {
+        self.results.take()
+    }
+
+    /// Takes the results in a line, and returns whether it has any.
+    fn hear_results(&mut self, line: &[u8]) -> bool {
+        let Some(results) = &mut self.results else { return false };
+        let text = str::from_utf8(line).ok().filter(|text| text.trim_start().starts_with('{'));
+        let read = |text| serde_json::from_str::<ResultsLine>(&with_exact_integers(text)).ok();
+        let Some(line) = text.and_then(read) else { return false };
+        results.add(line.results);
+        true
+    }
+
     /// Returns the output in these bytes and in the unfinished line before them.
     pub(super) fn hear(&mut self, bytes: &[u8]) -> Vec<u8> {
         let mut output = Vec::new();
@@ -108,11 +135,17 @@ impl ProgramOutput {
                     format!("the program reported a failure in a line of over {limit} MiB");
                 self.said = Some((Verdict::Failed, reason));
             }
+            if let Some(results) = self.results.as_mut().filter(|_| has(&r#""results":{"#)) {
+                let limit = LINE_LEN_MAX >> 20;
+                results.fail(format!("the program gave results in a line of over {limit} MiB"));
+            }
             let kept = seen.len().saturating_sub(FAILURES[0].len());
             self.overlong = is_cut.then(|| seen.split_off(kept));
             return output.extend(line);
         }
+        let has_results = self.hear_results(&line);
         match serde_json::from_slice::<Line>(&line) {
+            Ok(Line { output: None, result: None, .. }) if has_results => {}
             Ok(Line { output: None, result: None, .. }) | Err(_) => output.extend(line),
             Ok(Line { output: text, result, reason }) => {
                 output.extend(text.unwrap_or_default().into_bytes());

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::future::{Future, pending};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cronclave_core::executors::{SettingsError, secret_refs};
-use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_core::schedule::format_go_duration;
 use ring::digest::{SHA256, digest};
@@ -14,6 +13,8 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::outputs::{Live, Outputs};
+use super::results::{LastLine, Results};
+use super::run_values::Marked;
 use super::{Task, cancelled, failed, succeeded};
 
 /// How long Docker, Kubernetes or AWS may give no answer before their execution is given up.
@@ -88,39 +89,81 @@ pub(super) fn exited(code: i32, why: &str) -> RunResult {
     RunResult { exit_code: Some(code), ..result }
 }
 
-/// Parses the settings of an execution with its secrets filled in.
+/// Parses the settings of an execution with its secrets filled in. The values of its run still
+/// have to be inserted where the result has their marks.
 ///
 /// # Errors
 /// If they are invalid, with a reason that contains no secret.
 pub(super) fn filled<T>(
-    Task { spec, secrets, .. }: &Task,
+    task: &Task,
     parse: impl Fn(&BTreeMap<String, String>) -> Result<T, SettingsError>,
-) -> Result<T, String> {
-    let fill = |text: &String| secret_refs::fill(text, |name| secrets.get(name));
-    let filled = spec.config.iter().map(|(key, text)| (key.clone(), fill(text))).collect();
-    parse(&filled).map_err(|_| match parse(&spec.config) {
+) -> Result<(T, Marked<'_>), String> {
+    let marked = Marked::new(task);
+    let fill = |text: &String| secret_refs::fill(text, |name| task.secrets.get(name));
+    let filled = marked.config.iter().map(|(key, text)| (key.clone(), fill(text))).collect();
+    let settings = parse(&filled).map_err(|_| match parse(&marked.config) {
         Err(error) => error.to_string(),
         // The first error would quote the value, which is a secret.
         Ok(_) => "the value of a secret is not valid for this setting".to_owned(),
-    })
+    })?;
+    Ok((settings, marked))
 }
 
-/// The output of an execution that calls a server.
+/// The output and the results of an execution that calls a server.
 pub(super) struct Written<'a> {
-    execution: ExecutionId,
+    task: &'a Task,
     live: Arc<Live>,
     outputs: &'a Arc<Outputs>,
+    /// `None` if the execution has no declared results.
+    given: Option<Mutex<Given>>,
+}
+
+/// The results of a step.
+struct Given {
+    results: Results,
+    /// The line from which they are yet to be read, before its secrets were masked.
+    last_line: Option<LastLine>,
 }
 
 impl<'a> Written<'a> {
     /// Starts the output of an execution.
-    pub(super) fn begin(outputs: &'a Arc<Outputs>, task: &Task) -> Self {
-        Self { execution: task.spec.execution, live: outputs.begin(task), outputs }
+    pub(super) fn begin(outputs: &'a Arc<Outputs>, task: &'a Task) -> Self {
+        let last_line = task.executor.is_container().then(LastLine::default);
+        let given = Results::of_step(&task.spec).map(|results| Given { results, last_line });
+        Self { task, live: outputs.begin(task), outputs, given: given.map(Mutex::new) }
+    }
+
+    fn given(&self) -> Option<MutexGuard<'_, Given>> {
+        self.given.as_ref().map(|given| given.lock().expect("no holder of this lock panics"))
+    }
+
+    /// Returns whether the execution has to give results.
+    pub(super) fn has_results(&self) -> bool {
+        self.given.is_some()
     }
 
     /// Appends to the output.
     pub(super) async fn push(&self, bytes: &[u8]) {
-        self.live.push(self.execution, self.outputs, bytes).await;
+        if let Some(line) = self.given().as_mut().and_then(|given| given.last_line.as_mut()) {
+            line.push(bytes);
+        }
+        self.live.push(self.task.spec.execution, self.outputs, bytes).await;
+    }
+
+    /// Reads the results from the response of the server.
+    pub(super) fn read_response(&self, response: &[u8]) {
+        if let Some(mut given) = self.given() {
+            given.results.read_response(response);
+        }
+    }
+
+    /// Reads the results of a container from the last line so far. Later output has none.
+    pub(super) fn read_last_line(&self) {
+        if let Some(mut given) = self.given()
+            && let Some(line) = given.last_line.take()
+        {
+            given.results.read_last_line(&line);
+        }
     }
 
     /// Ends the output of an execution that succeeded, or failed with a reason.
@@ -128,9 +171,13 @@ impl<'a> Written<'a> {
         self.close(ended.map_or_else(failed, |()| succeeded()))
     }
 
-    /// Ends the output, and adds its end to the result.
-    pub(super) fn close(self, result: RunResult) -> RunResult {
-        let text = self.outputs.end(self.execution, &self.live);
+    /// Ends the output, and adds its end and the results to the result.
+    pub(super) fn close(self, mut result: RunResult) -> RunResult {
+        self.read_last_line();
+        if let Some(given) = self.given() {
+            result = given.results.clone().given_to(result, &self.task.secrets);
+        }
+        let text = self.outputs.end(self.task.spec.execution, &self.live);
         RunResult { output: text.text, output_truncated: text.truncated, ..result }
     }
 }

@@ -21,6 +21,8 @@ mod message;
 mod outputs;
 mod plugins;
 mod pod;
+mod results;
+mod run_values;
 mod secret_stores;
 mod secrets;
 mod sinks;

@@ -154,10 +154,11 @@ impl PodSettings {
     }
 
     /// Adds environment variables to the container. They replace others with the same names.
-    pub fn add_variables(&mut self, variables: impl Iterator<Item = (&'static str, String)>) {
+    pub fn add_variables(&mut self, variables: impl Iterator<Item = (impl AsRef<str>, String)>) {
         let containers = self.pod["spec"]["containers"].as_array_mut().into_iter().flatten();
-        let variables = variables
-            .map(|(name, value)| json!({ "name": name, "value": pod_expansion::literal(&value) }));
+        let variables = variables.map(|(name, value)| {
+            json!({ "name": name.as_ref(), "value": pod_expansion::literal(&value) })
+        });
         if let Some(container) = containers.into_iter().find(|it| it["name"] == self.container) {
             add_variables(container, variables);
         }

@@ -3,6 +3,7 @@
 
 use super::command_words::{Within, split_and_watch};
 use super::executor::Executor;
+use super::references::{self, Kinds};
 use super::secret_refs;
 use super::values::{Quoted, environment, flag};
 use crate::collections::string_map::StringMap;
@@ -14,18 +15,22 @@ impl Executor {
     /// Returns how the command and the variables in `config` may differ from what their author
     /// meant. Such settings keep the meaning that they have in Dkron.
     pub fn warnings(self, config: &StringMap) -> Vec<String> {
-        let text = |key| config.get(key).unwrap_or_default();
+        // The value of a reference is a plain part of its word.
+        let text = |key| {
+            let text = config.get(key).unwrap_or_default();
+            references::replace(text, Kinds::ALL, |_| Some("value".to_owned()))
+        };
         let in_command = match self {
             Self::Http | Self::Message(_) | Self::Plugin => return Vec::new(),
-            Self::Shell if flag(text("shell").trim()) == Some(true) => script(text("command")),
-            Self::Shell | Self::Exec | Self::Kubernetes => self.without_shell(text("command")),
+            Self::Shell if flag(text("shell").trim()) == Some(true) => script(&text("command")),
+            Self::Shell | Self::Exec | Self::Kubernetes => self.without_shell(&text("command")),
             Self::Docker | Self::Ecs => {
                 let command = text(if self == Self::Ecs { "overrides" } else { "command" });
                 let is_list = command.split_whitespace().next().is_some_and(|it| it.contains(','));
-                self.without_shell(command).filter(|_| !is_list)
+                self.without_shell(&command).filter(|_| !is_list)
             }
         };
-        in_command.into_iter().chain(variables(self.trimmed_env(text("env")))).collect()
+        in_command.into_iter().chain(variables(self.trimmed_env(&text("env")))).collect()
     }
 
     /// Returns the setting `env` without the white space that the executor ignores.

@@ -84,6 +84,13 @@ pub struct Reference<'a> {
     pub default: Option<&'a str>,
 }
 
+impl Reference<'_> {
+    /// Returns whether the value is a time, a date or an id, which is harmless in any text.
+    pub(super) fn is_time_or_id(&self) -> bool {
+        matches!(self.subject, Subject::Run(fact) if fact != RunFact::Item)
+    }
+}
+
 /// The kinds of references that a job can have. In other jobs the same text is shell syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -172,6 +179,33 @@ pub fn all(
 /// Returns the valid references in `text`.
 pub fn valid(text: &str, kinds: Kinds) -> impl Iterator<Item = Reference<'_>> {
     all(text, kinds).filter_map(|(_, reference)| reference.ok())
+}
+
+/// Returns `text` with each valid reference replaced by what `with` returns, if that is anything.
+/// A replacement is not searched for references.
+pub fn replace(
+    text: &str,
+    kinds: Kinds,
+    mut with: impl FnMut(&Reference<'_>) -> Option<String>,
+) -> String {
+    let (mut done, mut end) = (String::with_capacity(text.len()), 0);
+    for (at, found) in all(text, kinds) {
+        let Some(found) = found.ok().filter(|_| at >= end) else { continue };
+        if let Some(new) = with(&found) {
+            done.extend([&text[end..at], new.as_str()]);
+            end = at + found.text.len();
+        }
+    }
+    done + &text[end..]
+}
+
+/// Returns `text` without the filters and spaces in its references, so that splitting it into words
+/// or at commas leaves them whole.
+pub(crate) fn shortened(text: &str, kinds: Kinds) -> String {
+    replace(text, kinds, |found| {
+        let name = found.text.split(['|', '}']).next()?;
+        Some(format!("{}}}", name.trim_end()))
+    })
 }
 
 #[cfg(test)]

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::collections::string_map::StringMap;
 use crate::executors::plugins::{PluginKind, Plugins};
-use crate::executors::references::{self, RunFact, Subject};
+use crate::executors::references::{self, Kinds, RunFact, Subject};
 use crate::executors::{Executor, Quoted, SettingsError};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::STEPS;
@@ -46,6 +47,7 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             "parameter {name}: it needs a default, unless the schedule is @manually"
         ));
     }
+    check_fixed_options(spec, spec.reference_kinds())?;
     if !spec.is_workflow() {
         if spec.executor == STEPS
             && !matches!(plugins, Plugins::Only(_) if plugins.has(PluginKind::Executor, STEPS))
@@ -53,7 +55,7 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             return Err("the executor steps needs the field steps".to_owned());
         }
         check_references(spec)?;
-        return check_settings(spec, plugins);
+        return check_settings(spec, plugins, spec.reference_kinds());
     }
     if spec.executor != STEPS || !spec.executor_config.is_empty() || rules.at_once.is_some() {
         return Err("a job with steps has the executor steps: give executor, executor_config and \
@@ -61,9 +63,29 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
             .to_owned());
     }
     rules.steps.check(&rules.params, &spec.inherited(), &spec.metadata)?;
-    rules.steps.all().iter().filter(|step| step.approval().is_none()).try_for_each(|step| {
-        check_settings(&spec.of_step(step), plugins)
-            .map_err(|why| format!("step {}: {why}", step.name))
+    rules.steps.all().iter().try_for_each(|step| {
+        let job = spec.of_step(step);
+        let checked = check_fixed_options(&job, Kinds::ALL).and_then(|()| match step.approval() {
+            Some(_) => check_fixed("an approval", &step.executor_config, Kinds::ALL),
+            None => check_settings(&job, plugins, Kinds::ALL),
+        });
+        checked.map_err(|why| format!("step {}: {why}", step.name))
+    })
+}
+
+/// Checks that the tags and the processors have no references.
+fn check_fixed_options(spec: &JobSpec, kinds: Kinds) -> Result<(), String> {
+    check_fixed("tags", &spec.tags, kinds)?;
+    spec.rules().processors.iter().try_for_each(|it| check_fixed("processors", &it.config, kinds))
+}
+
+/// Checks that settings into which nothing is inserted have no references.
+fn check_fixed(place: &str, settings: &StringMap, kinds: Kinds) -> Result<(), String> {
+    settings.iter().try_for_each(|(key, text)| {
+        let found = references::valid(key, kinds).chain(references::valid(text, kinds)).next();
+        found.map_or(Ok(()), |found| {
+            Err(format!("{key}: {} cannot be in {place}: write a fixed value", found.text))
+        })
     })
 }
 
@@ -80,7 +102,7 @@ fn check_references(spec: &JobSpec) -> Result<(), String> {
 }
 
 /// Checks the executor and the processors of a job without steps, or of one step.
-fn check_settings(spec: &JobSpec, plugins: &Plugins) -> Result<(), String> {
+fn check_settings(spec: &JobSpec, plugins: &Plugins, kinds: Kinds) -> Result<(), String> {
     let no_plugin = |kind: PluginKind, name: &str, error: String| match kind.file(name) {
         Some(file) => format!("{error}; no node has the plugin {file}"),
         None => error,
@@ -97,7 +119,7 @@ fn check_settings(spec: &JobSpec, plugins: &Plugins) -> Result<(), String> {
         Err(error) if !plugins.has(PluginKind::Executor, &spec.executor) => {
             Err(no_plugin(PluginKind::Executor, &spec.executor, error.to_string()))
         }
-        Ok(_) | Err(_) => check_run(spec, spec),
+        Ok(_) | Err(_) => check_config(spec, spec, kinds),
     }
 }
 
@@ -109,15 +131,22 @@ pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
     if job.is_workflow() {
         return Err("a job with steps has no settings to replace: use parameters".to_owned());
     }
-    if !std::ptr::eq(job, run) {
-        check_references(run)?;
-    }
+    check_references(run)?;
+    check_config(job, run, job.reference_kinds())
+}
+
+/// As [`check_run`], for a job or a step whose references of these `kinds` name something.
+fn check_config(job: &JobSpec, run: &JobSpec, kinds: Kinds) -> Result<(), String> {
     let executor = Executor::of(&job.executor);
     let mut config = BTreeMap::from(&run.executor_config);
-    let mut unknown = None;
+    let (mut unknown, mut ignored) = (None, BTreeMap::new());
     for (key, _) in job.executor_config.iter().filter(|(key, _)| !executor.knows(key)) {
-        config.remove(key);
+        ignored.extend(config.remove_entry(key));
         unknown.get_or_insert(key);
+    }
+    executor.check_references(&config, kinds)?;
+    for text in config.values_mut() {
+        *text = references::shortened(text, kinds);
     }
     executor.check(&config).map_err(|error| {
         // A missing setting may be there under a misspelt name.
@@ -126,7 +155,8 @@ pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
             Some(key) => format!("{error}, but the unknown key {}", Quoted::new(key)),
             None => error.to_string(),
         }
-    })
+    })?;
+    executor.check_references(&ignored, kinds)
 }
 
 /// Checks that schedule and time zone are valid. [`check`] includes this.
@@ -180,11 +210,14 @@ pub fn check_new(spec: &JobSpec) -> Result<(), String> {
 /// Returns how a job runs differently from what it seems to say, if it does. Earlier versions and
 /// Dkron accept such jobs, so a backup with them is restored.
 pub fn ambiguity(spec: &JobSpec) -> Option<String> {
-    let in_env = || Executor::of(&spec.executor).env_ambiguity(spec.executor_config.get("env")?);
+    let of_env = |executor: &str, config: &StringMap| {
+        let env = references::shortened(config.get("env")?, spec.reference_kinds());
+        Executor::of(executor).env_ambiguity(&env)
+    };
+    let in_env = || of_env(&spec.executor, &spec.executor_config);
     let in_steps = || {
         spec.rules().steps.all().iter().find_map(|step| {
-            let why =
-                Executor::of(&step.executor).env_ambiguity(step.executor_config.get("env")?)?;
+            let why = of_env(&step.executor, &step.executor_config)?;
             Some(format!("step {}: {why}", step.name))
         })
     };

@@ -360,3 +360,19 @@ async fn a_container_that_a_killed_agent_has_left_is_ended_before_its_run_is_ove
     assert!(removed.iter().all(|name| name.starts_with("cronclave-7-1-")), "{removed:?}");
     assert!(!removed.is_empty());
 }
+
+#[tokio::test]
+async fn container_gets_each_value_as_one_argument_and_one_variable() {
+    let (known, address, _dir) = serve();
+    let command = ("command", "exit, 0, ${param:p}, ${secret:db}");
+    let config = [("image", "a:1"), command, ("env", "A=${param:p}")];
+    for value in run_values::VALUES {
+        let engine = Engine::new(Some(address.clone()), "here".to_owned());
+        let spec = run_values::order("docker", &config, value);
+        run_values::run_on(Terms { engine, ..Terms::default() }, spec).await;
+        let container = known.container.lock().unwrap().clone();
+        assert_eq!(container["Cmd"], json!(["exit", "0", value, run_values::SECRET]));
+        let right = [json!(format!("A={value}")), json!(format!("CRONCLAVE_PARAM_P={value}"))];
+        assert_eq!(container["Env"].as_array().unwrap()[..2], right);
+    }
+}

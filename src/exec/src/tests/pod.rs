@@ -365,3 +365,28 @@ async fn an_init_container_may_outlast_the_start_timeout_but_a_sidecar_does_not_
     assert_eq!(slow.outcome, Outcome::Succeeded, "{slow:?}");
     assert!(stuck.reason.starts_with("the pod has not started within"), "{stuck:?}");
 }
+
+#[tokio::test]
+async fn pod_gets_values_escaped_and_gives_results_in_its_last_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = server(dir.path()).await;
+    let run = async |last: &str| {
+        let command = format!(
+            r#"sh -c 'echo "$1" "$CRONCLAVE_PARAM_P"; echo "$2"; echo' sh ${{param:p}} '{last}'"#
+        );
+        let config = [("image", "alpine"), ("command", &*command)];
+        let (executor, events) = agent(&server);
+        let spec = run_values::order("kubernetes", &config, "$(A) b");
+        executor.launch(results::wanting(spec, &["rows"]));
+        finished(events).await.0
+    };
+    let result = run(r#"{"Rows": 7, "other": 1}"#).await;
+    // Unlike a kubelet, the simulated one does not remove the escapes.
+    let is_real = std::env::var("CRONCLAVE_TEST_KUBERNETES").is_ok();
+    let right = if is_real { "$(A) b $(A) b\n" } else { "$$(A) b $$(A) b\n" };
+    assert!(result.output.starts_with(right), "{result:?}");
+    let given: Vec<_> = result.results.iter().map(|(name, it)| (&**name, it.json())).collect();
+    assert_eq!(given, [("rows", "7")]);
+    let reason = run("done").await.reason;
+    assert!(reason.ends_with("the last line of the output: it is not a JSON object"), "{reason}");
+}

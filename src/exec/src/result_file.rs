@@ -1,0 +1,115 @@
+//! The file to which a command writes its results: [`ResultFile`].
+//!
+//! It is in a directory of the job's account, so that the command can also replace it. That
+//! directory is in one of the agent, so that the command cannot change the way to it. The data
+//! directory is no place for it, since other accounts cannot enter that.
+
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, fchown,
+};
+use std::path::{Path, PathBuf};
+
+use cronclave_core::id::ExecutionId;
+use nix::unistd::Uid;
+use rustix::fs::{Mode, OFlags};
+use tempfile::TempDir;
+
+use super::results::SOURCE_LEN_MAX;
+
+/// Variable with the path of the file.
+pub(super) const VARIABLE: &str = "CRONCLAVE_RESULT";
+
+/// Returns the directories in which the files are created: in the first one that allows it.
+/// Containers with a read-only file system still have the second one.
+fn places() -> [PathBuf; 2] {
+    [std::env::temp_dir(), PathBuf::from("/dev/shm")]
+}
+
+/// Returns the beginning of the names of an agent's directories: for one execution, or for all.
+pub(super) fn prefix(agent: &str, execution: Option<ExecutionId>) -> String {
+    let execution = execution.map(|execution| format!("{execution}-"));
+    format!("{agent}-result-{}", execution.unwrap_or_default())
+}
+
+/// Removes the directories with this [`prefix`] that a killed agent has left. Blocks.
+pub(super) fn remove_left(prefix: &str) {
+    let entries = places().into_iter().filter_map(|place| fs::read_dir(place).ok());
+    for entry in entries.flatten().flatten() {
+        let is_ours = entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes())
+            && entry.metadata().is_ok_and(|it| it.uid() == Uid::effective().as_raw());
+        if is_ours && let Err(error) = fs::remove_dir_all(entry.path()) {
+            tracing::warn!(path = ?entry.path(), %error, "cannot delete a file with results");
+        }
+    }
+}
+
+/// The file of one attempt. Dropping it removes it, and blocks.
+#[derive(Debug)]
+pub(super) struct ResultFile {
+    dir: TempDir,
+    /// The job's account, if that is not the one of the agent.
+    owner: Option<u32>,
+}
+
+impl ResultFile {
+    /// Creates an empty file that only `owner`, or else the agent's account, can use. Blocks.
+    ///
+    /// # Errors
+    /// If no temporary directory allows that.
+    pub(super) fn create(prefix: &str, owner: Option<u32>) -> io::Result<Self> {
+        let owner = owner.filter(|owner| *owner != Uid::effective().as_raw());
+        let [first, second] = places();
+        Self::create_in(&first, prefix, owner)
+            .or_else(|error| Self::create_in(&second, prefix, owner).map_err(|_| error))
+    }
+
+    fn create_in(place: &Path, prefix: &str, owner: Option<u32>) -> io::Result<Self> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix(prefix).permissions(Permissions::from_mode(0o700));
+        let this = Self { dir: builder.tempdir_in(place)?, owner };
+        let inner = this.dir.path().join("job");
+        DirBuilder::new().mode(0o700).create(&inner)?;
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(this.path())?;
+        if owner.is_some() {
+            fchown(&file, owner, None)?;
+            chown(&inner, owner, None)?;
+            fs::set_permissions(this.dir.path(), Permissions::from_mode(0o711))?;
+        }
+        Ok(this)
+    }
+
+    /// Returns the path of the file.
+    pub(super) fn path(&self) -> PathBuf {
+        self.dir.path().join("job/result")
+    }
+
+    /// Returns the content, of which one byte more than allowed is read, and removes the file. One
+    /// that the command has removed is empty. Blocks.
+    ///
+    /// # Errors
+    /// If the command has put something else in its place, with the reason.
+    pub(super) fn take(self) -> Result<Vec<u8>, String> {
+        let fail = |why: &dyn std::fmt::Display| {
+            format!("cannot read the results from the file {VARIABLE}: {why}")
+        };
+        let not_plain = || fail(&"it is not a regular file of the job's account");
+        let flags =
+            OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let file = match rustix::fs::open(self.path(), flags, Mode::empty()) {
+            Ok(file) => File::from(file),
+            Err(rustix::io::Errno::NOENT) => return Ok(Vec::new()),
+            Err(rustix::io::Errno::LOOP) => return Err(not_plain()),
+            Err(error) => return Err(fail(&error)),
+        };
+        let about = file.metadata().map_err(|error| fail(&error))?;
+        // A hard link could lead to a file that only the agent may read.
+        if !about.is_file() || self.owner.is_some_and(|owner| owner != about.uid()) {
+            return Err(not_plain());
+        }
+        let mut bytes = Vec::new();
+        let read = file.take(SOURCE_LEN_MAX as u64 + 1).read_to_end(&mut bytes);
+        read.map(|_| bytes).map_err(|error| fail(&error))
+    }
+}

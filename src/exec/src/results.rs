@@ -1,0 +1,242 @@
+//! Reads the results that an execution gives to later steps or to child jobs: [`Results`].
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_core::jobs::run_values::{self, Datum, Values};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+use super::secrets::Known;
+
+/// The most bytes of a file, a response or a line with results. They are held in memory, and can
+/// contain more than the results that are kept.
+pub(super) const SOURCE_LEN_MAX: usize = 1 << 20;
+
+/// The results of an execution so far.
+#[derive(Clone, Debug)]
+pub(super) struct Results {
+    /// The names that a step has declared, with their JSON pointers. `None` if all are kept.
+    declared: Option<BTreeMap<String, String>>,
+    found: Result<Values, String>,
+}
+
+impl Results {
+    /// Returns no results yet, or `None` if nothing reads those of this execution.
+    pub(super) fn of(spec: &LaunchSpec) -> Option<Self> {
+        let wanted = spec.run.results.as_ref().filter(|it| !(spec.run.is_step && it.is_empty()))?;
+        Some(Self { declared: spec.run.is_step.then(|| wanted.clone()), found: Ok(Values::new()) })
+    }
+
+    /// Like [`of`](Self::of), for an executor that gives only declared results.
+    pub(super) fn of_step(spec: &LaunchSpec) -> Option<Self> {
+        Self::of(spec).filter(|results| results.declared.is_some())
+    }
+
+    /// Makes the execution fail, unless there is an earlier reason.
+    pub(super) fn fail(&mut self, reason: String) {
+        if self.found.is_ok() {
+            self.found = Err(reason);
+        }
+    }
+
+    /// Adds results. Of two with the same name, the last one counts.
+    pub(super) fn add(&mut self, Fields(fields): Fields) {
+        let Self { declared, found: Ok(found) } = self else { return };
+        let added = fields.iter().try_for_each(|(key, value)| {
+            match (run_values::name(key), &*declared) {
+                (Err(why), None) => return Err(format!("cannot read its results: {why}")),
+                (Err(_), Some(_)) => {}
+                (Ok(name), Some(declared)) if !declared.contains_key(&name) => {}
+                (Ok(name), _) => drop(found.insert(name, Datum::from(value))),
+            }
+            Ok(())
+        });
+        if let Err(reason) = added.and_then(|()| run_values::check_results(found)) {
+            self.fail(reason);
+        }
+    }
+
+    /// Reads the file of a command: lines `name=value`, or a JSON object.
+    pub(super) fn read_file(&mut self, bytes: &[u8]) {
+        let fields = text_of(bytes).and_then(|text| match text.trim_start().starts_with('{') {
+            true => object(text),
+            false => lines(text),
+        });
+        self.add_from("the file CRONCLAVE_RESULT", fields);
+    }
+
+    /// Reads the last line of a container's output.
+    pub(super) fn read_last_line(&mut self, line: &LastLine) {
+        self.add_from("the last line of the output", text_of(line.bytes()).and_then(object));
+    }
+
+    /// Reads the declared results from a JSON response.
+    pub(super) fn read_response(&mut self, bytes: &[u8]) {
+        let fields = text_of(bytes).and_then(|text| {
+            let response: Value = serde_json::from_str(&with_exact_integers(text))
+                .map_err(|error| format!("it is not JSON: {error}"))?;
+            let field = |(name, pointer): (&String, &String)| {
+                Ok((name.clone(), pointed(&response, name, pointer)?.clone()))
+            };
+            self.declared.iter().flatten().map(field).collect::<Result<_, String>>().map(Fields)
+        });
+        self.add_from("the response", fields);
+    }
+
+    fn add_from(&mut self, source: &str, fields: Result<Fields, String>) {
+        match fields {
+            Ok(fields) => self.add(fields),
+            Err(why) => self.fail(format!("cannot read the results from {source}: {why}")),
+        }
+    }
+
+    /// Returns a success with these results, or a failure if they cannot be kept. Any other
+    /// `result` stays as it is.
+    pub(super) fn given_to(self, result: RunResult, secrets: &Known) -> RunResult {
+        if result.outcome != Outcome::Succeeded {
+            return result;
+        }
+        let mut mask = secrets.mask();
+        let has_secret = |(name, datum): &(&String, &Datum)| {
+            mask.is_in(name) || mask.is_in(datum.json()) || mask.is_in(&datum.text())
+        };
+        let reason = match self.found {
+            Ok(results) => match results.iter().find(has_secret) {
+                Some((name, _)) => format!("the result {name} contains a secret of the run"),
+                None => return RunResult { results, ..result },
+            },
+            Err(reason) => reason,
+        };
+        // The reason can quote a name, which the job has written.
+        let reason = [mask.pass(reason.as_bytes()).into_owned(), mask.rest()].concat();
+        let reason = String::from_utf8_lossy(&reason).into_owned();
+        RunResult { outcome: Outcome::Failed, reason, ..result }
+    }
+}
+
+/// Returns the value of the result `name` in a response. Without a pointer that is the field with
+/// this name, which may be spelt `orderId` for `order_id`.
+fn pointed<'a>(response: &'a Value, name: &str, pointer: &str) -> Result<&'a Value, String> {
+    if !pointer.is_empty() {
+        return response.pointer(pointer).ok_or(format!("it has no {pointer} for {name}"));
+    }
+    let is_it = |key: &str| key.replace('_', "").eq_ignore_ascii_case(&name.replace('_', ""));
+    let similar = || Some(response.as_object()?.iter().find(|(key, _)| is_it(key))?.1);
+    response.get(name).or_else(similar).ok_or(format!("it has no /{name}"))
+}
+
+fn text_of(bytes: &[u8]) -> Result<&str, String> {
+    if bytes.len() > SOURCE_LEN_MAX {
+        return Err(format!("it has more than {} MiB", SOURCE_LEN_MAX >> 20));
+    }
+    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
+    Ok(text.trim_start_matches('\u{feff}'))
+}
+
+fn object(text: &str) -> Result<Fields, String> {
+    if !text.trim_start().starts_with('{') {
+        return Err("it is not a JSON object".to_owned());
+    }
+    serde_json::from_str(&with_exact_integers(text))
+        .map_err(|error| format!("it is not one JSON object: {error}"))
+}
+
+fn lines(text: &str) -> Result<Fields, String> {
+    let lines = text.lines().map(|line| line.trim_start().trim_start_matches('\u{feff}')).zip(1..);
+    let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
+    let field = |(line, number): (&str, usize)| {
+        let is_word = |name: &str| !name.is_empty() && !name.contains(char::is_whitespace);
+        let Some((name, value)) = line.split_once('=').filter(|it| is_word(it.0.trim_end())) else {
+            return Err(format!(
+                "line {number} is not name=value; a value with line breaks needs a JSON object"
+            ));
+        };
+        // In `name = value`, the spaces belong to the sign.
+        let value = if name.ends_with([' ', '\t']) { value.trim_start() } else { value };
+        Ok((name.to_owned(), Value::from(value.trim_end_matches('\r'))))
+    };
+    lines.map(field).collect::<Result<_, _>>().map(Fields)
+}
+
+/// Returns JSON in which integers beyond 64 bits are texts. As numbers they would be rounded.
+pub(super) fn with_exact_integers(json: &str) -> String {
+    let (mut done, mut rest, mut is_text) = (String::with_capacity(json.len()), json, false);
+    while let Some(next) = rest.chars().next() {
+        let mut len = next.len_utf8();
+        let mut quote = "";
+        match next {
+            '\\' => len += rest[len..].chars().next().map_or(0, char::len_utf8),
+            '"' => is_text = !is_text,
+            '-' | '0'..='9' if !is_text => {
+                let is_after = |c: char| !c.is_ascii_digit() && !"+-.eE".contains(c);
+                len = rest.find(is_after).unwrap_or(rest.len());
+                let number = &rest[..len];
+                let is_integer = len > 1 && number[1..].bytes().all(|it| it.is_ascii_digit());
+                if is_integer && number.parse::<i64>().is_err() && number.parse::<u64>().is_err() {
+                    quote = "\"";
+                }
+            }
+            _ => {}
+        }
+        done.extend([quote, &rest[..len], quote]);
+        rest = &rest[len..];
+    }
+    done
+}
+
+/// The fields of a JSON object, in their order.
+#[derive(Debug, Default)]
+pub(super) struct Fields(Vec<(String, Value)>);
+
+impl<'de> Deserialize<'de> for Fields {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Fields {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(field) = map.next_entry()? {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
+}
+
+/// The last line of a stream that is not blank. Of a line that is too long, only so much is kept
+/// that this shows.
+#[derive(Debug, Default)]
+pub(super) struct LastLine {
+    ended: Vec<u8>,
+    open: Vec<u8>,
+}
+
+impl LastLine {
+    /// Takes the next bytes of the stream.
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            let room = SOURCE_LEN_MAX + 1 - self.open.len();
+            self.open.extend_from_slice(&part[..part.len().min(room)]);
+            if part.ends_with(b"\n") {
+                if !self.open.trim_ascii().is_empty() {
+                    std::mem::swap(&mut self.ended, &mut self.open);
+                }
+                self.open.clear();
+            }
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        if self.open.trim_ascii().is_empty() { &self.ended } else { &self.open }
+    }
+}

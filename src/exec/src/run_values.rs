@@ -1,0 +1,140 @@
+//! Inserts the values of a run into the settings of an execution: [`Marked`].
+//!
+//! Before the settings are split into words, variables or headers, each reference is replaced by a
+//! mark in the form of a secret. Afterwards one pass replaces marks and secrets, so no value is
+//! ever split or searched. The names of the marks are random, so no secret contains one.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use cronclave_core::executors::references::{self, Kinds, Reference};
+use cronclave_core::executors::{script_references, secret_refs};
+use cronclave_net::url::escape;
+
+use super::Task;
+
+/// Prefix of the variables with the values that a script refers to.
+const VARIABLE: &str = "CRONCLAVE_VALUE_";
+
+/// The settings of an execution with marks, and what the marks stand for.
+pub(super) struct Marked<'a> {
+    /// The settings.
+    pub(super) config: Cow<'a, BTreeMap<String, String>>,
+    /// The values, by the names of their marks.
+    values: BTreeMap<String, &'a str>,
+    task: &'a Task,
+}
+
+impl<'a> Marked<'a> {
+    /// Marks the references for which the leader has sent a value.
+    pub(super) fn new(task: &'a Task) -> Self {
+        let (mut config, mut values) = (Cow::Borrowed(&task.spec.config), BTreeMap::new());
+        if !task.spec.run.values.is_empty() {
+            let random: u128 = rand::random();
+            for text in config.to_mut().values_mut() {
+                *text = references::replace(text, Kinds::ALL, |found| {
+                    let name = format!("{random:x}-{}", values.len());
+                    values.insert(name.clone(), value_of(task, found)?);
+                    Some(format!("${{secret:{name}}}"))
+                });
+            }
+        }
+        Self { config, values, task }
+    }
+
+    /// Returns the value of the mark or the secret with this name.
+    pub(super) fn get(&self, name: &str) -> Option<&'a str> {
+        self.values.get(name).copied().or_else(|| self.task.secrets.get(name))
+    }
+
+    /// Returns a part of the settings with its values and its secrets.
+    pub(super) fn filled(&self, text: &str) -> String {
+        secret_refs::fill(text, |name| self.get(name))
+    }
+
+    /// Inserts only the values of the run into parts of the settings.
+    pub(super) fn insert<'t>(&self, texts: impl IntoIterator<Item = &'t mut String>) {
+        for text in texts {
+            *text = secret_refs::fill(text, |name| self.values.get(name).copied());
+        }
+    }
+
+    /// Like [`insert`](Self::insert), for the words of a command and the values of variables.
+    pub(super) fn insert_command(&self, words: &mut [String], variables: &mut [(String, String)]) {
+        self.insert(words.iter_mut().chain(variables.iter_mut().map(|(_, text)| text)));
+    }
+
+    /// Checks that the values in `text` can be sent in the header `name`.
+    ///
+    /// # Errors
+    /// If one has a line break or another control character.
+    pub(super) fn check_header(&self, name: &str, text: &str) -> Result<(), String> {
+        let mut values = secret_refs::names(text).filter_map(|name| self.values.get(name));
+        match values.any(|value| value.contains(|c: char| c.is_control() && c != '\t')) {
+            true => Err(format!(
+                "a value for the header {name} has a line break or another control character"
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns a URL with its secrets as they are, and its values percent-encoded.
+    ///
+    /// # Errors
+    /// If a value would lead to another path: servers resolve `.` and `..` in any encoding.
+    pub(super) fn url(&self, url: &str) -> Result<String, String> {
+        let encoded = self.values.iter().map(|(name, value)| (&**name, escape(value)));
+        let encoded: BTreeMap<&str, String> = encoded.collect();
+        let value = |name: &str| encoded.get(name).map(String::as_str);
+        let secrets = |name: &str| self.task.secrets.get(name);
+        let with_secrets = secret_refs::fill(url, secrets);
+        let path = with_secrets.split(['?', '#']).next().unwrap_or_default();
+        for segment in path.split(['/', '\\']) {
+            let filled = secret_refs::fill(segment, value);
+            let dots = filled.to_ascii_lowercase().replace("%2e", ".");
+            if filled != segment && (dots == "." || dots == "..") {
+                return Err(format!("a value in url gives the path segment {dots:?}"));
+            }
+        }
+        Ok(secret_refs::fill(url, |name| value(name).or_else(|| secrets(name))))
+    }
+}
+
+fn value_of<'a>(task: &'a Task, reference: &Reference<'_>) -> Option<&'a str> {
+    task.spec.run.values.get(reference.text).map(String::as_str)
+}
+
+/// Returns a script with variables in place of its references, and adds these to `variables`.
+///
+/// # Errors
+/// If a reference is in a place that cannot be made safe.
+pub(super) fn in_script(
+    task: &Task,
+    script: &str,
+    variables: &mut Vec<(String, String)>,
+) -> Result<String, String> {
+    if task.spec.run.values.is_empty() {
+        return Ok(script.to_owned());
+    }
+    let mut names = BTreeMap::new();
+    script_references::rewrite(script, Kinds::ALL, |found| {
+        let value = value_of(task, found)?;
+        let name = names.entry(found.text.to_owned()).or_insert_with(|| {
+            let name = format!("{VARIABLE}{}", variables.len());
+            variables.push((name.clone(), value.to_owned()));
+            name
+        });
+        Some(name.clone())
+    })
+}
+
+/// Returns a script with its values, for `allow-commands`. Special characters in them get a
+/// backslash, so that no value passes for the syntax of an allowed script.
+pub(super) fn finished_script(task: &Task, script: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "_-.,/:@+=%".contains(c);
+    let escaped = |c: char| (!is_plain(c)).then_some('\\').into_iter().chain([c]);
+    references::replace(script, Kinds::ALL, |found| match value_of(task, found)? {
+        "" => Some("''".to_owned()),
+        value => Some(value.chars().flat_map(escaped).collect()),
+    })
+}
