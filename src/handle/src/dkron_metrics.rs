@@ -136,10 +136,12 @@ impl Recorded {
         } else if let Event::JobDeleted(job) = event {
             self.job(job).deleted += 1;
         } else if let Event::RunStarted(row) = event
+            && row.course.step.is_none()
             && let Some(start) = row.started_at
         {
             self.time("set_execution", since(start));
         } else if let Event::RunEnded(row) = event
+            && row.course.step.is_none()
             && let (Some(start), Some(end)) = (row.started_at, row.finished_at)
         {
             self.time("client_agent_run", end.saturating_since(start));

@@ -183,7 +183,9 @@ impl Feed {
 
 fn is_trouble(event: &Event) -> bool {
     if let Event::RunEnded(row) = event {
-        return matches!(row.outcome, Outcome::Failed | Outcome::Missed | Outcome::Lost);
+        // The run of a workflow stands for its steps.
+        return row.course.step.is_none()
+            && matches!(row.outcome, Outcome::Failed | Outcome::Missed | Outcome::Lost);
     }
     matches!(event, Event::RunMarked(_))
 }

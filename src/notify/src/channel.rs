@@ -132,23 +132,40 @@ fn json_type() -> (String, String) {
 }
 
 /// Groups notices into messages: mail without an address has one message for each job owner,
-/// services that monitor jobs have one for each job, and all others have a single one.
+/// services that monitor jobs have one for each job and each approval, and all others have a
+/// single one.
 pub(super) fn messages(
     channel: &str,
     settings: &BTreeMap<String, String>,
     notices: &[Arc<Notice>],
 ) -> Vec<Vec<Arc<Notice>>> {
     let has_address = settings.get("to").is_some_and(|to| !to.trim().is_empty());
+    let is_monitor = matches!(channel, "pagerduty" | "opsgenie" | "healthchecks" | "cronitor");
     let of: fn(&Notice) -> &str = match channel {
         MAIL if !has_address => |notice| &notice.owner_email,
-        "pagerduty" | "opsgenie" | "healthchecks" | "cronitor" => |notice| notice.job.as_str(),
+        _ if is_monitor => |notice| notice.job.as_str(),
         _ => |_| "",
     };
-    let mut all: BTreeMap<&str, Vec<Arc<Notice>>> = BTreeMap::new();
+    let mut all: BTreeMap<_, Vec<Arc<Notice>>> = BTreeMap::new();
     for notice in notices {
-        all.entry(of(notice)).or_default().push(Arc::clone(notice));
+        // An approval says nothing about the health of its job, so it must hide no other notice.
+        let apart = (is_monitor && is_approval(notice)).then_some(notice.execution);
+        all.entry((of(notice), apart)).or_default().push(Arc::clone(notice));
     }
     all.into_values().collect()
+}
+
+fn is_approval(notice: &Notice) -> bool {
+    notice.occasion == Occasion::Approval
+}
+
+/// Returns the key of the alert for a message, and whether the message opens that alert or closes
+/// it. An approval has an alert of its own, which a person closes.
+fn alert(message: &Message) -> (String, bool) {
+    match message.last() {
+        it if is_approval(it) => (format!("cronclave/{}/approval/{}", it.job, it.execution), true),
+        it => (format!("cronclave/{}", it.job), it.occasion.is_bad()),
+    }
 }
 
 /// Builds the request for a message on `channel`.
@@ -213,17 +230,17 @@ fn fill(channel: &str, template: &str, message: &Message) -> Result<String, Stri
 /// Builds an event for PagerDuty: an alert for each job, which is resolved when the job succeeds
 /// again.
 fn pagerduty(url: &str, key: &str, message: &Message) -> Call {
-    let job = message.first().job.as_str();
+    let (job, (alert, opens)) = (message.first().job.as_str(), alert(message));
     let payload = json!({
         "summary": head(&message.title(), 1_000),
         "source": job,
-        "severity": "error",
+        "severity": if is_approval(message.last()) { "info" } else { "error" },
         "custom_details": message.json(),
     });
     let event = json!({
         "routing_key": key,
-        "event_action": if message.last().occasion.is_bad() { "trigger" } else { "resolve" },
-        "dedup_key": format!("cronclave/{job}"),
+        "event_action": if opens { "trigger" } else { "resolve" },
+        "dedup_key": alert,
         "payload": payload,
     });
     Call::json(url, &event)
@@ -231,8 +248,8 @@ fn pagerduty(url: &str, key: &str, message: &Message) -> Call {
 
 /// Builds the same for Opsgenie, and for Jira Service Management, which has the same API.
 fn opsgenie(url: &str, key: &str, message: &Message) -> Result<Call, String> {
-    let alias = format!("cronclave/{}", message.first().job);
-    let mut call = if message.last().occasion.is_bad() {
+    let (alias, opens) = alert(message);
+    let mut call = if opens {
         // Opsgenie shows both texts as HTML.
         let title = markup::html(&message.title());
         let text = message.fitted(15_000, |it| Ok(markup::html(&it.text_with_link())))?;
@@ -249,7 +266,7 @@ fn opsgenie(url: &str, key: &str, message: &Message) -> Result<Call, String> {
     Ok(call)
 }
 
-/// Builds a ping for a service that expects one for each run.
+/// Builds a ping for a service that expects one for each run. An approval is only logged there.
 fn ping(channel: &str, url: &str, message: &Message) -> Result<Call, String> {
     let last = message.last();
     let is_start = last.occasion == Occasion::Start;
@@ -257,6 +274,7 @@ fn ping(channel: &str, url: &str, message: &Message) -> Result<Call, String> {
         let end = match last.occasion.is_bad() {
             true => "fail",
             false if is_start => "start",
+            false if is_approval(last) => "log",
             false => "",
         };
         return Ok(Call::post(below(url, end)?.as_str(), message.text()));
@@ -267,9 +285,9 @@ fn ping(channel: &str, url: &str, message: &Message) -> Result<Call, String> {
         false => "complete",
     };
     let mut url = below(url, &escape(last.job.as_str()))?;
+    url.query_pairs_mut().extend_pairs((!is_approval(last)).then_some(("state", state)));
     url.query_pairs_mut().extend_pairs([
-        ("state", state),
-        ("series", &last.execution.to_string()),
+        ("series", last.execution.to_string().as_str()),
         ("host", &last.node),
         ("message", head(&message.title(), 1_000)),
     ]);

@@ -157,6 +157,12 @@ impl Message {
             let node = node.map(|node| format!(" on {node}")).unwrap_or_default();
             let why = Some(&notice.reason).filter(|reason| !reason.is_empty());
             let why = why.map(|reason| format!(": {reason}")).unwrap_or_default();
+            if notice.occasion == Occasion::Approval {
+                let (job, id) = (&notice.job, notice.execution);
+                return format!(
+                    "{job}{why}\nto decide, see: cronclave run show {id} --job {job}\n"
+                );
+            }
             format!("{} {}{node}, due {}{why}\n", notice.job, notice.occasion.about(), notice.due)
         };
         let mut text: String = self.notices.iter().take(LISTED_MAX).map(line).collect();

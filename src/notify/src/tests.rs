@@ -101,6 +101,26 @@ fn each_service_gets_its_own_words() {
 }
 
 #[test]
+fn approval_neither_resolves_nor_hides_the_alert_of_its_job() {
+    let asks = notice("a", Occasion::Approval, "step confirm waits for an approval: Go?");
+    let (message, of) =
+        (said(&[Arc::clone(&asks)]), settings(&[("url", "http://a"), ("key", "k")]));
+    let call = |channel| channel::call(channel, &of, &message).unwrap();
+    let event: Value = serde_json::from_str(&call("pagerduty").body).unwrap();
+    assert_eq!(event["event_action"], "trigger");
+    assert_eq!(event["dedup_key"], "cronclave/a/approval/7-1");
+    assert!(call("opsgenie").body.contains("cronclave/a/approval/7-1"));
+    assert_eq!(call("healthchecks").url, "http://a/log");
+    assert!(call("cronitor").url.starts_with("http://a/a?series=7-1"));
+    for channel in ["webhook", "slack", "mattermost", "discord", "teams"] {
+        assert!(call(channel).body.contains("cronclave run show 7-1 --job a"), "{channel}");
+    }
+    let both = [notice("a", Occasion::Failure, ""), asks];
+    let count = |channel| channel::messages(channel, &of, &both).len();
+    assert_eq!((count("pagerduty"), count("healthchecks"), count("slack")), (2, 2, 1));
+}
+
+#[test]
 fn a_rule_that_can_tell_nobody_is_refused() {
     for (channel, of, error) in [
         ("pigeon", &[][..], "channel \"pigeon\" is not valid: expected one of webhook, mail"),

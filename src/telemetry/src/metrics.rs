@@ -255,7 +255,8 @@ impl Metrics {
 
     fn of_runs(&mut self, state: &State) {
         let [mut running, mut starting, mut waiting] = [0_usize; 3];
-        for row in state.open() {
+        // The run of a workflow counts once, whatever its steps do.
+        for row in state.open().filter(|row| row.course.step.is_none()) {
             match row.outcome {
                 Outcome::Running => running += 1,
                 Outcome::Waiting => waiting += 1,

@@ -141,9 +141,10 @@ fn request(node: &str, spans: Vec<Span>) -> ExportTraceServiceRequest {
     ExportTraceServiceRequest { resource_spans }
 }
 
-/// Returns a run as a span, from its scheduled time to its end.
+/// Returns an execution as a span, from its scheduled time to its end. The span of a step is a
+/// child of that of its run.
 fn span(cluster: ClusterId, row: &Execution) -> Span {
-    let trace = TraceId::of(cluster, row.group);
+    let trace = TraceId::of(cluster, row.run());
     let end = row.finished_at.unwrap_or(row.claimed_at);
     let start = match row.trigger {
         Trigger::Schedule => row.due,
@@ -151,6 +152,7 @@ fn span(cluster: ClusterId, row: &Execution) -> Span {
     };
     let (parent, cause) = match (row.trigger, row.course.after) {
         (Trigger::Retry, Some(before)) => (Some(trace.span(before)), None),
+        _ if row.course.step.is_some() => (Some(trace.span(row.run())), None),
         (Trigger::Parent, cause) => (None, cause),
         _ => (None, None),
     };
@@ -162,6 +164,8 @@ fn span(cluster: ClusterId, row: &Execution) -> Span {
         number("cronclave.attempt", row.attempt.into()),
     ];
     attributes.extend(row.node.iter().map(|node| text("cronclave.node", node.name.to_string())));
+    let step = row.course.step.as_ref().map(|step| &step.name);
+    attributes.extend(step.map(|step| text("cronclave.step", step.clone())));
     attributes.extend(row.exit_code.map(|code| number("process.exit_code", code.into())));
     let started = row.started_at.map(|at| Moment {
         time_unix_nano: nanos(at),
@@ -172,7 +176,7 @@ fn span(cluster: ClusterId, row: &Execution) -> Span {
         trace_id: trace.bytes().to_vec(),
         span_id: trace.span(row.id).to_be_bytes().to_vec(),
         parent_span_id: parent.map(|parent| parent.to_be_bytes().to_vec()).unwrap_or_default(),
-        name: row.job.to_string(),
+        name: step.map_or_else(|| row.job.to_string(), |step| format!("{}/{step}", row.job)),
         kind: SpanKind::Internal.into(),
         start_time_unix_nano: nanos(start.min(end)),
         end_time_unix_nano: nanos(end),
