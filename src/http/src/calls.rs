@@ -18,9 +18,9 @@ use serde_json::Value;
 use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
 use super::{
-    Api, audit, backup, cluster, debug_vars, events, executions, health, job_list, jobs, metrics,
-    notifications, openapi, output, plan, problems, report, restore, rules, runs, schedules,
-    secrets, tokens, zone_rules,
+    Api, audit, backfills, backup, cluster, debug_vars, events, executions, health, job_list, jobs,
+    metrics, notifications, openapi, output, plan, problems, report, restore, rules, run_calls,
+    run_options, run_view, runs, schedules, secrets, tokens, zone_rules,
 };
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
@@ -118,6 +118,7 @@ const LISTS_EXECUTIONS: &[Param] = &[
     ORDER,
     START,
     END,
+    Param::choice("steps", &["true", "false"], "With false: no steps, no output, newest first."),
     Param::number("output_size_limit", "Maximum length of each output, in bytes. The end is kept."),
     STALE,
     INDEX,
@@ -132,6 +133,8 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_jobs());
     calls.extend(of_plans());
     calls.extend(of_runs());
+    calls.extend(of_whole_runs());
+    calls.extend(of_backfills());
     calls.extend(of_rules());
     calls.extend(of_access());
     calls.extend(of_secrets_and_notifications());
@@ -341,7 +344,14 @@ fn of_runs() -> Vec<Call> {
     const RUN: &[Param] = &[
         WAIT,
         FORCE,
-        Param::text("again", "Id of an execution whose settings the run gets."),
+        Param::text(
+            "again",
+            "Id of an execution whose settings, parameters and time the run gets.",
+        ),
+        Param::header(
+            run_options::IDEMPOTENCY_KEY,
+            "The same key returns the first run for a day.",
+        ),
         Param::flag(
             "replace",
             "Use env, headers and volumes of the body without those of the job.",
@@ -352,11 +362,13 @@ fn of_runs() -> Vec<Call> {
         post("/v1/jobs/{job}", runs::run, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
+            .may_take::<run_options::RunBody>()
             .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         post("/v1/jobs/{job}/run", runs::run, RUNS)
             .by(Rank::Operator)
             .asks(RUN)
+            .may_take::<run_options::RunBody>()
             .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         get("/v1/busy", executions::busy, "List active executions")
@@ -394,6 +406,73 @@ fn of_runs() -> Vec<Call> {
         .by(Rank::Operator)
         .asks(&[REASON])
         .gives_with::<ExecutionView<'static>>(202),
+    ]
+}
+
+/// The calls for runs with all their steps, nodes and attempts.
+fn of_whole_runs() -> Vec<Call> {
+    const DRY: Param = Param::flag("dry_run", "Change nothing, and list the steps that would run.");
+    type Run = run_view::RunView<'static>;
+    vec![
+        get("/v1/jobs/{job}/runs", run_calls::list, "List the runs of a job, the newest first")
+            .asks(&[START, END, STALE, INDEX, WAIT])
+            .gives::<Vec<Run>>(),
+        get("/v1/jobs/{job}/runs/{run}", run_calls::one, "Get a run with its steps and executions")
+            .asks(&[STALE, INDEX, WAIT])
+            .gives::<Run>(),
+        get("/v1/runs/{run}", run_calls::of_any_job, "Find a run by its id alone")
+            .asks(&[STALE])
+            .gives::<Run>(),
+        post("/v1/jobs/{job}/runs/{run}/cancel", run_calls::cancel, "Cancel a run")
+            .by(Rank::Operator)
+            .may_take::<run_calls::CancelBody>()
+            .gives_with::<Run>(202),
+        post("/v1/jobs/{job}/runs/{run}/repeat", run_calls::repeat, "Repeat steps of an ended run")
+            .by(Rank::Operator)
+            .asks(&[DRY])
+            .may_take::<run_calls::RepeatBody>()
+            .gives::<run_calls::RepeatView>(),
+        post(
+            "/v1/jobs/{job}/runs/{run}/steps/{step}/approval",
+            run_calls::approve,
+            "Approve or reject a step (the role that it names, or else operator)",
+        )
+        .by(Rank::Viewer)
+        .takes::<run_calls::ApprovalBody>()
+        .gives::<Run>(),
+    ]
+}
+
+fn of_backfills() -> Vec<Call> {
+    const DRY: Param = Param::flag("dry_run", "Change nothing, and return the plan.");
+    type Backfill = backfills::BackfillView;
+    vec![
+        post("/v1/jobs/{job}/backfills", backfills::create, "Run a job for a past period")
+            .by(Rank::Operator)
+            .asks(&[DRY])
+            .takes::<backfills::BackfillBody>()
+            .gives::<backfills::PlanView>()
+            .gives_with::<Backfill>(201),
+        get("/v1/backfills", backfills::list, "List the last backfill of each job")
+            .asks(&[JOB, STALE])
+            .gives::<Vec<Backfill>>(),
+        get("/v1/backfills/{backfill}", backfills::one, "Get a backfill with its progress")
+            .asks(&[STALE])
+            .gives::<Backfill>(),
+        post("/v1/backfills/{backfill}/pause", backfills::pause, "Pause a backfill")
+            .by(Rank::Operator)
+            .gives::<Backfill>(),
+        post("/v1/backfills/{backfill}/resume", backfills::resume, "Resume a backfill")
+            .by(Rank::Operator)
+            .asks(&[DRY])
+            .gives::<backfills::Resumed>(),
+        post(
+            "/v1/backfills/{backfill}/cancel",
+            backfills::cancel,
+            "Cancel a backfill and its runs",
+        )
+        .by(Rank::Operator)
+        .gives::<Backfill>(),
     ]
 }
 

@@ -69,6 +69,9 @@ pub(super) enum ApiError {
     /// The replicated state rejected the write. Nothing was changed.
     #[error("{0}")]
     Conflict(String),
+    /// The job is not as the call expects it. Nothing was changed; the message says what to choose.
+    #[error("{0}")]
+    Changed(String),
     /// The body is too large. Nothing was changed; do not retry.
     #[error("the body is larger than {0} bytes")]
     TooLarge(usize),
@@ -126,6 +129,7 @@ impl ApiError {
             Self::Skipped(_) => (StatusCode::CONFLICT, "skipped"),
             Self::Method(..) => (StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed"),
             Self::Conflict(_) => (StatusCode::CONFLICT, "conflict"),
+            Self::Changed(_) => (StatusCode::CONFLICT, "changed"),
             Self::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "payload_too_large"),
             Self::TooMany(_) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
             Self::TooManyOpen(_) => (StatusCode::SERVICE_UNAVAILABLE, "busy"),

@@ -134,6 +134,13 @@ pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
 /// Reads which executions `GET /v1/jobs/:job/executions` returns.
 fn part(params: &Params) -> Result<Select, ApiError> {
     let (skip, limit) = params.page()?.window(ROWS_MAX);
+    if params.choice("steps")? == Some(false) {
+        if params.value("_sort").or(params.value("_order")).is_some() {
+            let text = "a list with steps=false is sorted newest first: remove _sort and _order";
+            return Err(ApiError::BadRequest(text.to_owned()));
+        }
+        return Ok(Select::WithoutSteps { skip: skip as u64, limit: limit as u64 });
+    }
     let output_len_max = params.number("output_size_limit")?;
     Ok(Select::Part {
         sort: params.value("_sort").map_or(Ok(Sort::Id), sort)?,

@@ -18,7 +18,7 @@ const WARNINGS_MAX: usize = 16;
 const NAME_LEN_MAX: usize = 64;
 
 /// Returns the warnings for the schedule and the command of a job, for its `unknown` fields, and
-/// for settings with a value that its executor or a processor does not know.
+/// for settings with a value that its executor or a processor does not know. Steps get the same.
 pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     let executor = Executor::of(&spec.executor);
     let fields = unknown.iter().map(|field| {
@@ -28,28 +28,51 @@ pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
         };
         format!("unknown field {} is ignored{hint}", Quoted::new(field))
     });
+    // A job with parents does not run by its schedule.
+    let schedule = (!spec.is_child()).then(|| Schedule::warnings(&spec.schedule, &spec.name));
+    let misread = executor.warnings(&spec.executor_config).into_iter();
+    let misread = misread.chain(schedule.into_iter().flatten());
+    let steps = steps_of(spec).flat_map(|(prefix, step)| {
+        let mut all = Executor::of(&step.executor).warnings(&step.executor_config);
+        all.extend(of_settings(&step));
+        // Those that it inherits have their warnings once, with the job.
+        let has_own = step.rules().processors != spec.rules().processors;
+        all.extend(of_processors(&step).filter(|_| has_own));
+        all.into_iter().map(move |text| format!("{prefix}{text}"))
+    });
+    let all =
+        misread.chain(fields).chain(of_settings(spec)).chain(of_processors(spec)).chain(steps);
+    let mut warnings: Vec<String> = all.take(WARNINGS_MAX + 1).collect();
+    if let Some(last) = warnings.get_mut(WARNINGS_MAX) {
+        *last = "there are further warnings".to_owned();
+    }
+    warnings
+}
+
+/// Returns each step that runs on a node as a job of its own, with the start of its warnings.
+pub(super) fn steps_of(spec: &JobSpec) -> impl Iterator<Item = (String, JobSpec)> {
+    let steps = spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
+    steps.map(|step| (format!("step {}: ", step.name), spec.of_step(step)))
+}
+
+fn of_settings(spec: &JobSpec) -> impl Iterator<Item = String> {
+    let executor = Executor::of(&spec.executor);
     let settings = spec.executor_config.iter();
-    let settings = settings.filter(|(key, value)| !executor.knows(key) && !value.is_empty());
-    let settings = settings.map(|(key, _)| {
+    let settings = settings.filter(move |(key, value)| !executor.knows(key) && !value.is_empty());
+    settings.map(move |(key, _)| {
         let known: Vec<&str> = executor.fields().iter().map(|field| field.name).collect();
         setting(key, "executor", executor.name(), &known)
-    });
+    })
+}
+
+fn of_processors(spec: &JobSpec) -> impl Iterator<Item = String> {
     let processors = spec.rules().processors.iter().filter_map(|Named { name, config }| {
         let known = Named::keys_of(name)?;
         let unknown =
             config.iter().filter(|(key, value)| !known.contains(key) && !value.is_empty());
         Some(unknown.map(move |(key, _)| setting(key, "processor", name, known)))
     });
-    // A job with parents does not run by its schedule.
-    let schedule = (!spec.is_child()).then(|| Schedule::warnings(&spec.schedule, &spec.name));
-    let misread = executor.warnings(&spec.executor_config).into_iter();
-    let misread = misread.chain(schedule.into_iter().flatten());
-    let all = misread.chain(fields).chain(settings).chain(processors.flatten());
-    let mut warnings: Vec<String> = all.take(WARNINGS_MAX + 1).collect();
-    if let Some(last) = warnings.get_mut(WARNINGS_MAX) {
-        *last = "there are further warnings".to_owned();
-    }
-    warnings
+    processors.flatten()
 }
 
 /// Returns the warning for the first key that comes twice in a text.

@@ -16,7 +16,7 @@ use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::json::SpecError;
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::jobs::{json, valid};
-use cronclave_core::node::request::{MemberStatus, RequestError, Write};
+use cronclave_core::node::request::{MemberStatus, RequestError, RunOptions, Write};
 use cronclave_core::schedule::Schedule;
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
@@ -236,7 +236,7 @@ async fn put(
         return Err(refused(&name, &applied));
     };
     if asked.params.flag("runoncreate") {
-        match runs::claim(&asked, until, &name, None).await {
+        match runs::claim(&asked, until, &name, RunOptions::default()).await {
             Ok(_) => {}
             // The cluster works, but the job cannot run. For example, no node matches its tags.
             Err(ApiError::Node(RequestError::Invalid(text))) => {

@@ -14,7 +14,7 @@
 //!
 //! **Invariants**
 //! - A call is answered within [`ANSWER_TIMEOUT`] after its body has arrived, with or without a
-//!   leader, unless it asks to wait, plans or saves many jobs, or asks for a report.
+//!   leader, unless it asks to wait, plans or saves many jobs, or reads many pages of the history.
 //! - A call that is answered with 4xx has changed nothing, except that a skipped run is recorded.
 //! - No input from a client causes a 500.
 //!
@@ -31,6 +31,7 @@
 mod any_backend;
 mod audit;
 mod authorization;
+mod backfills;
 mod backup;
 mod calls;
 mod changes;
@@ -60,6 +61,10 @@ mod report;
 mod restore;
 mod routing;
 mod rules;
+mod run_calls;
+mod run_options;
+mod run_records;
+mod run_view;
 mod runs;
 mod schedules;
 mod secrets;

@@ -50,7 +50,7 @@ pub(super) struct NotifyBody {
     #[serde(default)]
     settings: BTreeMap<String, String>,
     /// When to notify: `start`, `success`, `failure`, `recovery`, `missed`, `late`, `overdue`,
-    /// `lost`. The default is `failure`, `recovery`, `missed` and `lost`.
+    /// `lost`, `approval`. The default is `failure`, `recovery`, `missed` and `lost`.
     #[serde(default)]
     on: Vec<String>,
     /// Only for jobs with one of these names, in which `*` matches any text.

@@ -43,6 +43,8 @@ pub(super) struct Call {
 #[derive(Clone, Copy)]
 enum Body {
     Json(Schema),
+    /// JSON that can be left out.
+    Optional(Schema),
     Job,
     File,
 }
@@ -106,6 +108,10 @@ impl Call {
 
     pub(super) fn takes<T: JsonSchema>(self) -> Self {
         Self { body: Some(Body::Json(schema::<T>)), ..self }
+    }
+
+    pub(super) fn may_take<T: JsonSchema>(self) -> Self {
+        Self { body: Some(Body::Optional(schema::<T>)), ..self }
     }
 
     pub(super) fn takes_job(self) -> Self {
@@ -185,7 +191,7 @@ fn json_content(schema: &Value) -> Value {
 impl Body {
     fn describe(self, generator: &mut SchemaGenerator) -> Value {
         let content = match self {
-            Self::Json(schema) => json_content(&schema(generator)),
+            Self::Json(schema) | Self::Optional(schema) => json_content(&schema(generator)),
             Self::Job => json_content(&written_job(generator)),
             Self::File => {
                 let jobs = json!({ "type": "array", "items": written_job(generator) });
@@ -200,7 +206,7 @@ impl Body {
                 })
             }
         };
-        json!({ "required": true, "content": content })
+        json!({ "required": !matches!(self, Self::Optional(_)), "content": content })
     }
 }
 
@@ -251,7 +257,7 @@ impl Shape {
     }
 }
 
-/// A query parameter of a call.
+/// A query parameter or a header of a call.
 #[derive(Clone, Copy)]
 pub(super) struct Param {
     name: &'static str,
@@ -264,6 +270,7 @@ enum Kind {
     Flag,
     Text,
     Needed,
+    Header,
     Number,
     Time,
     Duration,
@@ -282,6 +289,10 @@ impl Param {
 
     pub(super) const fn needed(name: &'static str, about: &'static str) -> Self {
         Self { name, kind: Kind::Needed, about }
+    }
+
+    pub(super) const fn header(name: &'static str, about: &'static str) -> Self {
+        Self { name, kind: Kind::Header, about }
     }
 
     pub(super) const fn number(name: &'static str, about: &'static str) -> Self {
@@ -311,7 +322,7 @@ impl Param {
     fn describe(&self) -> Value {
         let schema = match self.kind {
             Kind::Flag => json!({ "type": "boolean" }),
-            Kind::Text | Kind::Needed => json!({ "type": "string" }),
+            Kind::Text | Kind::Needed | Kind::Header => json!({ "type": "string" }),
             Kind::Number => json!({ "type": "integer", "minimum": 0 }),
             Kind::Time => json!({ "type": "string", "format": "date-time" }),
             Kind::Duration => json!({ "type": "string", "examples": ["30s", "1m30s"] }),
@@ -326,6 +337,7 @@ impl Param {
         match self.kind {
             Kind::Flag => described["allowEmptyValue"] = json!(true),
             Kind::Needed => described["required"] = json!(true),
+            Kind::Header => described["in"] = json!("header"),
             Kind::Pairs => {
                 described["style"] = json!("deepObject");
                 described["explode"] = json!(true);

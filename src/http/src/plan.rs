@@ -28,7 +28,7 @@ use cronclave_core::dispatch::plan::edits::{Plan, old_names};
 use cronclave_core::dispatch::plan::owners::belongs_in_files;
 use cronclave_core::dispatch::plan::runs::Durations;
 use cronclave_core::dispatch::plan::{collisions, runs};
-use cronclave_core::history::query::{Order, Select, Sort};
+use cronclave_core::history::query::Select;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{DefinitionKind, Edit};
@@ -252,8 +252,7 @@ fn parse(bytes: &[u8], is_yaml: bool) -> Result<(PlanBody, Vec<String>), String>
 /// Returns the median duration of the last successful executions of each job, and the number of
 /// jobs whose history was not read. Each job has its present name, and that in the plan.
 async fn durations(asked: &ApiCall, jobs: Vec<(JobName, JobName)>) -> (Durations, usize) {
-    let (sort, order, until) = (Sort::Id, Order::Descending, ApiCall::deadline());
-    let select = Select::Part { sort, order, skip: 0, limit: SAMPLE, output_len_max: 0 };
+    let (select, until) = (Select::WithoutSteps { skip: 0, limit: SAMPLE }, ApiCall::deadline());
     let (mut usual, mut unread) = (Durations::new(), jobs.len());
     let read = |(job, planned): (JobName, JobName)| async move {
         let request = Request::Executions { job, select, consistency: Consistency::Stale };

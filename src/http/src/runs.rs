@@ -1,26 +1,20 @@
 //! Calls that run jobs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use cronclave_core::collections::string_map::StringMap;
-use cronclave_core::executors::Executor;
 use cronclave_core::history::query::{Order, Select, Sort};
 use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::jobs::view::{ExecutionView, JobView};
 use cronclave_core::node::io::Event;
-use cronclave_core::node::request::{Consistency, Reply, Request, Write};
+use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, Write};
 use cronclave_core::state::command_result::{Applied, Fate, Rows};
-use cronclave_core::values;
 use cronclave_handle::event_feed::{Listener, RunCall};
 use cronclave_net::url::escape;
 use schemars::JsonSchema;
@@ -34,7 +28,8 @@ use super::changes::WAIT_MAX;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
 use super::open_calls::lost_access;
-use super::{ApiCall, mismatch};
+use super::run_options::Given;
+use super::{ApiCall, X_WARNING, mismatch, run_records};
 
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
@@ -42,27 +37,22 @@ const ROWS_MAX: u64 = 1_000;
 /// The header with the id of the first execution of a new run.
 const X_RUN: &str = "x-cronclave-run";
 
+/// The header that says that an earlier request with the same key has created the run.
+const X_REPLAYED: &str = "x-cronclave-replayed";
+
 /// `POST /v1/jobs/:job` and `/v1/jobs/:job/run`: runs the job now. `Location` is the URL of the
-/// execution, or of the list if there are several. The body can contain an `executor_config` for
-/// this run only. The answer does not wait for the end of the run, except with a parameter such as
-/// `?wait=30s`: then it contains the executions, if they end in time, and has the status 202 if
+/// execution, or of the list if there are several. The body can contain `params`, `for` and an
+/// `executor_config`. The answer does not wait for the end of the run, except with a parameter such
+/// as `?wait=30s`: then it contains the executions, if they end in time, and has the status 202 if
 /// they do not.
 pub(super) async fn run(
     path: Result<Path<String>, PathRejection>,
     asked: ApiCall,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let given = settings(&asked, body).await?;
-    let earlier = match asked.params.value("again").filter(|_| given.is_none()) {
-        Some(execution) => settings_of(&asked, &name, execution).await?,
-        None => None,
-    };
-    // The settings can contain another command, so they require the role that can change jobs.
-    if (given.is_some() || earlier.is_some()) && asked.caller.role.rank < Rank::Editor {
-        let text = "running a job with other settings needs the role editor";
-        return Err(ApiError::Forbidden(text.to_owned()));
-    }
+    let given = Given::read(&asked, &headers, body).await?;
     let patience = asked.params.duration("wait", WAIT_MAX)?;
     // Acquired before the run is claimed, so that a rejected call runs nothing.
     let _open = patience.map(|_| asked.api.runs.begin(false)).transpose()?;
@@ -72,10 +62,11 @@ pub(super) async fn run(
     // Read before the run is claimed, because nothing may fail after that.
     let view = asked.view(until).await?;
     let job = find(&view.state, &name)?;
-    let given = given.map(|it| stored(&job.spec, &it, asked.params.flag("replace"))).transpose()?;
+    let (options, warning) = given.options(&asked, &view.state, job).await?;
     let job = JobView::within(job, &view.state);
-    let rows = claim(&asked, until, &name, given.or(earlier)).await?;
-    if let Some(Rows { first, .. }) = rows {
+    let rows = claim(&asked, until, &name, options).await?;
+    let is_known = rows.is_some_and(|rows| rows.fate == Fate::Known);
+    if let Some(Rows { first, .. }) = rows.filter(|_| !is_known) {
         let (begun, parent) = (asked.begun, asked.parent.clone());
         let called = RunCall { job: name.clone(), run: first, parent, begun, ended: now() };
         asked.api.config.feed.publish_call(called);
@@ -85,12 +76,13 @@ pub(super) async fn run(
         location = format!("{location}/{first}");
     }
     let run = rows.as_ref().map(|rows| [(X_RUN, rows.first.to_string())]);
+    let notes = (is_known.then_some([(X_REPLAYED, "true")]), warning.map(|it| [(X_WARNING, it)]));
     if let Some(Rows { first, fate: Fate::Ends, .. }) = rows {
         let reason = reason_of(&asked, until, &name, first).await;
         return Ok(([(header::LOCATION, location)], ApiError::Skipped(reason)).into_response());
     }
     if let (Some(patience), Some(Rows { first, .. })) = (patience, rows) {
-        let end = wait_for_end(&asked, &name, first, &mut listener);
+        let end = wait_for_end(&asked, &name, first, is_known, &mut listener);
         let ended = tokio::select! {
             ended = timeout(patience, end) => ended.ok(),
             // The run continues, but a caller who has lost access sees no more of it.
@@ -98,57 +90,13 @@ pub(super) async fn run(
         };
         if let Some(ended) = ended {
             let answer = asked.answer(StatusCode::OK, &Answer::Ended(ended?));
-            return Ok(([(header::LOCATION, location)], run, answer).into_response());
+            return Ok(([(header::LOCATION, location)], run, notes, answer).into_response());
         }
     }
     // Clients of Dkron accept only 200.
     let status = if patience.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
     let answer = asked.answer(status, &Answer::Started(Box::new(job)));
-    Ok(([(header::LOCATION, location)], run, answer).into_response())
-}
-
-/// Returns the settings in the body for this run only, if there are any. Other fields are ignored,
-/// because clients of Dkron may send any body.
-async fn settings(asked: &ApiCall, body: Body) -> Result<Option<Arc<StringMap>>, ApiError> {
-    let body = asked.payload(body).await?;
-    if body.iter().all(u8::is_ascii_whitespace) {
-        return Ok(None);
-    }
-    let Ok(Value::Object(mut fields)) = serde_json::from_slice(&body) else { return Ok(None) };
-    let Some(mut settings) = fields.remove("executor_config").filter(|it| !it.is_null()) else {
-        return Ok(None);
-    };
-    values::as_texts(&mut settings);
-    let settings: BTreeMap<String, String> = serde_json::from_value(settings)
-        .map_err(|error| ApiError::Payload(format!("executor_config: {error}")))?;
-    Ok((!settings.is_empty()).then(|| Arc::new(settings.into())))
-}
-
-/// Returns the settings that an earlier execution had for its run only, if it had any.
-async fn settings_of(
-    asked: &ApiCall,
-    job: &JobName,
-    execution: &str,
-) -> Result<Option<Arc<StringMap>>, ApiError> {
-    let select = Select::One(execution.parse().unwrap_or_default());
-    let page = asked.executions(ApiCall::deadline(), job, select).await?;
-    let missing = || ApiError::NoExecution { job: job.to_string(), execution: execution.into() };
-    Ok(page.rows.first().ok_or_else(missing)?.course.with.clone())
-}
-
-/// Returns the settings of one run in the spellings that agents of all versions read. Unless
-/// `replaces` is set, lists such as `env` also get the other entries of the job.
-fn stored(job: &JobSpec, settings: &StringMap, replaces: bool) -> Result<Arc<StringMap>, ApiError> {
-    let executor = Executor::of(&job.executor);
-    if let Some(text) = settings.get("env").and_then(|env| executor.env_ambiguity(env)) {
-        return Err(ApiError::BadRequest(text));
-    }
-    let stored = settings.iter().map(|(key, text)| {
-        let saved = job.executor_config.get(key).filter(|_| !replaces).unwrap_or_default();
-        let text = executor.merged_setting(key, saved, text);
-        (key.to_owned(), executor.stored_setting(key, &text).unwrap_or(text))
-    });
-    Ok(Arc::new(stored.collect()))
+    Ok(([(header::LOCATION, location)], run, notes, answer).into_response())
 }
 
 /// Starts a manual run. Returns its executions, or `None` if the result is no longer known.
@@ -156,10 +104,14 @@ pub(super) async fn claim(
     asked: &ApiCall,
     until: Instant,
     name: &JobName,
-    settings: Option<Arc<StringMap>>,
+    mut options: RunOptions,
 ) -> Result<Option<Rows>, ApiError> {
     let name_of = name.clone();
-    let write = match (settings, asked.params.flag("force")) {
+    options.is_forced = asked.params.flag("force");
+    // Older leaders do not know `RunAs`.
+    let is_plain = options.params.is_empty() && options.time.is_empty() && options.id.is_empty();
+    let write = match (options.settings.clone(), options.is_forced) {
+        _ if !is_plain => Write::RunAs(name_of, Arc::new(options)),
         (Some(settings), is_forced) => Write::RunWith { name: name_of, is_forced, settings },
         (None, true) => Write::ForceJob(name_of),
         (None, false) => Write::RunJob(name_of),
@@ -184,28 +136,24 @@ async fn reason_of(
     row.map_or_else(|| format!("see execution {execution}"), |row| row.reason.clone())
 }
 
-/// Waits until all executions of the run that begins with `first` have ended.
+/// Waits until all executions of the run that begins with `first` have ended. A run that `is_known`
+/// from an earlier request may have ended already.
 async fn wait_for_end(
     asked: &ApiCall,
     job: &JobName,
     first: ExecutionId,
+    mut is_known: bool,
     listener: &mut Listener,
 ) -> Result<Ended, ApiError> {
     loop {
-        match listener.next.recv().await {
-            Ok(told) => {
-                let is_of = |row: &Execution| row.group == first;
-                if !matches!(&told.event, Event::RunEnded(row) if is_of(row)) {
-                    continue;
-                }
-            }
-            // The end of the run may be among the missed events.
-            Err(RecvError::Lagged(_)) => {}
-            Err(RecvError::Closed) => std::future::pending().await,
-        }
-        // This server has reported the end, so its own state includes it.
-        let request = Request::Read(Consistency::Stale);
-        let reply = asked.ask(ApiCall::deadline(), request).await?;
+        let consistency = if std::mem::take(&mut is_known) {
+            Consistency::Linearizable
+        } else {
+            next_end(first, listener).await;
+            // This server has reported the end, so its own state includes it.
+            Consistency::Stale
+        };
+        let reply = asked.ask(ApiCall::deadline(), Request::Read(consistency)).await?;
         let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
         if view.state.open().any(|row| row.group == first) {
             continue;
@@ -214,9 +162,29 @@ async fn wait_for_end(
         let select =
             Select::Part { sort, order, skip: 0, limit: ROWS_MAX, output_len_max: u64::MAX };
         let page = asked.executions(ApiCall::deadline(), job, select).await?;
-        let rows = Vec::from_iter(page.rows.into_iter().rev().filter(|row| row.group == first));
+        let mut rows = Vec::from_iter(page.rows.into_iter().rev().filter(|row| row.run() == first));
+        // An earlier run is beyond the page, and so is the record of a run with many steps.
+        if rows.iter().all(|row| row.course.step.is_some())
+            && let Ok(run) = run_records::load(asked, job, &first.to_string()).await
+        {
+            let own = run.all().filter(|row| row.course.step.is_none());
+            rows.splice(..0, own.cloned());
+        }
         let group = view.state.job(job).and_then(|job| job.last_group).filter(|it| it.id == first);
         return Ok(Ended::new(first, &rows, group.map(|group| group.status())));
+    }
+}
+
+/// Waits until an execution of the group `first` has ended, or may have.
+async fn next_end(first: ExecutionId, listener: &mut Listener) {
+    loop {
+        match listener.next.recv().await {
+            Ok(told) if matches!(&told.event, Event::RunEnded(row) if row.group == first) => return,
+            Ok(_) => {}
+            // The end of the run may be among the missed events.
+            Err(RecvError::Lagged(_)) => return,
+            Err(RecvError::Closed) => std::future::pending().await,
+        }
     }
 }
 
@@ -234,7 +202,7 @@ pub(super) enum Answer<'a> {
 /// The result of a run.
 #[derive(JsonSchema, Serialize)]
 pub(super) struct Ended {
-    /// Whether the last attempt on each node succeeded.
+    /// Whether the last attempt on each node succeeded, or the run of a workflow as a whole.
     success: bool,
     /// All executions of the run, as far as they are among the job's newest 1,000.
     #[schemars(with = "Vec<ExecutionView<'static>>")]
@@ -245,11 +213,12 @@ impl Ended {
     /// Returns the result of the run that begins with `first`. `rows` can lack executions, so the
     /// `status` of the whole run counts too. It is known until a later run ends.
     fn new(first: ExecutionId, rows: &[Arc<Execution>], status: Option<JobStatus>) -> Self {
-        let is_last =
-            |row: &&Arc<Execution>| !rows.iter().any(|other| other.course.after == Some(row.id));
-        let is_whole = (rows.len() as u64) < ROWS_MAX && rows.iter().any(|row| row.id == first);
+        // A step can fail in a run that succeeds.
+        let own = || rows.iter().filter(|row| row.course.step.is_none());
+        let is_last = |row: &&Arc<Execution>| !own().any(|it| it.course.after == Some(row.id));
+        let is_whole = (own().count() as u64) < ROWS_MAX && own().any(|row| row.id == first);
         let success = status.map_or(is_whole, |status| status == JobStatus::Success)
-            && rows.iter().filter(is_last).all(|row| row.outcome == Outcome::Succeeded);
+            && own().filter(is_last).all(|row| row.outcome == Outcome::Succeeded);
         let views = rows.iter().map(|row| serde_json::to_value(ExecutionView::from(&**row)));
         Self { success, executions: views.filter_map(Result::ok).collect() }
     }

@@ -83,7 +83,12 @@ pub(super) async fn explain(
         limit: ROWS_MAX,
         output_len_max: 0,
     };
-    let page = asked.executions(until, &name, select).await?;
+    let mut page = asked.executions(until, &name, select).await?;
+    // The record of a run has the outcome of a workflow, and its steps have the same time.
+    if page.rows.iter().any(|row| row.course.step.is_some()) {
+        let select = Select::WithoutSteps { skip: 0, limit: ROWS_MAX };
+        page = asked.executions(until, &name, select).await?;
+    }
     let view = asked.view(until).await?;
     let now = now();
     let job = find(&view.state, &name)?;

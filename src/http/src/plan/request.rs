@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::codec::encode;
+use cronclave_core::collections::string_map::StringMap;
 use cronclave_core::dispatch::leader::fits;
 use cronclave_core::dispatch::plan::edits::{Plan, searches_jobs};
 use cronclave_core::dispatch::plan::owners::Owner;
@@ -14,6 +15,7 @@ use cronclave_core::executors::secret_refs;
 use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::access::Role;
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, Key};
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::node::request::Transaction;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
@@ -29,6 +31,7 @@ use super::entries::{Reader, checked_owner, deletion, typed, wrong};
 use super::history::Undo;
 use super::report::{ChangeView, Remark, Report};
 use crate::error::ApiError;
+use crate::job_warnings::steps_of;
 use crate::jobs::never_due;
 use crate::query::invalid;
 
@@ -416,26 +419,45 @@ fn listed(section: &str) -> Result<DefinitionKind, ApiError> {
 
 /// Returns the reasons why an item would not work after it is saved.
 fn warnings(context: &Context, after: &State, item: &Item) -> Vec<String> {
+    if let Definition::Notification(_, Some(rule)) = &item.definition {
+        return missing_secrets(context, &rule.settings, &after.secrets_for_all(&rule.settings));
+    }
+    let Some(spec) = item.job().filter(|spec| !spec.disabled) else { return Vec::new() };
+    let mut warnings = Vec::from_iter(after.job(&spec.name).and_then(|job| never_due(job)));
+    warnings.extend(after.too_many_first_jobs(spec));
+    if !spec.is_workflow() {
+        warnings.extend(of_execution(context, after, spec));
+    }
+    for (prefix, step) in steps_of(spec) {
+        let all = of_execution(context, after, &step).into_iter();
+        warnings.extend(all.map(|text| format!("{prefix}{text}")));
+    }
+    warnings
+}
+
+/// Returns the reasons why a job without steps, or one step, would not run as it says.
+fn of_execution(context: &Context, after: &State, spec: &JobSpec) -> Vec<String> {
     let mut warnings = Vec::new();
-    let (settings, usable) = if let Some(spec) = item.job().filter(|spec| !spec.disabled) {
-        warnings.extend(after.job(&spec.name).and_then(|job| never_due(job)));
-        warnings.extend(after.too_many_first_jobs(spec));
-        if !context.nodes.iter().any(|(_, tags)| fits(&spec.tags, tags)) {
-            let tags: Vec<_> = spec.tags.iter().map(|(key, it)| format!("{key}={it}")).collect();
-            warnings.push(format!("no live node has the tags {}", tags.join(", ")));
-        }
-        let nodes = context.nodes.iter().map(|(name, tags)| (name, tags));
-        warnings.extend(crate::older_nodes::warning(spec, nodes));
-        let settings = &spec.executor_config;
-        (settings, after.secrets_for(&spec.name, settings.iter().map(|(_, text)| text)))
-    } else if let Definition::Notification(_, Some(rule)) = &item.definition {
-        (&rule.settings, after.secrets_for_all(&rule.settings))
-    } else {
-        return warnings;
-    };
+    if !context.nodes.iter().any(|(_, tags)| fits(&spec.tags, tags)) {
+        let tags: Vec<_> = spec.tags.iter().map(|(key, it)| format!("{key}={it}")).collect();
+        warnings.push(format!("no live node has the tags {}", tags.join(", ")));
+    }
+    let nodes = context.nodes.iter().map(|(name, tags)| (name, tags));
+    warnings.extend(crate::older_nodes::warning(spec, nodes));
+    let settings = &spec.executor_config;
+    let usable = after.secrets_for(&spec.name, settings.iter().map(|(_, text)| text));
+    warnings.extend(missing_secrets(context, settings, &usable));
+    warnings
+}
+
+/// Returns a warning for each secret in `settings` that is not `usable`, if the caller may know it.
+fn missing_secrets(
+    context: &Context,
+    settings: &StringMap,
+    usable: &BTreeMap<String, Vec<u8>>,
+) -> Vec<String> {
     let names = settings.iter().flat_map(|(_, text)| secret_refs::names(text));
     let missing = names
         .filter(|it| context.reader.reads(DefinitionKind::Secret) && !usable.contains_key(*it));
-    warnings.extend(missing.map(|name| format!("there is no secret {name:?} that it may use")));
-    warnings
+    missing.map(|name| format!("there is no secret {name:?} that it may use")).collect()
 }

@@ -22,6 +22,34 @@ async fn run_on_create_runs_the_job_once_and_only_if_asked() {
 }
 
 #[tokio::test]
+async fn warnings_about_a_workflow_name_its_steps() {
+    let bench = Bench::start().await;
+    let job = |tags: Value, settings: Value| {
+        let steps = json!([
+            { "name": "ask", "executor": "approval", "executor_config": { "question": "Go?" } },
+            { "name": "work", "tags": { "role": "web" }, "executor_config": { "command": "a" } },
+            { "name": "other", "tags": tags, "executor_config": settings },
+        ]);
+        // No step that needs a node inherits these tags.
+        json!({ "jobs": [{ "name": "a", "schedule": "@manually", "tags": { "role": "none" },
+                           "executor": "steps", "steps": steps }] })
+    };
+    let warnings = async |body: Value| {
+        let plan = bench.post("/v1/plan", body.to_string()).await.json();
+        assert_eq!(plan["changes"][0]["action"], "create", "{plan}");
+        let all = plan["warnings"].as_array().unwrap().iter();
+        all.map(|it| it["text"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let good = job(json!({ "role": "web" }), json!({ "command": "b" }));
+    assert_eq!(warnings(good).await, [""; 0]);
+    let bad = job(json!({ "role": "db" }), json!({ "command": "b ${secret:s}", "tmeout": "1s" }));
+    let found = warnings(bad).await;
+    for part in ["unknown setting", "no live node", "there is no secret"] {
+        assert!(found.iter().any(|it| it.starts_with(&format!("step other: {part}"))), "{found:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_job_that_is_hardly_meant_so_is_stored_with_a_warning() {
     let bench = Bench::start().await;
     let sound = bench.put("a", json!({})).await;

@@ -1,0 +1,419 @@
+//! Calls for backfills: plan and create one, list them, pause, resume and cancel one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use cronclave_core::dispatch::backfills::{self, BackfillPlan, Earlier};
+use cronclave_core::dispatch::run_times::period;
+use cronclave_core::dispatch::timing::time_zone_of;
+use cronclave_core::history::query::{Page, Select};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::backfill::{Backfill, BackfillOptions, BackfillTimes, Redo};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::run_values::as_json;
+use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View, Write};
+use cronclave_core::schedule::Zone;
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::Reject;
+use cronclave_core::state::level::Level;
+use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+use cronclave_core::time::Wall;
+use cronclave_core::values;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use super::error::{ApiError, rejected};
+use super::job_in_path::{find, named};
+use super::query::invalid;
+use super::run_calls::{ATTEMPTS_MAX, read, refusal};
+use super::run_view::local_text;
+use super::{ApiCall, mismatch, run_options};
+
+/// Time limit for reading the history of a period, including the wait for reports.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Maximum number of scheduled times that a plan lists. It counts all.
+const LISTED_MAX: usize = 1_000;
+
+/// The id of a backfill, or the name of a job.
+type OnePath = Result<Path<String>, PathRejection>;
+
+/// A backfill to create.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct BackfillBody {
+    /// First day or time of the period, in the job's time zone.
+    from: String,
+    /// Last day or time of the period, which is included.
+    to: String,
+    /// Maximum number of runs at the same time. By default 1; more needs `concurrency: allow`.
+    #[schemars(with = "Option<u32>")]
+    at_once: Option<Value>,
+    /// Which times run although they have run before: `failed` (default), `none` or `all`.
+    redo: Option<String>,
+    /// Whether the newest time runs first.
+    newest_first: Option<bool>,
+    /// Whether child jobs follow the runs.
+    children: Option<bool>,
+    /// Values of the job's parameters.
+    #[schemars(with = "Option<BTreeMap<String, Value>>")]
+    params: Option<Value>,
+    /// The `revision` of a plan. The call is rejected if the job has changed since.
+    revision: Option<u64>,
+}
+
+/// A backfill and its progress.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Backfill")]
+pub(super) struct BackfillView {
+    /// The id of the backfill.
+    id: String,
+    #[serde(flatten)]
+    options: OptionsView,
+    /// `running`, `paused`, `done` or `cancelled`.
+    status: &'static str,
+    /// Why it is paused or cancelled.
+    reason: String,
+    /// Number of all its times.
+    total: u64,
+    /// Number of its runs that have succeeded.
+    succeeded: u64,
+    /// Number of its runs that have not succeeded.
+    failed: u64,
+    /// Number of times that it left out, because another run for them was active.
+    left_out: u64,
+    /// Number of times for which it still creates a run.
+    remaining: usize,
+    /// The ids of its runs that have not ended.
+    active: Vec<String>,
+    /// The last time for which it has created a run.
+    reached: Option<String>,
+    /// The times of the first 100 runs that have not succeeded.
+    failed_times: Vec<String>,
+    /// When it was created.
+    created_at: String,
+    /// When it ended.
+    finished_at: Option<String>,
+}
+
+/// What a client has asked of a backfill.
+#[derive(JsonSchema, Serialize)]
+struct OptionsView {
+    /// The name of the job.
+    job: String,
+    /// The revision of the job by which the times were calculated.
+    revision: u64,
+    /// Start of the period.
+    from: String,
+    /// End of the period, which is included.
+    to: String,
+    /// Maximum number of runs at the same time.
+    at_once: u32,
+    /// Which times run although they have run before.
+    redo: &'static str,
+    /// Whether the newest time runs first.
+    newest_first: bool,
+    /// Whether child jobs follow the runs.
+    children: bool,
+    /// The values of the job's parameters.
+    params: Value,
+}
+
+/// The scheduled times that a backfill would run.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "BackfillPlan")]
+pub(super) struct PlanView {
+    #[serde(flatten)]
+    options: OptionsView,
+    /// Number of times that would run.
+    total: usize,
+    /// Number of all scheduled times of the period.
+    scheduled: usize,
+    /// That number for each value of `earlier`.
+    counts: BTreeMap<&'static str, usize>,
+    /// The first 1,000 scheduled times of the period, oldest first.
+    times: Vec<TimeView>,
+}
+
+/// A scheduled time in the plan of a backfill.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "BackfillTime")]
+struct TimeView {
+    /// The scheduled time.
+    time: String,
+    /// The same in the job's time zone, for people.
+    local_time: String,
+    /// What the history has for it: `not_run`, `failed`, `succeeded`, `active`, or `unknown` if
+    /// the history does not reach back to it.
+    earlier: &'static str,
+    /// Whether it would run.
+    runs: bool,
+}
+
+/// The answer to a call that resumes a backfill.
+#[derive(JsonSchema, Serialize)]
+#[serde(untagged)]
+pub(super) enum Resumed {
+    /// The backfill.
+    Backfill(BackfillView),
+    /// With `dry_run`, the plan for its remaining times.
+    Plan(PlanView),
+}
+
+/// `POST /v1/jobs/:job/backfills`: creates a backfill, or with `?dry_run` returns its plan.
+pub(super) async fn create(
+    path: OnePath,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let body: BackfillBody = read(&asked, body).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let view = asked.view(ApiCall::deadline()).await?;
+        let job = find(&view.state, &name)?;
+        if view.state.level() < Level::STEPS {
+            return Err(run_options::needs_upgrade("a backfill"));
+        }
+        if body.revision.is_some_and(|revision| revision != job.revision.0) {
+            return Err(ApiError::Changed("the job was changed since the plan: plan again".into()));
+        }
+        let zone = time_zone_of(&view.state, &job.spec);
+        let plan = plan(&asked, &view, job, body.options(&zone, asked.begun)?, None).await?;
+        if asked.params.flag("dry_run") {
+            return Ok(asked.answer(StatusCode::OK, &PlanView::new(&plan, &zone)));
+        }
+        if let Some(created) = send(&asked, RunCommand::Backfill(plan.runs)).await? {
+            let location = [(header::LOCATION, format!("/v1/backfills/{}", created.id))];
+            return Ok((location, asked.answer(StatusCode::CREATED, &created)).into_response());
+        }
+    }
+    Err(keeps_changing())
+}
+
+/// `GET /v1/backfills`: the last backfill of each job, newest first.
+pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
+    let job = asked.params.value("job");
+    let all = view.state.backfills().filter(|it| job.is_none_or(|job| it.plan.job.as_str() == job));
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|it| it.id);
+    let views: Vec<_> = all.into_iter().rev().map(|it| BackfillView::new(it)).collect();
+    Ok(asked.answer_read(&views))
+}
+
+/// `GET /v1/backfills/:backfill`: a backfill with its progress.
+pub(super) async fn one(path: OnePath, asked: ApiCall) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
+    Ok(asked.answer_read(&BackfillView::new(by_id(&view.state, &path)?)))
+}
+
+/// `POST /v1/backfills/:backfill/pause`: keeps a backfill from creating runs.
+pub(super) async fn pause(path: OnePath, asked: ApiCall) -> Result<Response, ApiError> {
+    change(&path, &asked, BackfillChange::Pause).await
+}
+
+/// `POST /v1/backfills/:backfill/cancel`: ends a backfill, and cancels its active runs.
+pub(super) async fn cancel(path: OnePath, asked: ApiCall) -> Result<Response, ApiError> {
+    change(&path, &asked, BackfillChange::Cancel).await
+}
+
+/// `POST /v1/backfills/:backfill/resume`: continues a backfill with the present definition of its
+/// job, or with `?dry_run` returns the plan for that.
+pub(super) async fn resume(path: OnePath, asked: ApiCall) -> Result<Response, ApiError> {
+    for _ in 0..ATTEMPTS_MAX {
+        let view = asked.view(ApiCall::deadline()).await?;
+        let backfill = by_id(&view.state, &path)?;
+        let (name, options) = (backfill.plan.job.clone(), backfill.plan.options.clone());
+        if backfill.status.has_ended() {
+            return Err(rejected(&name, Reject::BackfillHasEnded));
+        }
+        let job = find(&view.state, &name)?;
+        let plan = plan(&asked, &view, job, options, Some(Arc::clone(backfill))).await?;
+        if asked.params.flag("dry_run") {
+            let plan = PlanView::new(&plan, &time_zone_of(&view.state, &job.spec));
+            return Ok(asked.answer(StatusCode::OK, &Resumed::Plan(plan)));
+        }
+        let change = BackfillChange::Resume(backfill.position, plan.runs);
+        let command = RunCommand::ChangeBackfill(name, backfill.id, change);
+        if let Some(resumed) = send(&asked, command).await? {
+            return Ok(asked.answer(StatusCode::OK, &Resumed::Backfill(resumed)));
+        }
+    }
+    Err(keeps_changing())
+}
+
+async fn change(
+    path: &OnePath,
+    asked: &ApiCall,
+    change: BackfillChange,
+) -> Result<Response, ApiError> {
+    let view = asked.view(ApiCall::deadline()).await?;
+    let backfill = by_id(&view.state, path)?;
+    let command = RunCommand::ChangeBackfill(backfill.plan.job.clone(), backfill.id, change);
+    Ok(asked.answer(StatusCode::OK, &send(asked, command).await?.ok_or_else(keeps_changing)?))
+}
+
+/// Sends a command, and returns the backfill after it. `None` if it has to be prepared again.
+async fn send(asked: &ApiCall, command: RunCommand) -> Result<Option<BackfillView>, ApiError> {
+    let job = command.job().clone();
+    match refusal(&asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?) {
+        None => {}
+        Some(Reject::Changed | Reject::StaleRevision(_)) => return Ok(None),
+        Some(Reject::RuleNotFound) => {
+            return Err(ApiError::NotFound("the job has another backfill now".to_owned()));
+        }
+        Some(reject) => return Err(rejected(&job, reject)),
+    }
+    // The write was carried out, so no error may say that it was not.
+    let view = asked.view(ApiCall::deadline()).await.ok();
+    let backfill = view.as_ref().and_then(|view| view.state.backfill_of(&job));
+    Ok(Some(BackfillView::new(backfill.ok_or(RequestError::Unknown)?)))
+}
+
+/// Returns the plan for a new backfill, or for the rest of one that has `begun`.
+async fn plan(
+    asked: &ApiCall,
+    view: &Arc<View>,
+    job: &Arc<Job>,
+    options: BackfillOptions,
+    begun: Option<Arc<Backfill>>,
+) -> Result<BackfillPlan, ApiError> {
+    let history = timeout(HISTORY_TIMEOUT, history(asked, &job.spec.name, &options)).await;
+    let history = history.map_err(|_| {
+        let text = format!("reading it takes over {} s", HISTORY_TIMEOUT.as_secs());
+        RequestError::HistoryUnavailable(text)
+    })??;
+    let (view, job, now) = (Arc::clone(view), Arc::clone(job), asked.begun);
+    // This can take long, so it does not run on a thread that handles the node's messages.
+    let work = spawn_blocking(move || match begun {
+        Some(backfill) => backfills::plan_rest(&view.state, &job, &backfill, &history, now),
+        None => backfills::plan(&view.state, &job, options, &history, now),
+    });
+    work.await.expect("a plan only reads").map_err(ApiError::BadRequest)
+}
+
+/// Returns the records of a job for the scheduled times of a period.
+async fn history(
+    asked: &ApiCall,
+    job: &JobName,
+    options: &BackfillOptions,
+) -> Result<Vec<Page>, ApiError> {
+    // A period takes as much memory as a report. The semaphore is never closed.
+    let _place = asked.api.reports.acquire().await;
+    let (mut pages, mut after) = (Vec::new(), None);
+    loop {
+        let select = Select::Scheduled { from: options.from, to: options.to, after };
+        // The history of this server is at least as new as the state that it has returned.
+        let (job, consistency) = (job.clone(), Consistency::Stale);
+        let request = Request::Executions { job, select, consistency };
+        let reply = asked.ask(ApiCall::deadline(), request).await?;
+        let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
+        after = page.scan.next;
+        pages.push(*page);
+        if after.is_none() {
+            return Ok(pages);
+        }
+    }
+}
+
+fn by_id<'a>(state: &'a State, path: &OnePath) -> Result<&'a Arc<Backfill>, ApiError> {
+    let Path(text) = path.as_ref().map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let found = state.backfills().find(|it| text.parse() == Ok(it.id));
+    found.ok_or_else(|| {
+        ApiError::NotFound(format!("backfill {text:?} not found; a job keeps only its last one"))
+    })
+}
+
+fn keeps_changing() -> ApiError {
+    ApiError::Conflict("the job or its backfill has changed meanwhile: try again".to_owned())
+}
+
+impl BackfillBody {
+    fn options(&self, zone: &Zone, now: Wall) -> Result<BackfillOptions, ApiError> {
+        let read = |field: &str, text: &str| {
+            period(text, zone, now).map_err(|why| ApiError::BadRequest(format!("{field} {why}")))
+        };
+        let mut options = BackfillOptions::default();
+        (options.from, options.to) = (read("from", &self.from)?.0, read("to", &self.to)?.1);
+        if let Some(given) = self.at_once.as_ref().filter(|it| *it != "") {
+            let text = values::text_of(given).unwrap_or_else(|| given.to_string());
+            let count = text.trim().parse().ok().filter(|count| *count > 0);
+            options.at_once = count.ok_or_else(|| invalid("at_once", &text, "a number from 1"))?;
+        }
+        if let Some(text) = self.redo.as_deref().map(str::trim).filter(|it| !it.is_empty()) {
+            let redo = Redo::ALL.into_iter().find(|it| it.as_str().eq_ignore_ascii_case(text));
+            options.redo = redo.ok_or_else(|| invalid("redo", text, "failed, none or all"))?;
+        }
+        options.is_newest_first = self.newest_first == Some(true);
+        options.has_children = self.children == Some(true);
+        options.params = run_options::params(self.params.clone())?;
+        Ok(options)
+    }
+}
+
+impl OptionsView {
+    fn new(plan: &BackfillTimes) -> Self {
+        let options = &plan.options;
+        Self {
+            job: plan.job.to_string(),
+            revision: plan.revision.0,
+            from: options.from.to_string(),
+            to: options.to.to_string(),
+            at_once: options.at_once,
+            redo: options.redo.as_str(),
+            newest_first: options.is_newest_first,
+            children: options.has_children,
+            params: as_json(&options.params),
+        }
+    }
+}
+
+impl BackfillView {
+    fn new(backfill: &Backfill) -> Self {
+        Self {
+            id: backfill.id.to_string(),
+            options: OptionsView::new(&backfill.plan),
+            status: backfill.status.as_str(),
+            reason: backfill.reason.clone(),
+            total: backfill.total,
+            succeeded: backfill.succeeded,
+            failed: backfill.failed,
+            left_out: backfill.left_out,
+            remaining: backfill.remaining().len(),
+            active: backfill.active.iter().map(ToString::to_string).collect(),
+            reached: backfill.reached.map(|time| time.to_string()),
+            failed_times: backfill.failed_times.iter().map(ToString::to_string).collect(),
+            created_at: backfill.created_at.to_string(),
+            finished_at: backfill.ended_at.map(|time| time.to_string()),
+        }
+    }
+}
+
+impl PlanView {
+    fn new(plan: &BackfillPlan, zone: &Zone) -> Self {
+        let mut counts = BTreeMap::new();
+        plan.all.iter().for_each(|(_, earlier)| *counts.entry(earlier.as_str()).or_default() += 1);
+        let view = |(time, earlier): &(Wall, Earlier)| TimeView {
+            time: time.to_string(),
+            local_time: local_text(*time, zone),
+            earlier: earlier.as_str(),
+            runs: earlier.runs(plan.runs.options.redo),
+        };
+        Self {
+            options: OptionsView::new(&plan.runs),
+            total: plan.runs.times.len(),
+            scheduled: plan.all.len(),
+            counts,
+            times: plan.all.iter().take(LISTED_MAX).map(view).collect(),
+        }
+    }
+}

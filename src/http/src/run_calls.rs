@@ -1,0 +1,357 @@
+//! Calls for runs that exist: list, show, cancel and repeat them, and decide their approvals.
+
+use std::collections::BTreeSet;
+
+use axum::body::Body;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::http::StatusCode;
+use axum::response::Response;
+use cronclave_core::dispatch::repeats::{self, RepeatError, Version};
+use cronclave_core::dispatch::timing::time_zone_of;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::Credential;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
+use cronclave_core::node::request::Write;
+use cronclave_core::schedule::Zone;
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::run_command::RunCommand;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::error::{ApiError, rejected};
+use super::job_in_path::{find, named};
+use super::query::invalid;
+use super::run_records::{self, Run};
+use super::run_view::RunView;
+use super::{ApiCall, selection};
+
+/// Number of runs in a list by default.
+const RUNS_USUAL: usize = 20;
+
+/// Maximum number of runs in a list. Each can have a MiB of results.
+const RUNS_MAX: usize = 100;
+
+/// Maximum length of a reason, in bytes. It is stored with each execution that it ends.
+const REASON_LEN_MAX: usize = 1_000;
+
+/// How often a command is prepared if the state changes before it is applied.
+pub(super) const ATTEMPTS_MAX: usize = 4;
+
+/// The name of a job and the id of a run.
+type RunPath = Result<Path<(String, String)>, PathRejection>;
+
+/// The reason for a cancel.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CancelBody {
+    /// Reason, which is stored with the run.
+    reason: Option<String>,
+}
+
+/// The steps that run again. By default those that have failed or were blocked.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RepeatBody {
+    /// This step and all after it.
+    from: Option<String>,
+    /// All steps.
+    all: Option<bool>,
+    /// `current` or `original`: the definition to use if the job has changed since the run.
+    version: Option<String>,
+}
+
+/// The decision about an approval.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ApprovalBody {
+    /// Whether the step succeeds.
+    approved: bool,
+    /// Reason, which is stored with the step.
+    reason: Option<String>,
+}
+
+/// The next round of a run.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Repeat")]
+pub(super) struct RepeatView {
+    /// The id of the run.
+    id: String,
+    /// The name of the job.
+    job: String,
+    /// The number of the round.
+    round: u32,
+    /// The revision of the job whose steps it has.
+    revision: u64,
+    /// The steps that are decided again.
+    steps: Vec<String>,
+    /// The steps that keep their outcomes and results.
+    kept: Vec<String>,
+    /// Whether nothing was changed.
+    dry_run: bool,
+}
+
+/// `GET /v1/jobs/:job/runs`: the runs of a job, newest first.
+pub(super) async fn list(
+    path: Result<Path<String>, PathRejection>,
+    mut asked: ApiCall,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let most = if asked.params.value("_end").is_some() { RUNS_MAX } else { RUNS_USUAL };
+    let (skip, count) = asked.params.page()?.window(most);
+    asked.change(Some(&name)).await?;
+    let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
+    let runs = run_records::newest(&asked, &name, skip.saturating_add(count)).await?;
+    let work = spawn_blocking(move || {
+        let views = runs.iter().skip(skip).map(|run| RunView::new(run, &zone));
+        asked.answer_read(&views.collect::<Vec<_>>())
+    });
+    Ok(work.await.expect("a list is only ever read"))
+}
+
+/// `GET /v1/jobs/:job/runs/:run`: a run with its steps and executions.
+pub(super) async fn one(path: RunPath, mut asked: ApiCall) -> Result<Response, ApiError> {
+    let (name, id) = job_and_run(path)?;
+    asked.change(Some(&name)).await?;
+    let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
+    let run = run_records::load(&asked, &name, &id).await?;
+    Ok(show(asked, StatusCode::OK, run, zone).await)
+}
+
+/// `GET /v1/runs/:run`: a run of any job.
+pub(super) async fn of_any_job(
+    path: Result<Path<String>, PathRejection>,
+    asked: ApiCall,
+) -> Result<Response, ApiError> {
+    let Path(id) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let view = asked.view(ApiCall::deadline()).await?;
+    let name = run_records::job_of(&asked, &view.state, &id).await?;
+    let run = run_records::load(&asked, &name, &id).await?;
+    Ok(show(asked, StatusCode::OK, run, zone_of(&view.state, &name)?).await)
+}
+
+/// `POST /v1/jobs/:job/runs/:run/cancel`: cancels a run. The answer does not wait for its end.
+pub(super) async fn cancel(
+    path: RunPath,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (name, id) = job_and_run(path)?;
+    let CancelBody { reason } = read(&asked, body).await?;
+    let reason = match checked_reason(reason)?.as_str() {
+        "" => "cancelled by a client".to_owned(),
+        reason => format!("cancelled by a client: {reason}"),
+    };
+    let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
+    let record = run_records::record(&asked, &name, &id).await?;
+    let (mut tried, mut has_cancelled) = (BTreeSet::new(), false);
+    // An execution that has just ended may have left a retry, so the open ones are listed again.
+    for _ in 0..ATTEMPTS_MAX {
+        let view = asked.view(ApiCall::deadline()).await?;
+        // Steps have their own groups. The record of their run cancels them.
+        let open = view.state.job(&name).into_iter().flat_map(|job| view.state.open_of(job));
+        let open = open.filter(|row| row.group == record.group).map(|row| row.id);
+        let (open, mut has_changed) = (open.collect::<Vec<_>>(), false);
+        for execution in open.into_iter().filter(|id| tried.insert(*id)) {
+            let write = Write::Cancel { execution, reason: reason.clone() };
+            match refusal(&asked.write(ApiCall::deadline(), write).await?) {
+                None => has_cancelled = true,
+                Some(Reject::Ended) => has_changed = true,
+                Some(reject) => return Err(rejected(&name, reject)),
+            }
+        }
+        if !has_changed {
+            break;
+        }
+    }
+    if !has_cancelled {
+        return Err(ApiError::Conflict(format!("run {} has already ended", record.run())));
+    }
+    let run = after_write(&asked, &name, Run { record, others: Vec::new() }).await;
+    Ok(show(asked, StatusCode::ACCEPTED, run, zone).await)
+}
+
+/// `POST /v1/jobs/:job/runs/:run/repeat`: begins another round of a run that has ended.
+pub(super) async fn repeat(
+    path: RunPath,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let (name, id) = job_and_run(path)?;
+    let (from, version) = read::<RepeatBody>(&asked, body).await?.checked()?;
+    let dry_run = asked.params.flag("dry_run");
+    for _ in 0..ATTEMPTS_MAX {
+        // The state is read first, so that it is not newer than the record.
+        let view = asked.view(ApiCall::deadline()).await?;
+        let steps = &find(&view.state, &name)?.spec.rules().steps;
+        let record = run_records::record(&asked, &name, &id).await?;
+        if let (RepeatFrom::Step(step), Some(run)) = (&from, &record.course.workflow) {
+            run.definition
+                .find(step)
+                .or_else(|_| steps.find(step))
+                .map_err(ApiError::BadRequest)?;
+        }
+        let repeat = repeats::plan(&view.state, &record, &from, version).map_err(|error| {
+            match error == RepeatError::Changed {
+                true => ApiError::Changed(error.to_string()),
+                false => ApiError::Conflict(error.to_string()),
+            }
+        })?;
+        let answer = RepeatView::new(&record, &repeat.round, dry_run);
+        let write = Write::Run(Box::new(RunCommand::Repeat(repeat)));
+        let reject = match dry_run {
+            true => None,
+            false => refusal(&asked.write(ApiCall::deadline(), write).await?),
+        };
+        match reject {
+            None => return Ok(asked.answer(StatusCode::OK, &answer)),
+            Some(Reject::Changed | Reject::StaleRevision(_)) => {}
+            Some(reject) => return Err(rejected(&name, reject)),
+        }
+    }
+    Err(ApiError::Conflict("the job or its runs have changed meanwhile: try again".to_owned()))
+}
+
+/// `POST /v1/jobs/:job/runs/:run/steps/:step/approval`: approves or rejects a step.
+pub(super) async fn approve(
+    path: Result<Path<(String, String, String)>, PathRejection>,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let Path((job, id, step)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
+    let ApprovalBody { approved, reason } = read(&asked, body).await?;
+    let reason = checked_reason(reason)?;
+    let record = run_records::record(&asked, &name, &id).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
+    let (state, caller) = (&view.state, &asked.caller);
+    let is_it = |row: &Execution| {
+        let its = row.course.step.as_ref().filter(|it| it.is_approval && it.run == record.id);
+        its.is_some_and(|it| it.name.eq_ignore_ascii_case(step.trim()))
+    };
+    let waiting = state.open_of(find(state, &name)?).find(|row| is_it(row)).map(|row| row.id);
+    let Some(execution) = waiting else {
+        return Err(not_waiting(state.open_execution(record.id).unwrap_or(&record), &step));
+    };
+    let has_token = matches!(caller.credential, Some(Credential::Token(_)));
+    let token = state.access().tokens.get(&caller.name).filter(|_| has_token);
+    let role = token.map(|token| token.role.as_str());
+    let allowed = state.check_approver(&caller.role, role.as_slice(), execution);
+    allowed.map_err(|denial| ApiError::Forbidden(denial.to_string()))?;
+    let zone = zone_of(state, &name)?;
+    let job = name.clone();
+    let command = RunCommand::Approve { job, execution, is_approved: approved, reason };
+    match refusal(&asked.write(ApiCall::deadline(), Write::Run(Box::new(command))).await?) {
+        None => {}
+        Some(Reject::Ended) => {
+            return Err(ApiError::Conflict(format!("step {step} is already decided")));
+        }
+        Some(reject) => return Err(rejected(&name, reject)),
+    }
+    let run = after_write(&asked, &name, Run { record, others: Vec::new() }).await;
+    Ok(show(asked, StatusCode::OK, run, zone).await)
+}
+
+/// Returns the error for a decision about a step that does not wait for one.
+fn not_waiting(record: &Execution, name: &str) -> ApiError {
+    let Some(run) = &record.course.workflow else {
+        return ApiError::Conflict(format!("no step of run {} has begun", record.run()));
+    };
+    let found = run.definition.find(name).map(|at| run.step(at));
+    let Ok(Some((step, progress))) = found else {
+        return ApiError::NotFound(found.err().unwrap_or_default());
+    };
+    let (name, status) = (&step.name, progress.status);
+    if step.approval().is_none() {
+        ApiError::BadRequest(format!("step {name} is not an approval"))
+    } else if status.has_ended() {
+        let why = if progress.reason.is_empty() { status.as_str() } else { &progress.reason };
+        ApiError::Conflict(format!("step {name} is already decided: {why}"))
+    } else {
+        ApiError::Conflict(format!("step {name} does not wait yet: its parents have not ended"))
+    }
+}
+
+impl RepeatBody {
+    fn checked(self) -> Result<(RepeatFrom, Option<Version>), ApiError> {
+        let from = match (self.from.filter(|it| !it.trim().is_empty()), self.all == Some(true)) {
+            (None, false) => RepeatFrom::Failures,
+            (None, true) => RepeatFrom::Start,
+            (Some(step), false) => RepeatFrom::Step(step),
+            (Some(_), true) => return Err(ApiError::BadRequest("give either from or all".into())),
+        };
+        let version = match self.version.unwrap_or_default().trim().to_ascii_lowercase().as_str() {
+            "" => None,
+            "current" => Some(Version::Current),
+            "original" => Some(Version::Original),
+            other => return Err(invalid("version", other, "current or original")),
+        };
+        Ok((from, version))
+    }
+}
+
+impl RepeatView {
+    fn new(record: &Execution, round: &WorkflowRun, dry_run: bool) -> Self {
+        let names = |is_pending: bool| {
+            let steps =
+                round.iter().filter(|it| (it.1.status == StepStatus::Pending) == is_pending);
+            steps.map(|(step, _)| step.name.clone()).collect()
+        };
+        Self {
+            id: record.id.to_string(),
+            job: record.job.to_string(),
+            round: round.round,
+            revision: round.revision.0,
+            steps: names(true),
+            kept: names(false),
+            dry_run,
+        }
+    }
+}
+
+/// Reads a body. An empty one counts as an object without fields.
+pub(super) async fn read<T: DeserializeOwned>(asked: &ApiCall, body: Body) -> Result<T, ApiError> {
+    match asked.payload(body).await?.trim_ascii() {
+        b"" | b"null" => selection::parse(b"{}"),
+        body => selection::parse(body),
+    }
+}
+
+/// Returns why a write was not carried out, if it was not.
+pub(super) fn refusal(applied: &Applied) -> Option<Reject> {
+    if let Applied::Rejected(reject) = applied { Some(*reject) } else { None }
+}
+
+/// Returns a run after a write. The write was carried out, so a failed read must not fail the call.
+async fn after_write(asked: &ApiCall, job: &JobName, before: Run) -> Run {
+    let id = before.record.id.to_string();
+    run_records::load(asked, job, &id).await.unwrap_or(before)
+}
+
+/// Returns a run as the answer. Thousands of executions take time to write, so this does not run on
+/// a thread that handles the node's messages.
+async fn show(asked: ApiCall, status: StatusCode, run: Run, zone: Zone) -> Response {
+    let work =
+        spawn_blocking(move || asked.as_read(asked.answer(status, &RunView::new(&run, &zone))));
+    work.await.expect("a run is only ever read")
+}
+
+fn job_and_run(path: RunPath) -> Result<(JobName, String), ApiError> {
+    let Path((job, run)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    Ok((JobName::new(&job).map_err(|_| ApiError::NoJob(job))?, run))
+}
+
+fn zone_of(state: &State, job: &JobName) -> Result<Zone, ApiError> {
+    Ok(time_zone_of(state, &find(state, job)?.spec))
+}
+
+fn checked_reason(reason: Option<String>) -> Result<String, ApiError> {
+    match reason.unwrap_or_default().trim() {
+        reason if reason.len() <= REASON_LEN_MAX => Ok(reason.to_owned()),
+        _ => Err(ApiError::BadRequest(format!("the reason has over {REASON_LEN_MAX} bytes"))),
+    }
+}
