@@ -37,6 +37,7 @@ mod skip;
 mod small_disk;
 mod snapshots;
 mod status;
+mod steps_api;
 mod stopping;
 mod streams;
 mod sudden;

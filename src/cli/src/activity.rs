@@ -10,7 +10,7 @@ use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
-use crate::cluster_client::{ClusterClient, Format, plain, rows, table, text};
+use crate::cluster_client::{ClusterClient, Format, plain, rows, table, text, with_steps};
 use crate::complain;
 use crate::terminal::printable;
 
@@ -96,7 +96,8 @@ fn running(asking: &ClusterClient) -> Result<(), ExitError> {
         let mark = ["cancelled", "overdue"].into_iter().find(|mark| row[*mark] == true);
         vec![job, id, node, started, elapsed, mark.unwrap_or("running").to_owned()]
     });
-    asking.show(&all, || table(&["JOB", "ID", "NODE", "STARTED", "RUNNING FOR", "STATUS"], rows));
+    let headings = ["JOB", "ID", "NODE", "STARTED", "RUNNING FOR", "STATUS"];
+    asking.show(&all, || with_steps(&headings, rows.collect(), &all));
     Ok(())
 }
 

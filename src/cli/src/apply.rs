@@ -6,18 +6,19 @@
 //! | module | contents |
 //! |---|---|
 //! | `files` | reads files and folders, and knows the line of each entry |
+//! | `job_parts` | finds the steps and parameters of a job |
 //! | `plan_text` | a plan as text for a terminal |
 //! | `export` | `cronclave export` |
 //! | `yaml_outline`, `yaml_edit` | positions in a YAML file; changes that keep its comments |
 
 mod export;
 mod files;
+mod job_parts;
 mod plan_text;
 mod yaml_edit;
 mod yaml_outline;
 
 use std::ffi::OsString;
-use std::io::{self, BufRead, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -30,11 +31,11 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use self::files::Files;
-use self::plan_text::{list, number_of};
-use crate::cluster_client::{ANSWER_TIMEOUT, Answer, ClusterClient, Format, text};
+use self::plan_text::number_of;
+use crate::cluster_client::{ANSWER_TIMEOUT, Answer, ClusterClient, Format, list, text};
 use crate::job_definitions::{check_owner, is_same, store, stored};
 use crate::terminal::{Goal, Progress};
-use crate::{complain, say};
+use crate::{complain, confirm, say};
 
 /// Time limit for planning or saving many jobs.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -308,8 +309,8 @@ impl Applier<'_> {
         for key in ["errors", "warnings"] {
             let remarks = answer.body.get_mut(key).and_then(Value::as_array_mut);
             for remark in remarks.into_iter().flatten() {
-                if let Some(place) = self.files.place_of(remark) {
-                    remark["position"] = json!(self.files.position(place));
+                if let Some(position) = self.files.position_of(remark) {
+                    remark["position"] = json!(position);
                 }
             }
         }
@@ -388,20 +389,13 @@ impl Applier<'_> {
 /// Asks for confirmation on the terminal. Without one, changes are confirmed, but deletions need
 /// `--yes`.
 fn is_wanted(saved: usize, deleted: usize, noun: &str) -> Result<bool, ExitError> {
-    let stdin = io::stdin();
-    if !stdin.is_terminal() {
-        if deleted == 0 {
-            return Ok(true);
-        }
-        return Err(ExitError::Usage(format!(
-            "{} would be deleted, and standard input is not a terminal: to confirm, \
-             add --yes",
-            number_of(deleted, noun)
-        )));
+    let (saves, deletes) = (number_of(saved, noun), number_of(deleted, noun));
+    match confirm::answer(&format!("Save {saves} and delete {deleted}? [y/N] "))? {
+        Some(answer) => Ok(matches!(answer.as_str(), "y" | "yes")),
+        None if deleted == 0 => Ok(true),
+        None => Err(ExitError::Usage(format!(
+            "{deletes} would be deleted, and standard input is not a terminal: to confirm, add \
+             --yes"
+        ))),
     }
-    complain(&format!("Save {} and delete {deleted}? [y/N] ", number_of(saved, noun)));
-    let mut answer = String::new();
-    let read = stdin.lock().read_line(&mut answer);
-    read.map_err(|error| ExitError::Environment(format!("cannot read the answer: {error}")))?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }

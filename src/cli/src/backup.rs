@@ -88,10 +88,10 @@ pub(crate) fn backup(args: &BackupArgs, asking: &ClusterClient) -> Result<(), Ex
     let progress = Progress::start("receiving", Goal::Unknown);
     let received = asking.receive(&path, &query, &mut |chunk| {
         tail.take(chunk);
-        progress.bytes.fetch_add(chunk.len() as u64, Ordering::Relaxed);
+        progress.done.fetch_add(chunk.len() as u64, Ordering::Relaxed);
         file.write_all(chunk)
     });
-    let len = progress.bytes.load(Ordering::Relaxed);
+    let len = progress.done.load(Ordering::Relaxed);
     drop(progress);
     let missing = tail.check(received)?;
     file.as_file().sync_all().map_err(fail)?;
@@ -209,7 +209,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
             true => Box::new(io::stdin()),
             false => Box::new(open_file(&args.file).map_err(fail)?),
         };
-        Ok(Some(reqwest::Body::wrap(FileBody { file, sent: Arc::clone(&progress.bytes) })))
+        Ok(Some(reqwest::Body::wrap(FileBody { file, sent: Arc::clone(&progress.done) })))
     };
     let flag = |is_set: bool| if is_set { "true" } else { "false" };
     let (days, jobs) = (args.days.to_string(), args.job.join(","));

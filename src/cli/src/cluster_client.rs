@@ -334,6 +334,11 @@ fn header(response: &Response, name: &str) -> Option<String> {
     Some(response.headers().get(name)?.to_str().ok()?.to_owned())
 }
 
+/// Returns the entries of a list; none for any other value.
+pub(super) fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
 /// Returns the given fields of each entry of a list, as rows of a table.
 pub(super) fn rows(list: &Value, fields: &[&str]) -> Vec<Vec<String>> {
     let items = list.as_array().into_iter().flatten();
@@ -365,6 +370,34 @@ pub(super) fn table(headings: &[&str], rows: impl IntoIterator<Item = Vec<String
         let painted = column.and_then(|column| paint_cell(line, row, column));
         all + painted.as_deref().unwrap_or(line) + "\n"
     })
+}
+
+/// Formats one row for each of the `executions`. If one belongs to a workflow, a column after
+/// that of the id has its step.
+pub(super) fn with_steps(headings: &[&str], rows: Vec<Vec<String>>, executions: &Value) -> String {
+    if list(executions).iter().all(|execution| execution["step"].is_null()) {
+        return table(headings, rows);
+    }
+    let at = headings.iter().position(|heading| *heading == "ID").map_or(0, |at| at + 1);
+    let rows = rows.into_iter().zip(list(executions)).map(|(mut row, execution)| {
+        row.insert(at, step_of(execution));
+        row
+    });
+    table(&[&headings[..at], &["STEP"], &headings[at..]].concat(), rows)
+}
+
+/// Returns the step of an execution with its element, or `(run)` for the run of a workflow.
+pub(super) fn step_of(execution: &Value) -> String {
+    let step = match execution["step"].as_str() {
+        None if execution["round"].is_null() => return String::new(),
+        None => "(run)".to_owned(),
+        Some(step) if execution["item"].is_null() => step.to_owned(),
+        Some(step) => format!("{step}[{:.40}]", text(execution, "item")),
+    };
+    match execution["round"].as_u64() {
+        Some(round @ 2..) => format!("{step} round {round}"),
+        Some(_) | None => step,
+    }
 }
 
 /// Returns the `line` of a `row` with one cell in colour, if its word has one.

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, IsTerminal};
 use cronclave_core::id::NodeName;
 use cronclave_process::exit::ExitError;
 
-use crate::say;
+use crate::{complain, say};
 
 /// Maximum length of the answer, in bytes.
 const ANSWER_LEN_MAX: u64 = 1_000;
@@ -48,8 +48,25 @@ fn ask(known: Option<&NodeName>) -> Result<String, ExitError> {
         Some(name) => format!("To confirm, enter the name of the node, {name}: "),
         None => "To confirm, enter the name of the node: ".to_owned(),
     });
+    read_line()
+}
+
+/// Asks a question on the terminal, and returns the answer in lower case. Returns `None` if
+/// standard input is not a terminal.
+///
+/// # Errors
+/// If the answer cannot be read.
+pub(super) fn answer(question: &str) -> Result<Option<String>, ExitError> {
+    if !io::stdin().is_terminal() {
+        return Ok(None);
+    }
+    complain(question);
+    Ok(Some(read_line()?.trim().to_lowercase()))
+}
+
+fn read_line() -> Result<String, ExitError> {
     let mut answer = String::new();
-    let mut input = io::Read::take(stdin.lock(), ANSWER_LEN_MAX);
+    let mut input = io::Read::take(io::stdin().lock(), ANSWER_LEN_MAX);
     let read = input.read_line(&mut answer);
     read.map_err(|error| ExitError::Environment(format!("cannot read the answer: {error}")))?;
     Ok(answer)

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use cronclave_core::values;
 use cronclave_formats::job_definition;
 use cronclave_process::exit::ExitError;
 use reqwest::{Method, StatusCode};
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
-use crate::apply;
-use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, rows, table, text};
+pub(crate) use self::versions::changes_since;
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, rows, table, text, with_steps};
+use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress, Tone, paint};
+use crate::{apply, backfill};
 
 mod edit;
 mod executions;
@@ -48,23 +50,9 @@ pub(crate) enum JobCommand {
         job: String,
     },
     /// Run a job now
-    Run {
-        /// The name of the job
-        job: String,
-        /// Wait up to this long for the run to end, and exit with 1 if it fails
-        #[arg(long, value_name = "DURATION")]
-        wait: Option<String>,
-        /// Run even if a pause, a limit or an earlier run that has not ended would prevent it
-        #[arg(long)]
-        force: bool,
-        /// Override a setting of the executor for this run only, such as env=DAY=2026-12-24;
-        /// repeatable
-        #[arg(long, value_name = "KEY=VALUE")]
-        set: Vec<String>,
-        /// Use only the env, headers and volumes of --set; by default they are added to the job's
-        #[arg(long, requires = "set")]
-        replace: bool,
-    },
+    Run(RunArgs),
+    /// Run a job for each scheduled time of a past period, and show first which times these are
+    Backfill(backfill::BackfillArgs),
     /// Disable a job if it is enabled, else enable it
     Toggle {
         /// The name of the job
@@ -96,6 +84,9 @@ pub(crate) enum JobCommand {
         /// Maximum number of executions
         #[arg(long, short = 'n', default_value_t = 20)]
         count: u32,
+        /// Also list the executions of steps; by default a run of a workflow is one line
+        #[arg(long)]
+        steps: bool,
     },
     /// Delete the execution history of a job, and reset its counters
     ClearHistory {
@@ -144,6 +135,31 @@ pub(crate) enum JobCommand {
     },
 }
 
+/// The arguments of `cronclave job run`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RunArgs {
+    /// The name of the job
+    job: String,
+    #[command(flatten)]
+    params: RunParams,
+    /// Run it for this day or scheduled time in the job's time zone, such as 2026-12-24
+    #[arg(long = "for", value_name = "DAY")]
+    time: Option<String>,
+    /// Wait up to this long for the run to end, and exit with 1 if it fails
+    #[arg(long, value_name = "DURATION")]
+    wait: Option<String>,
+    /// Run even if a pause, a limit or an earlier run that has not ended would prevent it
+    #[arg(long)]
+    force: bool,
+    /// Override a setting of the executor for this run only, such as env=DAY=2026-12-24;
+    /// repeatable
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Use only the env, headers and volumes of --set; by default they are added to the job's
+    #[arg(long, requires = "set")]
+    replace: bool,
+}
+
 /// Runs a subcommand of `cronclave job`. A dry run may set the exit `code` without an error.
 pub(crate) fn run(
     command: &JobCommand,
@@ -159,10 +175,8 @@ pub(crate) fn run(
         }
         JobCommand::Apply(args) => apply::jobs(args, asking).map(|it| *code = it),
         JobCommand::Edit { job } => edit::run(asking, job),
-        JobCommand::Run { job, wait, force, set, replace } => {
-            let flags = [("force", *force), ("replace", *replace)];
-            start(asking, job, wait.as_deref(), flags, settings(set)?)
-        }
+        JobCommand::Run(args) => start(asking, args),
+        JobCommand::Backfill(args) => backfill::create(args, asking),
         JobCommand::Toggle { job } => {
             let path = ["v1", "jobs", job, "toggle"];
             let answer = asking.call(&Method::POST, &path, &[], None, ANSWER_TIMEOUT)?.good()?;
@@ -180,8 +194,8 @@ pub(crate) fn run(
             asking.show(&answer.body, || format!("{job} is deleted\n"));
             Ok(())
         }
-        JobCommand::History { job, execution, count } => {
-            history(asking, job, execution.as_deref(), *count)
+        JobCommand::History { job, execution, count, steps } => {
+            history(asking, job, execution.as_deref(), *count, *steps)
         }
         JobCommand::ClearHistory { job } => {
             let answer =
@@ -258,14 +272,17 @@ fn settings(set: &[String]) -> Result<BTreeMap<&str, String>, ExitError> {
     Ok(settings)
 }
 
-fn start(
-    asking: &ClusterClient,
-    job: &str,
-    wait: Option<&str>,
-    flags: [(&str, bool); 2],
-    settings: BTreeMap<&str, String>,
-) -> Result<(), ExitError> {
-    let body = (!settings.is_empty()).then(|| serde_json::json!({ "executor_config": settings }));
+fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
+    let (job, wait, settings) = (args.job.as_str(), args.wait.as_deref(), settings(&args.set)?);
+    let flags = [("force", args.force), ("replace", args.replace)];
+    let mut body = Map::new();
+    body.extend(args.params.field()?.map(|params| ("params".to_owned(), params)));
+    body.extend(args.time.as_ref().map(|time| ("for".to_owned(), json!(time))));
+    if !body.is_empty() {
+        check_version(asking, job)?;
+    }
+    body.extend((!settings.is_empty()).then(|| ("executor_config".to_owned(), json!(settings))));
+    let body = (!body.is_empty()).then_some(Value::Object(body));
     let mut query = Vec::new();
     let mut within = ANSWER_TIMEOUT;
     if let Some(wait) = wait {
@@ -280,14 +297,16 @@ fn start(
     drop(progress);
     let mut answer = answer.good()?;
     let single = answer.location.as_deref().and_then(|place| place.rsplit('/').next());
-    let single = single.filter(|last| *last != "executions").map(str::to_owned);
+    let has_steps = answer.body["steps"].is_array()
+        || answer.body["executions"].get(0).is_some_and(|first| first["round"].is_u64());
+    let single = single.filter(|last| *last != "executions" && !has_steps).map(str::to_owned);
     let id = single.or_else(|| Some(format!("{}{}", executions::RUN, answer.run.as_ref()?)));
     if let Value::Object(fields) = &mut answer.body {
         fields.insert("run".to_owned(), id.clone().into());
     }
     let ended = answer.body["success"].as_bool();
     asking.show(&answer.body, || {
-        let id = id.map(|id| format!(" ({id})")).unwrap_or_default();
+        let id = id.as_ref().map(|id| format!(" ({id})")).unwrap_or_default();
         match ended {
             Some(true) => format!("{job} has {}{id}\n", paint(Tone::Good, "succeeded")),
             Some(false) => format!("{job} has {}{id}\n", paint(Tone::Bad, "failed")),
@@ -296,9 +315,23 @@ fn start(
         }
     });
     match ended {
-        Some(false) => Err(ExitError::Environment(format!("{job} has failed"))),
+        Some(false) => {
+            let hint = id.filter(|_| has_steps).map(|id| format!(": see cronclave run show {id}"));
+            Err(ExitError::Environment(format!("{job} has failed{}", hint.unwrap_or_default())))
+        }
         Some(true) | None => Ok(()),
     }
+}
+
+/// Checks that the server knows parameters and the time of a run. An older one would ignore them.
+fn check_version(asking: &ClusterClient, job: &str) -> Result<(), ExitError> {
+    let answer =
+        asking.call(&Method::GET, &["v1", "backfills"], &[("job", job)], None, ANSWER_TIMEOUT)?;
+    if answer.status == StatusCode::NOT_FOUND {
+        let text = "nothing was started: --param and --for need a server of version 0.5 or later";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
+    answer.good().map(drop)
 }
 
 fn history(
@@ -306,13 +339,15 @@ fn history(
     job: &str,
     id: Option<&str>,
     count: u32,
+    has_steps: bool,
 ) -> Result<(), ExitError> {
     let list = Value::Array(match id {
         Some(id) => executions::named(asking, job, id)?.into_iter().rev().collect(),
-        None => executions::page(asking, job, 0, count as usize)?,
+        None => executions::page(asking, job, (0, count as usize), has_steps)?,
     });
     let rows = rows(&list, &["id", "due", "node_name", "outcome", "exit_code", "reason"]);
-    asking.show(&list, || table(&["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"], rows));
+    let headings = ["ID", "DUE", "NODE", "OUTCOME", "EXIT", "REASON"];
+    asking.show(&list, || with_steps(&headings, rows, &list));
     Ok(())
 }
 
@@ -336,6 +371,8 @@ fn cancel(
     let mut has_changed = true;
     while std::mem::take(&mut has_changed) {
         let active = executions::named(asking, job, id)?.into_iter().filter(executions::is_active);
+        // The run of a workflow cancels its steps, except those that clean up.
+        let active = active.filter(|row| row["step"].is_null());
         for id in active.map(|row| text(&row, "id")).filter(|id| tried.insert(id.clone())) {
             match cancel(&id)? {
                 answer if answer.status == StatusCode::CONFLICT => has_changed = true,

@@ -24,10 +24,12 @@
 //! | `local_token` | finds the secret of a server that runs on this machine |
 //! | `job_definitions` | compares and saves jobs, from files or from another system |
 //! | `job_problems` | prints the problems of jobs for `status` |
+//! | `run_params` | the flag `--param` |
 //! | **commands** | |
 //! | `access` | `token`, `role`, `audit`, `expel` |
 //! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
+//! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
 //! | `backup` | `backup`, `restore` |
 //! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
@@ -44,6 +46,7 @@
 //! | `report` | `report`: a verdict for each scheduled time of a period |
 //! | `schema` | `schema`: JSON Schemas of job files and of settings |
 //! | `rules` | `calendar`, `limit`, `misfire`, `pauses` |
+//! | `runs` | `run`: shows, cancels and repeats a run, and decides its approvals |
 //! | `secret` | `secret`: secrets that jobs use |
 //! | `timezone` | `timezone`: the default time zone of the cluster, and its time zone rules |
 //! | `version` | `version` |
@@ -73,6 +76,7 @@ pub mod addr;
 mod agent;
 mod agent_config;
 mod apply;
+mod backfill;
 mod backup;
 mod cluster;
 mod cluster_client;
@@ -98,6 +102,8 @@ mod raft;
 mod rehearse;
 mod report;
 mod rules;
+mod run_params;
+mod runs;
 mod schema;
 mod secret;
 mod server_choice;
@@ -142,6 +148,20 @@ enum Command {
     Job {
         #[command(subcommand)]
         command: job::JobCommand,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// Show, cancel or repeat one run of a job, and approve its steps
+    Run {
+        #[command(subcommand)]
+        command: runs::RunCommand,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// List, pause, resume and cancel backfills, which `job backfill` creates
+    Backfill {
+        #[command(subcommand)]
+        command: backfill::BackfillCommand,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -314,6 +334,8 @@ fn carry_out(
         Command::Raft(command) => raft::run(&command),
         Command::Demo(args) => demo::run(&args),
         Command::Job { command, asking } => job::run(&command, &asking, code),
+        Command::Run { command, asking } => runs::run(&command, &asking),
+        Command::Backfill { command, asking } => backfill::run(&command, &asking),
         Command::Files(command) => apply::run(&command).map(|it| *code = it),
         Command::Backup { args, asking } => backup::backup(&args, &asking),
         Command::Restore { args, asking } => backup::restore(&args, &asking),

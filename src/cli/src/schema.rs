@@ -9,6 +9,7 @@ use cronclave_config::settings::{KEYS, Key, Kind};
 use cronclave_core::executors::{Executor, Field, FieldKind};
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
+use cronclave_core::jobs::options::steps::{APPROVAL, STEPS};
 use cronclave_core::jobs::options::{JobOption, OptionKind};
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::values;
@@ -23,6 +24,23 @@ use crate::say;
 
 /// The version of JSON Schema that all common editors support.
 const DRAFT: &str = "http://json-schema.org/draft-07/schema#";
+
+/// The fields that a step has in common with a job.
+const AS_IN_JOBS: [&str; 13] = [
+    "executor_config",
+    "tags",
+    "metadata",
+    "retries",
+    "retry_backoff",
+    "retry_max_interval",
+    "retry_jitter",
+    "retry_on",
+    "retry_lost",
+    "node_wait",
+    "max_runtime",
+    "output",
+    "processors",
+];
 
 /// The arguments of `cronclave schema`.
 #[derive(Clone, Copy, Debug, Args)]
@@ -64,7 +82,7 @@ fn job_file() -> Value {
         "$schema": DRAFT,
         "title": "Cronclave jobs",
         "anyOf": [one, list, object(&sections)],
-        "definitions": { "job": job() },
+        "definitions": { "job": job(), "executor_config": settings_by_executor() },
     })
 }
 
@@ -82,30 +100,118 @@ fn job() -> Value {
     }
     let about = "The earlier name. A job that has it is renamed, and keeps its history.";
     fields[RENAMED_FROM] = described(json!({ "type": ["string", "null"] }), about);
-    let by_executor = Executor::ALL.iter().map(|executor| {
+    fields["params"] = described(map_of(&param()), about_of(&fields["params"]));
+    let steps = json!({ "type": ["array", "null"], "items": step(&fields) });
+    fields["steps"] = described(steps, about_of(&fields["steps"]));
+    let mut job = object(&fields);
+    job["required"] = json!(["name", "executor"]);
+    job["allOf"] = json!([
+        { "$ref": "#/definitions/executor_config" },
+        { "if": has_executor(STEPS), "then": { "required": ["steps"] } },
+    ]);
+    job
+}
+
+fn about_of(schema: &Value) -> &str {
+    schema["description"].as_str().unwrap_or_default()
+}
+
+fn has_executor(name: &str) -> Value {
+    json!({ "properties": { "executor": { "const": name } }, "required": ["executor"] })
+}
+
+/// Returns the rules for the `executor_config` of a job or step. A step's default is `shell`.
+fn settings_by_executor() -> Value {
+    let rules = Executor::ALL.iter().map(|executor| {
         let all = executor.fields().iter();
         let mut config = object(&all.map(|it| (it.name, executor_setting(it))).collect());
         config["additionalProperties"] = executor.has_own_settings().into();
-        let is_this = json!({ "executor": { "const": executor.name() } });
+        let mut is_this = has_executor(executor.name());
+        if *executor == Executor::Shell {
+            is_this["required"] = json!([]);
+        }
         json!({
-            "if": { "properties": is_this, "required": ["executor"] },
+            "if": is_this,
             "then": {
                 "properties": { "executor_config": config },
                 "required": ["executor_config"],
             },
         })
     });
-    let mut job = object(&fields);
-    job["required"] = json!(["name", "executor"]);
-    job["allOf"] = by_executor.collect();
-    job
+    json!({ "allOf": rules.collect::<Value>() })
+}
+
+/// Returns the schema of a parameter: a declaration, or only its default.
+fn param() -> Value {
+    let bound = |about| described(json!({ "type": ["integer", "string", "null"] }), about);
+    let kinds = ["text", "integer", "boolean", "date", "choice", "list"];
+    let mut param = object(&json!({
+        "type": described(choice(kinds), "The type of its values."),
+        "default": described(json!({}), "The value if a run has none. Without it one is required."),
+        "description": described(text(), "An explanation for people."),
+        "of": described(list(), "The allowed texts of a choice or a list."),
+        "pattern": described(text(), "A regular expression that a whole text has to match."),
+        "min": bound("The least value of an integer, or length of a text or list."),
+        "max": bound("The greatest value of an integer, or length of a text or list."),
+    }));
+    param["type"] = json!(["object", "array", "string", "number", "boolean", "null"]);
+    param
+}
+
+/// Returns the schema of a step. `job` has those of the fields of a job.
+fn step(job: &Value) -> Value {
+    let source = json!({
+        "param": described(text(), "The name of a parameter."),
+        "result": described(text(), "A result of an earlier step, as STEP.NAME."),
+    });
+    let mut condition = source.clone();
+    for comparison in ["is", "not", "in", "above", "below", "or"] {
+        condition[comparison] = json!({});
+    }
+    let condition = object(&condition);
+    let conditions = json!({ "anyOf": [condition, { "type": "array", "items": condition }] });
+    let elements = json!({ "anyOf": [{ "type": "array" }, object(&source)] });
+    let run_on = choice(["success", "failure", "completion", "always"]);
+    let results = json!({ "anyOf": [list(), map_of(&text())] });
+    let executors = [Executor::names(), vec![APPROVAL]].concat();
+    let mut fields = json!({
+        "name": described(text(), "The name of the step, unique in its job."),
+        "parents": described(list(), "The steps after which it is decided."),
+        "run_on": described(run_on, "How its parents must end for it to run."),
+        "if": described(conditions, "The step is left out unless these comparisons hold."),
+        "may_fail": described(boolean(), "Whether its failure counts as a success."),
+        "for_each": described(elements, "The list for whose elements it runs."),
+        "at_once": described(number(), "The most elements, or nodes, at the same time."),
+        "same_node_as": described(text(), "The step on whose nodes it runs."),
+        "undoes": described(list(), "The steps that a repeat has to run again after it."),
+        "results": described(results, "The names of its results, or a JSON pointer for each."),
+        "executor": { "type": "string", "examples": executors, "default": "shell" },
+    });
+    for name in AS_IN_JOBS {
+        fields[name] = job[name].clone();
+    }
+    let approval = object(&json!({
+        "role": described(text(), "The role that decides. By default any operator."),
+        "question": described(text(), "The question for people."),
+        "timeout": described(duration(), "The step fails after this time. Default: 24h."),
+    }));
+    let mut step = object(&fields);
+    step["required"] = json!(["name"]);
+    step["allOf"] = json!([
+        { "$ref": "#/definitions/executor_config" },
+        { "if": has_executor(APPROVAL), "then": { "properties": { "executor_config": approval } } },
+    ]);
+    step
 }
 
 /// Returns what a file can have for a field. `shown` is its schema in the answers of the API.
 fn job_field(name: &str, shown: &Value) -> Value {
     let is = |kind: &str| shown["type"] == kind || shown["type"][0] == kind;
     match name {
-        "executor" => json!({ "type": "string", "examples": Executor::names() }),
+        "executor" => {
+            let names = [Executor::names(), vec![STEPS]].concat();
+            json!({ "type": "string", "examples": names })
+        }
         "executor_config" => json!({ "type": ["object", "null"] }),
         "schedule" => json!({ "type": "string", "examples": ["30 2 * * *", "@every 5min"] }),
         "timezone" => zone(),
@@ -128,6 +234,8 @@ fn job_option(option: &JobOption) -> Value {
         OptionKind::Duration => duration(),
         OptionKind::Names => list(),
         OptionKind::Choice(words) => choice(words.iter().copied()),
+        OptionKind::Object => json!({ "type": ["object", "null"] }),
+        OptionKind::Objects => json!({ "type": ["array", "null"] }),
         OptionKind::Text | _ => text(),
     };
     described(schema, &format!("{} Default: {}.", option.description, option.default))
@@ -259,6 +367,28 @@ mod tests {
         for word in ["retries", "UTC", "no", "timeout", "5min", "true", "any", "2h", "7"] {
             assert!(!schema.is_valid(&yaml::parse(&text.replace(word, "x")).unwrap()), "{word}");
         }
+    }
+
+    #[test]
+    fn the_schema_of_jobs_knows_steps_and_parameters() {
+        let schema = jsonschema::validator_for(&job_file()).unwrap();
+        let text = "name: a\nschedule: '@daily'\nexecutor: steps\n\
+                    params: {n: 1, all: [p, q], mode: {type: choice, of: [u, v], default: u}}\n\
+                    steps:\n\
+                    - {name: b, executor_config: {command: date}, results: [r], retry_on: any}\n\
+                    - {name: c, parents: [b], if: {result: b.r, above: 0}, executor: approval, \
+                       executor_config: {question: why, timeout: 8h}}\n\
+                    - {name: d, run_on: always, for_each: {param: all}, executor: http, \
+                       executor_config: {url: 'http://a', method: GET}}";
+        let job = yaml::parse(text).unwrap();
+        let spec = parse_job(job.to_string().as_bytes(), &|_| Ok(())).unwrap();
+        schema.validate(&json!(JobView::of_spec(&spec))).unwrap();
+        schema.validate(&job).unwrap();
+        let words = "choice default command results any above question 8h always url";
+        for word in words.split(' ') {
+            assert!(!schema.is_valid(&yaml::parse(&text.replace(word, "x")).unwrap()), "{word}");
+        }
+        assert!(!schema.is_valid(&json!({ "name": "a", "executor": "steps" })));
     }
 
     #[test]

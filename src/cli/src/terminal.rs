@@ -100,21 +100,22 @@ pub(super) enum Goal {
     /// There is no bar, only the time and the bytes so far.
     Unknown,
     Bytes(u64),
+    Runs(u64),
     Time(Duration),
 }
 
 /// A progress bar on standard error. It is erased when this value is dropped.
 pub(super) struct Progress {
-    /// Number of bytes transferred so far.
-    pub(super) bytes: Arc<AtomicU64>,
+    /// Number of bytes that were transferred so far, or of runs that have ended.
+    pub(super) done: Arc<AtomicU64>,
     drawing: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
 
 impl Progress {
     /// Starts to draw, if standard error is a terminal.
     pub(super) fn start(label: &'static str, goal: Goal) -> Self {
-        let bytes = Arc::new(AtomicU64::new(0));
-        let (counter, begun) = (Arc::clone(&bytes), Instant::now());
+        let done = Arc::new(AtomicU64::new(0));
+        let (counter, begun) = (Arc::clone(&done), Instant::now());
         let (stop, stopped) = mpsc::channel();
         let draw = move || {
             let mut last = "";
@@ -130,7 +131,7 @@ impl Progress {
             let _ = io::stderr().write_all(last.as_bytes());
         };
         let thread = is_screen(&io::stderr()).then(|| thread::Builder::new().spawn(draw).ok());
-        Self { bytes, drawing: thread.flatten().map(|thread| (stop, thread)) }
+        Self { done, drawing: thread.flatten().map(|thread| (stop, thread)) }
     }
 }
 
@@ -143,17 +144,21 @@ impl Drop for Progress {
     }
 }
 
-fn line(label: &str, goal: Goal, bytes: u64, elapsed: Duration) -> String {
+fn line(label: &str, goal: Goal, done: u64, elapsed: Duration) -> String {
     let bar = |part: f64| {
         let done = "#".repeat((part.min(1.0) * BAR_LEN as f64) as usize);
         format!(" [{done:-<BAR_LEN$}]")
     };
     let bar = match goal {
         Goal::Unknown => String::new(),
-        Goal::Bytes(all) => bar(bytes as f64 / all as f64),
+        Goal::Bytes(all) => bar(done as f64 / all as f64),
+        Goal::Runs(all) => {
+            let (bar, secs) = (bar(done as f64 / all as f64), elapsed.as_secs());
+            return format!("{label}{bar} {done} of {all} runs, {secs}s");
+        }
         Goal::Time(all) => bar(elapsed.div_duration_f64(all)),
     };
-    let size = if bytes == 0 { String::new() } else { format!(" {} KiB,", bytes.div_ceil(1_024)) };
+    let size = if done == 0 { String::new() } else { format!(" {} KiB,", done.div_ceil(1_024)) };
     format!("{label}{bar}{size} {}s", elapsed.as_secs())
 }
 

@@ -3,6 +3,7 @@
 use cronclave_core::executors::object_settings;
 use cronclave_core::jobs::json::normalize;
 use cronclave_core::jobs::options::JobOption;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 /// Fields that the cluster adds to the definition of a job.
@@ -47,21 +48,49 @@ pub fn bare(mut job: Value) -> Value {
     };
     let mut bare: Map<String, Value> =
         fields.into_iter().filter(|field| !is_left_out(field)).collect();
-    for key in object_settings() {
-        let text = bare.get_mut("executor_config").and_then(|config| config.get_mut(key));
-        let Some(text) = text else { continue };
-        let told = text.as_str().and_then(|text| serde_json::from_str(text).ok());
-        *text = told.filter(Value::is_object).unwrap_or_else(|| text.take());
-    }
+    bare.get_mut("executor_config").into_iter().for_each(expand_objects);
+    let steps = bare.get_mut("steps").and_then(Value::as_array_mut).into_iter().flatten();
+    steps.filter_map(|step| step.get_mut("executor_config")).for_each(expand_objects);
     if let (Some(parent), false) = (parent, is_in_list) {
         bare.insert("parents".to_owned(), Value::Array(vec![parent]));
     }
     Value::Object(bare)
 }
 
+/// Replaces the settings of an executor that are objects in a text by these objects.
+fn expand_objects(settings: &mut Value) {
+    for key in object_settings() {
+        let Some(text) = settings.get_mut(key) else { continue };
+        let told = text.as_str().and_then(|text| serde_json::from_str(text).ok());
+        *text = told.filter(Value::is_object).unwrap_or_else(|| text.take());
+    }
+}
+
 /// Returns a value as YAML.
 pub fn yaml(value: &Value) -> String {
-    serde_saphyr::to_string(value).unwrap_or_else(|error| format!("# {error}\n"))
+    let value = NamedSteps { value, is_in_steps: false };
+    serde_saphyr::to_string(&value).unwrap_or_else(|error| format!("# {error}\n"))
+}
+
+/// A value in which each step begins with its name. Other keys stay sorted.
+struct NamedSteps<'a> {
+    value: &'a Value,
+    is_in_steps: bool,
+}
+
+impl Serialize for NamedSteps<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if let Value::Array(items) = self.value {
+            return serializer.collect_seq(items.iter().map(|value| Self { value, ..*self }));
+        }
+        let Value::Object(fields) = self.value else { return self.value.serialize(serializer) };
+        let mut fields: Vec<_> = fields.iter().collect();
+        fields.sort_by_key(|(key, _)| self.is_in_steps && *key != "name");
+        let fields = fields.into_iter();
+        serializer.collect_map(
+            fields.map(|(key, value)| (key, Self { value, is_in_steps: key == "steps" })),
+        )
+    }
 }
 
 #[cfg(test)]
@@ -87,5 +116,15 @@ mod tests {
         let of_dkron =
             json!({ "name": "a", "schedule": "@daily", "parent_job": "b", "executor": "shell" });
         assert_eq!(bare(of_dkron), written);
+    }
+
+    #[test]
+    fn step_is_written_with_its_name_first_and_its_objects_as_objects() {
+        let job =
+            json!({ "steps": [{ "executor_config": { "pod": r#"{"a": 1}"# }, "name": "x" }] });
+        assert_eq!(
+            yaml(&bare(job)),
+            "steps:\n- name: x\n  executor_config:\n    pod:\n      a: 1\n"
+        );
     }
 }

@@ -16,9 +16,8 @@ use serde_json::{Value, json};
 
 use super::TIMEOUT;
 use super::files::{EntryKey, File, Files, Place, key_of};
-use super::plan_text::list;
 use super::yaml_edit::edited;
-use crate::cluster_client::{ClusterClient, plain};
+use crate::cluster_client::{ClusterClient, list, plain};
 use crate::complain;
 use crate::config_file::ending;
 use crate::job_definitions::check_owner;

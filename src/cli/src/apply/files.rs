@@ -11,8 +11,9 @@ use cronclave_formats::cluster_file::{LISTS, SINGLE, entry_name};
 use cronclave_formats::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
-use toml::de::DeTable;
+use toml::de::{DeTable, DeValue};
 
+use super::job_parts;
 use super::yaml_outline::Outline;
 use crate::config_file::{self, ending};
 
@@ -75,15 +76,40 @@ impl File {
         let ends: Vec<usize> = self.text.match_indices('\n').map(|(at, _)| at).collect();
         let line = |offset: usize| ends.partition_point(|end| *end < offset);
         let mut lines = BTreeMap::new();
-        for (key, value) in DeTable::parse(&self.text).iter().flat_map(|table| table.get_ref()) {
+        let Ok(table) = DeTable::parse(&self.text) else { return lines };
+        let mut offsets = parts_in_toml("", table.get_ref());
+        for (key, value) in table.get_ref() {
             let pointer = format!("/{}", key.get_ref());
             for (at, entry) in value.get_ref().as_array().into_iter().flatten().enumerate() {
-                lines.insert((0, format!("{pointer}/{at}")), line(entry.span().start));
+                let pointer = format!("{pointer}/{at}");
+                let job = entry.get_ref().as_table();
+                offsets.extend(job.into_iter().flat_map(|job| parts_in_toml(&pointer, job)));
+                offsets.push((pointer, entry.span().start));
             }
-            lines.insert((0, pointer), line(key.span().start));
+            offsets.push((pointer, key.span().start));
         }
+        lines.extend(offsets.into_iter().map(|(pointer, offset)| ((0, pointer), line(offset))));
         lines
     }
+}
+
+/// Returns the pointers and the offsets of the steps and parameters of the job at `pointer`.
+fn parts_in_toml(pointer: &str, job: &DeTable<'_>) -> Vec<(String, usize)> {
+    let mut all = Vec::new();
+    for (key, value) in job {
+        match (job_parts::canonical(key.get_ref()).as_str(), value.get_ref()) {
+            ("steps", DeValue::Array(steps)) => {
+                let offsets = steps.iter().map(|step| step.span().start).enumerate();
+                all.extend(offsets.map(|(at, offset)| (format!("{pointer}/steps/{at}"), offset)));
+            }
+            ("params", DeValue::Table(params)) => all.extend(params.iter().map(|(key, _)| {
+                let name = job_parts::canonical(key.get_ref());
+                (format!("{pointer}/params/{name}"), key.span().start)
+            })),
+            _ => {}
+        }
+    }
+    all
 }
 
 /// The place of a value in [`Files`].
@@ -228,15 +254,24 @@ impl Files {
 
     /// Returns the file and the line of a place, as `jobs/a.yaml:3`.
     pub(super) fn position(&self, place: &Place) -> String {
-        let file = &self.files[place.file];
-        let lines = file.lines.get_or_init(|| file.find_lines());
-        let line = lines.get(&(place.document, place.pointer.clone())).map_or(1, |line| line + 1);
-        format!("{}:{line}", file.path.display())
+        let line = self.line(place).map_or(1, |line| line + 1);
+        format!("{}:{line}", self.files[place.file].path.display())
     }
 
-    /// Returns the place of the entry that a change, an error or a warning of a plan is about.
-    pub(super) fn place_of(&self, about: &Value) -> Option<&Place> {
-        self.entries.get(&key_of(about)?)
+    fn line(&self, place: &Place) -> Option<usize> {
+        let file = &self.files[place.file];
+        let lines = file.lines.get_or_init(|| file.find_lines());
+        lines.get(&(place.document, place.pointer.clone())).copied()
+    }
+
+    /// Returns the position of what an error or a warning of a plan is about: of a step or a
+    /// parameter if it names one, and else of the entry.
+    pub(super) fn position_of(&self, remark: &Value) -> Option<String> {
+        let entry = self.entries.get(&key_of(remark)?)?;
+        let part = job_parts::pointer(self.value(entry), remark["text"].as_str().unwrap_or(""));
+        // What a YAML alias stands for has no line there.
+        let part = part.map(|it| entry.child(it)).filter(|it| self.line(it).is_some());
+        Some(self.position(part.as_ref().unwrap_or(entry)))
     }
 
     /// Returns whether the files have this key, or an entry that belongs under it.

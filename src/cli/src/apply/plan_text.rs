@@ -7,16 +7,12 @@ use cronclave_formats::wording::counted;
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
-use crate::cluster_client::{plain, text};
+use super::job_parts;
+use crate::cluster_client::{list, plain, text};
 use crate::terminal::{Tone, paint};
 
 /// Maximum number of lines about runs, collisions, errors and warnings, each.
 const LINES_MAX: usize = 50;
-
-/// Returns the entries of a list; none for any other value.
-pub(super) fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
 
 /// Returns the changes, the runs, the collisions and the summary of a plan.
 pub(super) fn plan(plan: &Value) -> String {
@@ -90,12 +86,31 @@ fn lines(entries: &Value, line: impl Fn(&Value) -> String) -> String {
     all
 }
 
+/// Returns the lines that differ. Those of a step or a parameter follow its name.
 fn difference(change: &Value) -> String {
-    let [before, after] = [&change["before"], &change["after"]]
-        .map(|entry| if entry.is_null() { String::new() } else { yaml(entry) });
+    let [mut before, mut after] = [change["before"].clone(), change["after"].clone()];
     if before == after {
         return "    a value changes that is not shown\n".to_owned();
     }
+    let (old, new) = (job_parts::take(&mut before), job_parts::take(&mut after));
+    let mut all = changed_lines(&before, &after, "    ");
+    for (title, _) in old.iter().filter(|(title, _)| new.iter().all(|it| it.0 != *title)) {
+        all += &format!("    {}\n", paint(Tone::Bad, &format!("- {} is removed", plain(title))));
+    }
+    for (title, part) in &new {
+        let earlier = old.iter().find(|it| it.0 == *title).map_or(&Value::Null, |it| &it.1);
+        if earlier != part {
+            let is_new = if earlier.is_null() { " is new" } else { "" };
+            all += &format!("    {}{is_new}:\n", plain(title));
+            all += &changed_lines(earlier, part, "      ");
+        }
+    }
+    if all.is_empty() { "    the order of the steps changes\n".to_owned() } else { all }
+}
+
+fn changed_lines(before: &Value, after: &Value, indent: &str) -> String {
+    let [before, after] =
+        [before, after].map(|entry| if entry.is_null() { String::new() } else { yaml(entry) });
     let mut all = String::new();
     for change in TextDiff::from_lines(&before, &after).iter_all_changes() {
         let (sign, tone) = match change.tag() {
@@ -104,7 +119,7 @@ fn difference(change: &Value) -> String {
             ChangeTag::Equal => continue,
         };
         let line = format!("{sign} {}", plain(change.value().trim_end()));
-        all += &format!("    {}\n", paint(tone, &line));
+        all += &format!("{indent}{}\n", paint(tone, &line));
     }
     all
 }

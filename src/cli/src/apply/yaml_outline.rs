@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde_saphyr::granit_parser::{Event, Parser, StructureStyle};
 
+use super::job_parts::canonical;
+
 /// A value in the text.
 #[derive(Debug, Default)]
 pub(super) struct Node {
@@ -18,6 +20,22 @@ pub(super) struct Node {
     pub(super) is_block: bool,
     /// The entries of a list, or keys and values in turn.
     pub(super) children: Vec<Self>,
+}
+
+impl Node {
+    /// Returns the pointers and the lines of the steps and parameters of the job at `pointer`.
+    fn part_lines(&self, pointer: &str) -> impl Iterator<Item = (String, usize)> {
+        let entries = move |key: &'static str| {
+            let mut members = self.children.chunks_exact(2).filter(|_| !self.is_list);
+            members.find(|it| canonical(&it[0].text) == key).map_or(&[][..], |it| &it[1].children)
+        };
+        let steps = entries("steps").iter().enumerate();
+        let steps = steps.map(move |(at, step)| (format!("{pointer}/steps/{at}"), step.line));
+        let names = entries("params").iter().step_by(2);
+        steps.chain(
+            names.map(move |it| (format!("{pointer}/params/{}", canonical(&it.text)), it.line)),
+        )
+    }
 }
 
 /// The documents of a text that are not empty, and its comments by line, without the `#`.
@@ -71,8 +89,8 @@ impl Outline {
         outline
     }
 
-    /// Returns the lines of the documents, of their keys and of the entries of their lists, by the
-    /// number of the document and a JSON pointer.
+    /// Returns the lines of the documents, of their keys, of the entries of their lists and of the
+    /// steps and parameters in these, by the number of the document and a JSON pointer.
     pub(super) fn entry_lines(&self) -> BTreeMap<(usize, String), usize> {
         let mut lines = BTreeMap::new();
         for (number, root) in self.documents.iter().enumerate() {
@@ -80,8 +98,11 @@ impl Outline {
             let members = members.map(|it| (format!("/{}", it[0].text), it[0].line, &it[1]));
             for (pointer, line, node) in members.chain([(String::new(), root.line, root)]) {
                 for (at, entry) in node.children.iter().enumerate().filter(|_| node.is_list) {
-                    lines.insert((number, format!("{pointer}/{at}")), entry.line);
+                    let pointer = format!("{pointer}/{at}");
+                    lines.extend(entry.part_lines(&pointer).map(|(it, line)| ((number, it), line)));
+                    lines.insert((number, pointer), entry.line);
                 }
+                lines.extend(node.part_lines(&pointer).map(|(it, line)| ((number, it), line)));
                 lines.insert((number, pointer), line);
             }
         }

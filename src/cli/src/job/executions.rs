@@ -16,11 +16,12 @@ pub(super) const PAGE_LEN: usize = 1_000;
 pub(super) fn page(
     asking: &ClusterClient,
     job: &str,
-    skip: usize,
-    count: usize,
+    (skip, count): (usize, usize),
+    has_steps: bool,
 ) -> Result<Vec<Value>, ExitError> {
     let (start, end) = (skip.to_string(), (skip + count).to_string());
-    let query = [("_start", start.as_str()), ("_end", &end), ("output_size_limit", "0")];
+    let mut query = vec![("_start", start.as_str()), ("_end", &end), ("output_size_limit", "0")];
+    query.extend((!has_steps).then_some(("steps", "false")));
     let mut rows = asking.get(&["v1", "jobs", job, "executions"], &query)?;
     Ok(rows.as_array_mut().map(std::mem::take).unwrap_or_default())
 }
@@ -40,7 +41,7 @@ pub(super) fn named(asking: &ClusterClient, job: &str, id: &str) -> Result<Vec<V
     let is_of_run = |row: &Value| row["group"] == named["group"];
     let mut found = Vec::new();
     for skip in (0..).step_by(PAGE_LEN) {
-        let rows = page(asking, job, skip, PAGE_LEN)?;
+        let rows = page(asking, job, (skip, PAGE_LEN), true)?;
         let is_last =
             rows.get(PAGE_LEN - 1).is_none_or(|it| order(it) < order(&named) && !is_of_run(it));
         found.extend(rows.into_iter().filter(is_of_run));

@@ -12,7 +12,7 @@ use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
 use super::executions::{self, PAGE_LEN, RUN, is_active};
-use crate::cluster_client::{ClusterClient, Format, plain, text};
+use crate::cluster_client::{ClusterClient, Format, list, plain, step_of, text};
 use crate::complain;
 
 /// Number of outputs that are followed at a time. Further ones are printed when these have ended.
@@ -40,17 +40,26 @@ pub(crate) struct LogsArgs {
     /// Follow all later runs too, until the command is interrupted
     #[arg(long, conflicts_with = "execution")]
     next: bool,
+    /// Only this step of the run of a workflow (default: of its newest run)
+    #[arg(long, value_name = "STEP", conflicts_with = "next")]
+    step: Option<String>,
+    /// Only this element of the step's for_each
+    #[arg(long, value_name = "ITEM", requires = "step")]
+    item: Option<String>,
 }
 
 /// Prints the output that the arguments select.
 pub(super) fn run(asking: &ClusterClient, args: &LogsArgs) -> Result<(), ExitError> {
     let follows = args.follow || args.next;
     let logs = Logs { asking, job: &args.job, follows, is_closed: AtomicBool::new(false) };
-    let result = match args.execution.as_deref() {
-        Some(id) if id.starts_with(RUN) => logs.of_run(id),
-        Some(id) => logs.of_execution(id),
-        None if args.next => logs.of_each_run(),
-        None => logs.of_latest(),
+    let result = match (args.execution.as_deref(), args.step.as_deref()) {
+        (id, Some(step)) => logs.of_step(id, step, args.item.as_deref()),
+        (Some(id), None) if id.starts_with(RUN) => {
+            logs.of_all(&|| executions::named(asking, &args.job, id))
+        }
+        (Some(id), None) => logs.of_execution(id),
+        (None, None) if args.next => logs.of_each_run(),
+        (None, None) => logs.of_latest(),
     };
     // A reader such as `head` has all that it wants.
     if logs.is_closed.into_inner() { Ok(()) } else { result }
@@ -66,7 +75,7 @@ struct Logs<'a> {
 
 impl Logs<'_> {
     fn newest(&self) -> Result<Vec<Value>, ExitError> {
-        executions::page(self.asking, self.job, 0, PAGE_LEN)
+        executions::page(self.asking, self.job, (0, PAGE_LEN), true)
     }
 
     /// Returns the newest executions, and older ones that still run. A run that hangs can be
@@ -90,6 +99,11 @@ impl Logs<'_> {
             (_, false) => 3,
         });
         let row = row.ok_or_else(|| ExitError::Environment(format!("{job} has never run")))?;
+        // No step of a workflow stands for its run.
+        if row["round"].is_u64() {
+            let run = format!("{RUN}{}", text(row, "run"));
+            return self.of_all(&|| executions::named(self.asking, job, &run));
+        }
         let run: Vec<&Value> = rows.iter().filter(|it| it["group"] == row["group"]).collect();
         if let [_, .., first] = run[..] {
             let (label, first) = (label(row), text(first, "id"));
@@ -106,11 +120,51 @@ impl Logs<'_> {
         self.read(id, &mut |bytes| self.write(bytes))
     }
 
-    fn of_run(&self, id: &str) -> Result<(), ExitError> {
-        let list = || executions::named(self.asking, self.job, id);
+    /// Prints the output of a step, or of one of its elements, in the run `id` or the newest one.
+    fn of_step(&self, id: Option<&str>, step: &str, item: Option<&str>) -> Result<(), ExitError> {
+        let fail = |text: String| ExitError::Environment(plain(&text));
+        let id = match id {
+            Some(id) => id.to_owned(),
+            None => {
+                let runs = self.asking.get(&["v1", "jobs", self.job, "runs"], &[])?;
+                let begun = list(&runs).iter().find(|run| !list(&run["steps"]).is_empty());
+                let none = || fail(format!("{} has no recent run with steps", self.job));
+                text(begun.ok_or_else(none)?, "id")
+            }
+        };
+        let find = || {
+            let run = self.asking.get(&["v1", "jobs", self.job, "runs", &id], &[])?;
+            let steps = list(&run["steps"]);
+            let found = steps.iter().find(|it| text(it, "name").eq_ignore_ascii_case(step));
+            let is_open = run["finished_at"].is_null();
+            if found.is_none() && !(is_open && steps.is_empty()) {
+                return Err(fail(format!("run {id} has no step {step}")));
+            }
+            let found = found.unwrap_or(&Value::Null);
+            let mut rows = list(&found["executions"]).to_vec();
+            rows.retain(|row| item.is_none_or(|item| text(row, "item") == item));
+            let has_ended = !found["finished_at"].is_null();
+            match (rows.is_empty(), item) {
+                // This stands for the executions that are still to come.
+                (true, _) if self.follows && is_open && !has_ended => {
+                    Ok(vec![serde_json::json!({ "outcome": "waiting" })])
+                }
+                (true, Some(item)) => Err(fail(format!("step {step} has not run for {item:?}"))),
+                (true, None) => Err(fail(format!("step {step} has not begun"))),
+                (false, _) => Ok(rows),
+            }
+        };
+        match &find()?[..] {
+            [only] if !self.follows => self.of_execution(&text(only, "id")),
+            _ => self.of_all(&find),
+        }
+    }
+
+    /// Prints the outputs of the executions that `list` returns.
+    fn of_all(&self, list: &dyn Fn() -> Result<Vec<Value>, ExitError>) -> Result<(), ExitError> {
         let rows = list()?;
         if self.follows {
-            return self.follow(rows, BTreeSet::new(), &list, false);
+            return self.follow(rows, BTreeSet::new(), list, false);
         }
         if self.asking.format() != Format::Table {
             let all = rows.iter().map(|row| self.with_output(&text(row, "id")));
@@ -265,7 +319,9 @@ fn has_process(row: &Value) -> bool {
 }
 
 fn label(row: &Value) -> String {
-    plain(format!("{} {}", text(row, "node_name"), text(row, "id")).trim())
+    let mut parts = vec![step_of(row), text(row, "node_name"), text(row, "id")];
+    parts.retain(|part| !part.is_empty());
+    plain(&parts.join(" "))
 }
 
 fn complete(is_complete: bool) -> Result<(), ExitError> {

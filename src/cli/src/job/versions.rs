@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cronclave_core::id::ExecutionId;
 use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
@@ -63,19 +64,30 @@ pub(super) fn diff(
         Some(id) => (id.to_owned(), &find(&versions, job, id)?["after"]),
         None => (format!("before {to}"), &new["before"]),
     };
-    asking.show(&json!({ "before": before, "after": after }), || {
-        if before == after {
-            return "no differences\n".to_owned();
-        }
-        let [old, new] =
-            [before, after].map(|it| if it.is_null() { String::new() } else { yaml(it) });
-        let diff = TextDiff::from_lines(&old, &new).unified_diff().header(&from, &to).to_string();
-        let lines = diff.lines().map(plain).map(|line| match line.chars().next() {
-            Some('-') => paint(Tone::Bad, &line),
-            Some('+') => paint(Tone::Good, &line),
-            Some(_) | None => line,
-        });
-        lines.map(|line| line + "\n").collect()
+    asking.show(&json!({ "before": before, "after": after }), || match before == after {
+        true => "no differences\n".to_owned(),
+        false => unified([before, after], [&from, &to]),
     });
     Ok(())
+}
+
+/// Returns the differences between the definition that a job had at `revision` and its present one,
+/// if the audit log still has both.
+pub(crate) fn changes_since(asking: &ClusterClient, job: &str, revision: u64) -> Option<String> {
+    let versions = fetch(asking, job).ok()?;
+    let entry = |it: &Value| text(it, "id").parse().map_or(0, |id: ExecutionId| id.claim.0);
+    let first = versions.iter().rfind(|it| entry(it) > revision && it["before"].is_object())?;
+    let last = versions.iter().find(|it| it["after"].is_object())?;
+    Some(unified([&first["before"], &last["after"]], ["original", "current"]))
+}
+
+fn unified(definitions: [&Value; 2], [from, to]: [&str; 2]) -> String {
+    let [old, new] = definitions.map(|it| if it.is_null() { String::new() } else { yaml(it) });
+    let diff = TextDiff::from_lines(&old, &new).unified_diff().header(from, to).to_string();
+    let lines = diff.lines().map(plain).map(|line| match line.chars().next() {
+        Some('-') => paint(Tone::Bad, &line),
+        Some('+') => paint(Tone::Good, &line),
+        Some(_) | None => line,
+    });
+    lines.map(|line| line + "\n").collect()
 }

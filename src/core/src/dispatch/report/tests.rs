@@ -141,7 +141,8 @@ impl World {
     fn finish(&mut self, execution: ExecutionId, outcome: Outcome) {
         let reason = if outcome == Outcome::Succeeded { "" } else { "bad" }.to_owned();
         let (exit_code, output, output_truncated) = (None, String::new(), false);
-        let result = RunResult { outcome, reason, exit_code, output, output_truncated };
+        let results = Default::default();
+        let result = RunResult { outcome, reason, exit_code, output, output_truncated, results };
         self.apply(Command::Finished { execution, result });
     }
 

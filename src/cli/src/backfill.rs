@@ -1,0 +1,277 @@
+//! `cronclave job backfill` and `cronclave backfill`: runs for the times of a past period.
+
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand};
+use cronclave_formats::wording::counted;
+use cronclave_process::exit::ExitError;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::cluster_client::{ClusterClient, Format, list, plain, table, text};
+use crate::run_params::RunParams;
+use crate::terminal::{Goal, Progress};
+use crate::{complain, confirm, say};
+
+/// Time limit for a plan, for which the server reads the history.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Maximum number of scheduled times that are printed.
+const LISTED_MAX: usize = 40;
+
+/// Time between two requests for the progress.
+const POLL: Duration = Duration::from_millis(500);
+
+/// How long requests for the progress are repeated, as during an election.
+const OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+/// The arguments of `cronclave job backfill`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct BackfillArgs {
+    /// The name of the job
+    job: String,
+    /// First day or time of the period, in the job's time zone
+    #[arg(long, value_name = "DAY")]
+    from: String,
+    /// Last day or time of the period, which is included
+    #[arg(long, value_name = "DAY")]
+    to: String,
+    /// Which times run although they have run before
+    #[arg(long, default_value = "failed", value_parser = ["failed", "none", "all"])]
+    redo: String,
+    /// Maximum number of runs at the same time; more than 1 needs concurrency: allow
+    #[arg(long, value_name = "COUNT", default_value_t = 1)]
+    at_once: u32,
+    /// Begin with the newest time
+    #[arg(long)]
+    newest_first: bool,
+    /// Also run the child jobs after each run
+    #[arg(long)]
+    children: bool,
+    #[command(flatten)]
+    params: RunParams,
+    #[command(flatten)]
+    starting: Starting,
+}
+
+/// The flags of the commands that show a plan and carry it out.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Starting {
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Do not wait for the end of the backfill
+    #[arg(long, short)]
+    detach: bool,
+}
+
+/// The subcommands of `cronclave backfill`.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum BackfillCommand {
+    /// List the last backfill of each job
+    List {
+        /// Only that of this job
+        #[arg(long, value_name = "NAME")]
+        job: Option<String>,
+    },
+    /// Show the progress of a backfill
+    Show {
+        /// The id of the backfill
+        id: String,
+    },
+    /// Keep a backfill from starting more runs
+    Pause {
+        /// The id of the backfill
+        id: String,
+    },
+    /// Continue a paused backfill with the present definition of its job, and show the plan first
+    Resume {
+        /// The id of the backfill
+        id: String,
+        #[command(flatten)]
+        starting: Starting,
+    },
+    /// End a backfill, and cancel its active runs
+    Cancel {
+        /// The id of the backfill
+        id: String,
+    },
+}
+
+/// Runs `cronclave job backfill`.
+pub(super) fn create(args: &BackfillArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+    let path = ["v1", "jobs", &args.job, "backfills"];
+    let mut body = json!({
+        "from": args.from, "to": args.to, "redo": args.redo, "at_once": args.at_once,
+        "newest_first": args.newest_first, "children": args.children,
+        "params": args.params.field()?,
+    });
+    let plan = fetch_plan(asking, &path, Some(&body))?;
+    if plan["total"] == 0 {
+        asking.show(&plan, || plan_text(&plan) + "there is nothing to run\n");
+        return Ok(());
+    }
+    body["revision"] = plan["revision"].clone();
+    args.starting.carry_out(asking, &plan, &path, Some(&body))
+}
+
+/// Runs a subcommand of `cronclave backfill`.
+pub(crate) fn run(command: &BackfillCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+    let change = |id: &str, how| asking.change(&Method::POST, &["v1", "backfills", id, how], None);
+    let backfill = match command {
+        BackfillCommand::List { job } => return list_all(asking, job.as_deref()),
+        BackfillCommand::Resume { id, starting } => {
+            let path = ["v1", "backfills", id, "resume"];
+            return starting.carry_out(asking, &fetch_plan(asking, &path, None)?, &path, None);
+        }
+        BackfillCommand::Show { id } => asking.get(&["v1", "backfills", id], &[])?,
+        BackfillCommand::Pause { id } => change(id, "pause")?,
+        BackfillCommand::Cancel { id } => change(id, "cancel")?,
+    };
+    asking.show(&backfill, || described(&backfill));
+    Ok(())
+}
+
+fn list_all(asking: &ClusterClient, job: Option<&str>) -> Result<(), ExitError> {
+    let all = asking.get(&["v1", "backfills"], &Vec::from_iter(job.map(|job| ("job", job))))?;
+    let fields = ["id", "job", "status", "total", "succeeded", "failed"];
+    let rows = list(&all).iter().map(|it| {
+        let period = [in_seconds(it, "from"), in_seconds(it, "to"), text(it, "reason")];
+        fields.iter().map(|field| text(it, field)).chain(period).collect()
+    });
+    let headings = ["ID", "JOB", "STATUS", "RUNS", "SUCCEEDED", "FAILED", "FROM", "TO", "REASON"];
+    asking.show(&all, || table(&headings, rows));
+    Ok(())
+}
+
+fn fetch_plan(
+    asking: &ClusterClient,
+    path: &[&str],
+    body: Option<&Value>,
+) -> Result<Value, ExitError> {
+    let _progress = Progress::start("planning", Goal::Unknown);
+    Ok(asking.call(&Method::POST, path, &[("dry_run", "true")], body, TIMEOUT)?.good()?.body)
+}
+
+impl Starting {
+    /// Shows a plan, sends the request for it if that is wanted, and follows the backfill.
+    fn carry_out(
+        &self,
+        asking: &ClusterClient,
+        plan: &Value,
+        path: &[&str],
+        body: Option<&Value>,
+    ) -> Result<(), ExitError> {
+        if asking.format() == Format::Table {
+            say(&plan_text(plan));
+        }
+        if self.dry_run || !(self.yes || is_wanted(plan)?) {
+            asking.show(plan, || "nothing was changed\n".to_owned());
+            return Ok(());
+        }
+        let mut backfill = asking.call(&Method::POST, path, &[], body, TIMEOUT)?.good()?.body;
+        let id = text(&backfill, "id");
+        if !self.detach {
+            complain(&format!("backfill {id} has started, and continues if this command ends\n"));
+            backfill = follow(asking, backfill)?;
+        }
+        asking.show(&backfill, || described(&backfill));
+        match self.detach || (backfill["status"] == "done" && backfill["failed"] == 0) {
+            true => Ok(()),
+            false => Err(ExitError::Environment(format!("backfill {id} has not succeeded"))),
+        }
+    }
+}
+
+fn is_wanted(plan: &Value) -> Result<bool, ExitError> {
+    let runs = counted(&plan["total"], "run", "runs");
+    let answer = confirm::answer(&format!("Start {runs}? [y/N] "))?.ok_or_else(|| {
+        let text = "nothing was started: standard input is not a terminal; to confirm, add --yes";
+        ExitError::Usage(text.to_owned())
+    })?;
+    Ok(matches!(answer.as_str(), "y" | "yes"))
+}
+
+/// Draws the progress of a backfill, and returns it when it no longer runs.
+fn follow(asking: &ClusterClient, mut backfill: Value) -> Result<Value, ExitError> {
+    let count = |backfill: &Value, field: &str| backfill[field].as_u64().unwrap_or_default();
+    let progress = Progress::start("backfill", Goal::Runs(count(&backfill, "total")));
+    let (id, mut answered) = (text(&backfill, "id"), Instant::now());
+    while backfill["status"] == "running" {
+        let ended = ["succeeded", "failed", "left_out"].map(|field| count(&backfill, field));
+        progress.done.store(ended.iter().sum(), Ordering::Relaxed);
+        thread::sleep(POLL);
+        match asking.get(&["v1", "backfills", &id], &[]) {
+            Ok(newer) => (backfill, answered) = (newer, Instant::now()),
+            Err(_) if answered.elapsed() < OUTAGE_MAX => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(backfill)
+}
+
+fn plan_text(plan: &Value) -> String {
+    let rows = list(&plan["times"]).iter().take(LISTED_MAX).map(|time| {
+        let action = if time["runs"] == true { "run" } else { "leave out" };
+        vec![text(time, "local_time"), text(time, "earlier").replace('_', " "), action.to_owned()]
+    });
+    let scheduled = plan["scheduled"].as_u64().unwrap_or_default();
+    let mut all = match scheduled {
+        0 => String::new(),
+        _ => table(&["SCHEDULED TIME", "RESULT", "ACTION"], rows),
+    };
+    if let more @ 1.. = scheduled.saturating_sub(LISTED_MAX as u64) {
+        all += &format!(" and {more} more\n");
+    }
+    if let Some(count) = plan["counts"]["unknown"].as_u64() {
+        let times = counted(count, "time is", "times are");
+        all += &format!("{times} older than the execution history, and may have run before\n");
+    }
+    let order = if plan["newest_first"] == true { "newest" } else { "oldest" };
+    let children = if plan["children"] == true { ", with child jobs" } else { "" };
+    all + &format!(
+        "Plan: {} of {} for {}, {order} first, {} at once{children}\n",
+        counted(&plan["total"], "run", "runs"),
+        plain(&text(plan, "job")),
+        counted(scheduled, "scheduled time", "scheduled times"),
+        plan["at_once"],
+    )
+}
+
+/// Returns the progress of a backfill as text.
+fn described(backfill: &Value) -> String {
+    let [id, job, status, reason] =
+        ["id", "job", "status", "reason"].map(|field| plain(&text(backfill, field)));
+    let reason = if reason.is_empty() { reason } else { format!(" ({reason})") };
+    let mut all = format!(
+        "backfill {id} of {job} is {status}{reason}: {} of {} succeeded, {} failed\n",
+        backfill["succeeded"],
+        counted(&backfill["total"], "run", "runs"),
+        backfill["failed"],
+    );
+    for (field, label, prefix) in [("active", "active", "run-"), ("failed_times", "failed", "")] {
+        let entries = list(&backfill[field]).iter().filter_map(Value::as_str);
+        let entries: Vec<String> = entries.map(|entry| format!("{prefix}{entry}")).collect();
+        if !entries.is_empty() {
+            all += &format!("{label}: {}\n", entries.join(", "));
+        }
+    }
+    if let Some(count @ 1..) = backfill["left_out"].as_u64() {
+        all += &format!("left out because another run was active: {count}\n");
+    }
+    if status == "paused" {
+        all += &format!("to continue: cronclave backfill resume {id}\n");
+    }
+    all
+}
+
+/// Returns a time in UTC without the fraction of its second.
+fn in_seconds(value: &Value, field: &str) -> String {
+    let time = text(value, field);
+    time.split_once('.').map_or_else(|| time.clone(), |(start, _)| format!("{start}Z"))
+}

@@ -1,0 +1,273 @@
+//! `cronclave run`: shows, cancels and repeats a run, and decides its approvals.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use clap::{Args, Subcommand};
+use cronclave_core::schedule::format_go_duration;
+use cronclave_process::exit::ExitError;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, rows, table, text};
+use crate::terminal::{Tone, paint};
+use crate::{complain, confirm, job};
+
+/// Maximum number of nodes that are named for one step.
+const NODES_MAX: usize = 3;
+
+/// Maximum length of a note in the table of steps, in characters. `--json` has all of it.
+const NOTE_LEN_MAX: usize = 200;
+
+/// The subcommands of `cronclave run`.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum RunCommand {
+    /// Show a run with its steps, or with its executions
+    Show(RunId),
+    /// Cancel a run; a second cancel also ends the steps with run_on: always
+    Cancel {
+        #[command(flatten)]
+        run: RunId,
+        /// Reason, saved with the run
+        #[arg(long)]
+        reason: Option<String>,
+    },
+    /// Continue a run of a workflow that has ended: by default with its failed and blocked steps
+    #[command(disable_version_flag = true)]
+    Repeat(RepeatArgs),
+    /// Approve a step that waits for a decision
+    Approve(Decision),
+    /// Reject a step that waits for a decision, so that it fails
+    Reject(Decision),
+}
+
+/// A run on the command line.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RunId {
+    /// The id of the run, or of one of its executions
+    id: String,
+    /// The name of its job, which saves the search among all jobs
+    #[arg(long, value_name = "NAME")]
+    job: Option<String>,
+}
+
+/// The arguments of `cronclave run repeat`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RepeatArgs {
+    #[command(flatten)]
+    run: RunId,
+    /// Repeat this step and all after it
+    #[arg(long, value_name = "STEP")]
+    from: Option<String>,
+    /// Repeat all steps
+    #[arg(long, conflicts_with = "from")]
+    all: bool,
+    /// The definition to use if the job has changed since the run
+    #[arg(long = "version", value_name = "VERSION", value_parser = ["current", "original"])]
+    definition: Option<String>,
+    /// Only show which steps would run
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// The arguments of `cronclave run approve` and `reject`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Decision {
+    #[command(flatten)]
+    run: RunId,
+    /// The name of the step
+    step: String,
+    /// Reason, saved with the step and in the audit log
+    #[arg(long)]
+    reason: Option<String>,
+}
+
+/// Runs a subcommand of `cronclave run`.
+pub(crate) fn run(command: &RunCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+    match command {
+        RunCommand::Show(run) => {
+            let run = run.fetch(asking)?;
+            asking.show(&run, || described(&run));
+            Ok(())
+        }
+        RunCommand::Cancel { run, reason } => {
+            let run = run.post(asking, &["cancel"], &json!({ "reason": reason }))?;
+            asking.show(&run, || format!("cancelling {}\n", title(&run)));
+            Ok(())
+        }
+        RunCommand::Repeat(args) => repeat(args, asking),
+        RunCommand::Approve(decision) => decide(decision, true, asking),
+        RunCommand::Reject(decision) => decide(decision, false, asking),
+    }
+}
+
+impl RunId {
+    fn fetch(&self, asking: &ClusterClient) -> Result<Value, ExitError> {
+        match &self.job {
+            Some(job) => asking.get(&["v1", "jobs", job, "runs", &self.id], &[]),
+            None => asking.get(&["v1", "runs", &self.id], &[]),
+        }
+    }
+
+    /// Sends `body` to a path below that of the run.
+    fn post(&self, asking: &ClusterClient, end: &[&str], body: &Value) -> Result<Value, ExitError> {
+        let job = match &self.job {
+            Some(job) => job.clone(),
+            None => text(&self.fetch(asking)?, "job"),
+        };
+        let path = [&["v1", "jobs", &job, "runs", &self.id], end].concat();
+        asking.change(&Method::POST, &path, Some(body))
+    }
+}
+
+fn decide(decision: &Decision, approved: bool, asking: &ClusterClient) -> Result<(), ExitError> {
+    let Decision { run, step, reason } = decision;
+    let body = json!({ "approved": approved, "reason": reason });
+    let run = run.post(asking, &["steps", step, "approval"], &body)?;
+    let verdict = if approved { "approved" } else { "rejected" };
+    asking.show(&run, || format!("step {step} of {} is {verdict}\n", title(&run)));
+    Ok(())
+}
+
+fn repeat(args: &RepeatArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+    let run = args.run.fetch(asking)?;
+    let (job, id) = (text(&run, "job"), text(&run, "id"));
+    let query = Vec::from_iter(args.dry_run.then_some(("dry_run", "true")));
+    let send = |version: Option<&str>| {
+        let body = json!({ "from": args.from, "all": args.all, "version": version });
+        let path = ["v1", "jobs", &job, "runs", &id, "repeat"];
+        asking.call(&Method::POST, &path, &query, Some(&body), ANSWER_TIMEOUT)
+    };
+    let mut answer = send(args.definition.as_deref())?;
+    if answer.body["code"] == "changed" {
+        let revision = run["revision"].as_u64().unwrap_or_default();
+        complain(&job::changes_since(asking, &job, revision).unwrap_or_default());
+        let question = "The job has changed since this run. Repeat with which version? \
+                        [current/original] ";
+        answer = match confirm::answer(question)?.as_deref() {
+            Some("c" | "current") => send(Some("current"))?,
+            Some("o" | "original") => send(Some("original"))?,
+            Some(_) | None => {
+                let text = "nothing was repeated: the job has changed since this run; add \
+                            --version current or --version original";
+                return Err(ExitError::Environment(text.to_owned()));
+            }
+        };
+    }
+    let next = answer.good()?.body;
+    asking.show(&next, || {
+        let names = |field: &str| {
+            Vec::from_iter(list(&next[field]).iter().filter_map(Value::as_str)).join(", ")
+        };
+        let (steps, kept, round) = (names("steps"), names("kept"), &next["round"]);
+        let kept = if kept.is_empty() { kept } else { format!("keeps: {kept}\n") };
+        let end = if args.dry_run { "nothing was changed\n" } else { "" };
+        format!("round {round} of {} runs: {steps}\n{kept}{end}", title(&run))
+    });
+    Ok(())
+}
+
+fn title(run: &Value) -> String {
+    format!("run-{} of {}", text(run, "id"), plain(&text(run, "job")))
+}
+
+/// Returns a run as text: a headline, its steps or executions, and what can be done next.
+fn described(run: &Value) -> String {
+    let (outcome, id, steps) = (text(run, "outcome"), text(run, "id"), list(&run["steps"]));
+    let is_open = run["finished_at"].is_null();
+    let lasted = match elapsed(run) {
+        time if time.is_empty() => time,
+        time => format!(" {} {time}", if is_open { "for" } else { "after" }),
+    };
+    let round = run["round"].as_u64().filter(|round| *round > 1);
+    let mut all = format!(
+        "{} for {}: {}{lasted}{}{}\n",
+        plain(&text(run, "job")),
+        text(run, "local_time"),
+        Tone::of(&outcome).map_or_else(|| outcome.clone(), |tone| paint(tone, &outcome)),
+        round.map(|round| format!(", in round {round}")).unwrap_or_default(),
+        if is_open && run["cancelled"] == true { ", cancelled" } else { "" },
+    );
+    let params = pairs(&run["params"]);
+    if !params.is_empty() {
+        all += &format!("parameters: {}\n", plain(&params));
+    }
+    if steps.is_empty() {
+        let fields = ["id", "node_name", "attempt", "outcome", "exit_code", "reason"];
+        let headings = ["ID", "NODE", "ATTEMPT", "OUTCOME", "EXIT", "REASON"];
+        return all + &table(&headings, rows(&run["executions"], &fields));
+    }
+    all += &table(&["STEP", "OUTCOME", "NODE", "TIME", "NOTE"], steps.iter().map(row_of));
+    for step in steps.iter().filter(|step| step["approval"]["expires_at"].is_string()) {
+        all += &format!("to decide: cronclave run approve run-{id} {}\n", text(step, "name"));
+    }
+    if !is_open && outcome != "succeeded" {
+        all += &format!("to continue: cronclave run repeat run-{id}\n");
+    }
+    all
+}
+
+fn row_of(step: &Value) -> Vec<String> {
+    let mut executions = list(&step["executions"]).iter().filter(|it| it["round"] == step["round"]);
+    let is_started = |it: &Value| it["outcome"] == "running" || it["outcome"] == "claimed";
+    let status = text(step, "status");
+    let outcome = match status.as_str() {
+        "active" if executions.clone().any(is_started) => "running",
+        "active" => "waiting",
+        "left_out" | "blocked" => "skipped",
+        other => other,
+    };
+    let nodes: BTreeSet<String> = executions.clone().map(|it| text(it, "node_name")).collect();
+    let nodes = match Vec::from_iter(nodes.into_iter().filter(|node| !node.is_empty())) {
+        nodes if nodes.len() > NODES_MAX => format!("{} nodes", nodes.len()),
+        nodes => nodes.join(","),
+    };
+    let mut note = note_of(step);
+    if let (Some(last), true) = (executions.next_back(), note.is_empty() && outcome == "waiting") {
+        note = text(last, "reason");
+    }
+    if let Some((end, _)) = note.char_indices().nth(NOTE_LEN_MAX) {
+        note.replace_range(end.., "...");
+    }
+    let time = if outcome == "skipped" { String::new() } else { elapsed(step) };
+    vec![text(step, "name"), outcome.to_owned(), nodes, time, note]
+}
+
+/// Returns the question, the progress, the reason or the results of a step.
+fn note_of(step: &Value) -> String {
+    let (approval, items) = (&step["approval"], list(&step["items"]));
+    if approval["expires_at"].is_string() {
+        let role = approval["role"].as_str().filter(|role| !role.is_empty()).unwrap_or("operator");
+        return format!("needs the role {role}. {}", text(approval, "question"));
+    }
+    let decision = list(&step["executions"]).last().filter(|it| it["round"] == step["round"]);
+    let mut parts = match decision.filter(|_| approval.is_object()) {
+        Some(decision) => vec![text(decision, "reason")],
+        None => vec![text(step, "reason")],
+    };
+    if !items.is_empty() && step["reason"] == "" {
+        let good = items.iter().filter(|item| item["status"] == "succeeded").count();
+        parts.push(format!("{good} of {} succeeded", items.len()));
+    }
+    parts.push(pairs(&step["results"]));
+    if step["status"] == "failed" && step["may_fail"] == true {
+        parts.push("it may fail".to_owned());
+    }
+    parts.retain(|part| !part.is_empty());
+    parts.join("; ")
+}
+
+/// Returns parameters or results as `name=value`.
+fn pairs(values: &Value) -> String {
+    let names = values.as_object().into_iter().flat_map(|all| all.keys());
+    Vec::from_iter(names.map(|name| format!("{name}={}", text(values, name)))).join(" ")
+}
+
+/// Returns how long a run or a step has lasted; empty if it has not started.
+fn elapsed(of: &Value) -> String {
+    let time = |field| DateTime::parse_from_rfc3339(&text(of, field)).ok().map(|it| it.to_utc());
+    let Some(start) = time("started_at") else { return String::new() };
+    let secs = (time("finished_at").unwrap_or_else(Utc::now) - start).num_seconds();
+    format_go_duration(Duration::from_secs(secs.try_into().unwrap_or(0)))
+}
