@@ -27,7 +27,7 @@ async fn warnings_about_a_workflow_name_its_steps() {
     let job = |tags: Value, settings: Value| {
         let steps = json!([
             { "name": "ask", "executor": "approval", "executor_config": { "question": "Go?" } },
-            { "name": "work", "tags": { "role": "web" }, "executor_config": { "command": "a" } },
+            { "name": "work", "tags": { "dc": "dc1" }, "executor_config": { "command": "a" } },
             { "name": "other", "tags": tags, "executor_config": settings },
         ]);
         // No step that needs a node inherits these tags.
@@ -40,7 +40,7 @@ async fn warnings_about_a_workflow_name_its_steps() {
         let all = plan["warnings"].as_array().unwrap().iter();
         all.map(|it| it["text"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
-    let good = job(json!({ "role": "web" }), json!({ "command": "b" }));
+    let good = job(json!({ "dc": "dc1" }), json!({ "command": "b" }));
     assert_eq!(warnings(good).await, [""; 0]);
     let bad = job(json!({ "role": "db" }), json!({ "command": "b ${secret:s}", "tmeout": "1s" }));
     let found = warnings(bad).await;
