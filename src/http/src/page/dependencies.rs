@@ -1,4 +1,4 @@
-//! The page with dependencies between jobs, and the status of each job.
+//! The page with jobs that have steps, dependencies between jobs, and the status of each job.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use super::{Frame, Look, page};
 use crate::ApiCall;
 use crate::error::ApiError;
 
-/// Maximum number of jobs in the graph.
+/// Maximum number of jobs in the graph, and in the list of jobs with steps.
 const JOBS_MAX: usize = 400;
 
 /// Distances between the boxes of the jobs, and their size, in pixels.
@@ -33,6 +33,23 @@ struct Chains {
     width: usize,
     height: usize,
     left_out: usize,
+    workflows: Vec<Workflow>,
+    workflow_count: usize,
+}
+
+/// A job with steps.
+struct Workflow {
+    name: String,
+    link: String,
+    steps: usize,
+    standing: &'static str,
+}
+
+impl Workflow {
+    fn new(look: &Look, job: &Job) -> Self {
+        let (name, steps) = (&job.spec.name, job.spec.rules().steps.all().len());
+        Self { name: name.to_string(), link: link(name), steps, standing: look.standing(job) }
+    }
 }
 
 struct Shown {
@@ -111,7 +128,10 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
             lines.push(Line { path, run_on: job.spec.rules().run_on.as_str() });
         }
     }
+    let workflows = || state.jobs().filter(|job| job.spec.is_workflow());
     page(&Chains {
+        workflows: workflows().take(JOBS_MAX).map(|job| Workflow::new(&look, job)).collect(),
+        workflow_count: workflows().count(),
         frame: look.frame("chains", "Workflows", "chains".to_owned()),
         width: columns.values().max().map_or(0, |column| column * ACROSS + WIDTH) + 2,
         height: rows.iter().max().map_or(0, |row| row * DOWN) + 2,

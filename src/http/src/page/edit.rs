@@ -8,6 +8,7 @@ use axum::response::Response;
 use cronclave_core::executors::plugins::{PluginKind, Plugins};
 use cronclave_core::executors::{Executor, Field, FieldKind};
 use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::options::steps::STEPS;
 
 use super::formatting::link;
 use super::{Frame, Look, definitions, page};
@@ -54,17 +55,24 @@ impl Part {
         Self { executor, name: name.to_owned(), inputs, rare }
     }
 
-    /// Returns the parts for the built-in executors, the cluster's plugins, and the job's own.
+    /// Returns the parts for the built-in executors, the cluster's plugins, the job's own, and
+    /// steps.
     fn all(plugins: &Plugins, job: Option<&Job>) -> Vec<Self> {
         let mut names = plugins.names(PluginKind::Executor);
         names.extend(job.map(|job| job.spec.executor.as_str()));
         let names = names.into_iter().filter(|name| Executor::of(name) == Executor::Plugin);
+        let names = names.filter(|name| *name != STEPS).chain([STEPS]);
         let built_in = Executor::ALL.iter().map(|it| Self::new(*it, it.name()));
         built_in.chain(names.map(|name| Self::new(Executor::Plugin, name))).collect()
     }
 
+    fn has_steps(&self) -> bool {
+        self.name == STEPS
+    }
+
     fn title(&self) -> String {
         match self.executor == Executor::Plugin {
+            true if self.has_steps() => "Run steps (workflow)".to_owned(),
             true => format!("{} {}", self.executor.title(), self.name),
             false => self.executor.title().to_owned(),
         }

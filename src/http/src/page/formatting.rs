@@ -4,10 +4,11 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration as Span;
 
-use cronclave_core::id::JobName;
+use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::jobs::run_values::Values;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_net::url::escape;
@@ -15,6 +16,9 @@ use cronclave_net::url::escape;
 pub(super) use crate::authorization::now;
 use crate::error::ApiError;
 use crate::query::{Page, Params};
+
+/// Maximum number of characters of an element or a result in a list.
+pub(super) const VALUE_LEN: usize = 80;
 
 /// A point in time. A script converts it to the time zone of the browser.
 #[derive(Clone, Copy, Debug)]
@@ -129,6 +133,24 @@ pub(super) fn link(job: &JobName) -> String {
     format!("jobs/{}", escape(job.as_str()))
 }
 
+/// Returns the URL of the page of an execution, or of a run with steps.
+pub(super) fn run_link(job: &JobName, id: ExecutionId) -> String {
+    format!("{}/runs/{id}", link(job))
+}
+
+/// Returns the first `max` characters of a text, and marks it if it has more.
+pub(super) fn clipped(text: &str, max: usize) -> String {
+    match text.char_indices().nth(max) {
+        Some((end, _)) => format!("{}\u{2026}", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// Returns parameters or results as `name=value`, each value with at most `max` characters.
+pub(super) fn assignments(values: &Values, max: usize) -> Vec<String> {
+    values.iter().map(|(name, datum)| format!("{name}={}", clipped(&datum.text(), max))).collect()
+}
+
 /// Returns the duration of an execution, until `now` if it is still running.
 pub(super) fn lasted(row: &Execution, now: Wall) -> Option<Duration> {
     let start = row.started_at?;
@@ -141,7 +163,11 @@ pub(super) struct Run {
     pub(super) job_link: String,
     pub(super) id: String,
     pub(super) link: String,
+    /// The name of its step, with the element; empty if it belongs to none.
+    pub(super) step: String,
     pub(super) due: Moment,
+    /// The time that the run is for, if that is not `due`.
+    pub(super) time: Option<Moment>,
     pub(super) node: String,
     pub(super) outcome: &'static str,
     pub(super) lasted: Option<Duration>,
@@ -164,12 +190,18 @@ impl Run {
     pub(super) fn new(row: &Execution, now: Wall) -> Self {
         let job_link = link(&row.job);
         let node = row.node.as_ref().map_or("", |node| node.name.as_str());
+        let step = row.course.step.as_ref().map(|step| match &step.item {
+            Some(item) => format!("{} ({})", step.name, clipped(&item.text(), VALUE_LEN)),
+            None => step.name.clone(),
+        });
         Self {
             job: row.job.to_string(),
             id: row.id.to_string(),
-            link: format!("{job_link}/runs/{}", row.id),
+            link: run_link(&row.job, row.id),
             job_link,
+            step: step.unwrap_or_default(),
             due: Moment(row.due),
+            time: (row.time() != row.due).then(|| Moment(row.time())),
             node: node.to_owned(),
             node_link: format!("nodes/{}", escape(node)),
             started: row.started_at.map(Moment),
@@ -178,7 +210,11 @@ impl Run {
             exit_code: row.exit_code,
             reason: row.reason.clone(),
             attempt: row.attempt,
-            trigger: row.trigger.as_str(),
+            trigger: match (&row.course.step, row.backfill()) {
+                (Some(_), _) if row.attempt == 1 => "step",
+                (None, Some(_)) if row.attempt == 1 => "backfill",
+                _ => row.trigger.as_str(),
+            },
             is_late: row.course.marks.is_late,
             is_overdue: row.course.marks.is_overdue,
             delays: delays(row, now),

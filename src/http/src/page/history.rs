@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration as Span;
 
-use cronclave_core::history::query::{Order, Page, Period, Select, Sort};
+use cronclave_core::history::query::{Page, Period, Select};
 use cronclave_core::history::store::PAGE_ROWS_MAX;
 use cronclave_core::id::{ExecutionId, JobName, NodeId};
 use cronclave_core::jobs::execution::{Execution, Outcome};
@@ -20,6 +20,10 @@ use crate::{ANSWER_TIMEOUT, ApiCall};
 /// Number of executions from which the usual duration of a job is calculated.
 pub(super) const SAMPLE: u64 = 50;
 
+/// Maximum number of executions that are read from the end of a run with steps. Its page is
+/// updated every few seconds.
+const LAST_STEPS_MAX: u64 = 2 * PAGE_ROWS_MAX;
+
 async fn read(asked: &ApiCall, job: JobName, select: Select) -> Page {
     // A page makes many reads. With a disk that hangs, their timeouts must not add up.
     if now().saturating_since(asked.begun) > 2 * ANSWER_TIMEOUT {
@@ -32,11 +36,21 @@ async fn read(asked: &ApiCall, job: JobName, select: Select) -> Page {
     }
 }
 
-/// Returns the newest executions of a job, without their output.
+/// Returns the newest executions of a job, without their output and without those of steps.
 pub(super) async fn newest(asked: &ApiCall, job: &JobName, limit: u64) -> Vec<Arc<Execution>> {
-    let (sort, order) = (Sort::Id, Order::Descending);
-    let select = Select::Part { sort, order, skip: 0, limit, output_len_max: 0 };
-    read(asked, job.clone(), select).await.rows
+    read(asked, job.clone(), Select::WithoutSteps { skip: 0, limit }).await.rows
+}
+
+/// Returns the executions of the steps of a run, oldest first, without their output. Of a large run
+/// it returns the first page and the last ones.
+pub(super) async fn steps(asked: &ApiCall, job: &JobName, run: ExecutionId) -> Page {
+    let select = |skip| Select::StepsOf { run, skip, limit: PAGE_ROWS_MAX };
+    let mut found = read(asked, job.clone(), select(0)).await;
+    let rest = found.total.saturating_sub(LAST_STEPS_MAX).max(PAGE_ROWS_MAX)..found.total;
+    for skip in rest.step_by(PAGE_ROWS_MAX as usize) {
+        found.rows.extend(read(asked, job.clone(), select(skip)).await.rows);
+    }
+    found
 }
 
 /// Returns the newest executions of a job. It reads more of them until `is_enough` holds.

@@ -54,6 +54,7 @@ struct Job {
     owner: String,
     standing: &'static str,
     is_disabled: bool,
+    is_workflow: bool,
     /// The pause of the job, if no banner shows it.
     pause: Option<Paused>,
     troubles: Vec<Trouble>,
@@ -140,8 +141,10 @@ pub(super) async fn show(
     let (state, now) = (&look.view.state, look.now);
     let job = find(state, &name)?;
     let spec = &job.spec;
-    let rows = newest(&asked, &name, LOOK_MAX).await;
-    let wanted = time(&asked.params, "at")?;
+    let (wanted, is_long) = (time(&asked.params, "at")?, asked.params.flag("runs"));
+    // The record of a run with steps can be large.
+    let is_short = spec.is_workflow() && wanted.is_none() && !is_long;
+    let rows = newest(&asked, &name, if is_short { STRIP_LEN as u64 } else { LOOK_MAX }).await;
     let answer = wanted.map(|at| explain(state, job, &rows, at, now).answer);
     let mut next = Vec::new();
     let mut last = now;
@@ -155,7 +158,6 @@ pub(super) async fn show(
     let shown = serde_json::to_value(JobView::within(job, state)).unwrap_or_default();
     let linked = |name: &JobName| (name.to_string(), link(name));
     let bars = strip(&rows, now);
-    let is_long = asked.params.flag("runs");
     let listed = rows.iter().take(if is_long { ROWS_MAX } else { ROWS });
     let frame = look.frame("jobs", spec.name.as_str(), link(&name));
     let pause = state.pauses().of_job(spec).map(Paused::new);
@@ -169,6 +171,7 @@ pub(super) async fn show(
         owner: spec.owner.to_string(),
         standing: look.standing(job),
         is_disabled: spec.disabled,
+        is_workflow: spec.is_workflow(),
         warnings: job_warnings::of(spec, &[]),
         pause,
         troubles: problems.iter().map(Trouble::new).collect(),

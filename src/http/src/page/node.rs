@@ -6,7 +6,7 @@ use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use cronclave_core::dispatch::leader::fits;
 use cronclave_core::jobs::execution::Execution;
-use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::options::CatchUp;
 use cronclave_core::node::problems::Voters;
 use cronclave_core::node::request::{Member, MemberStatus, Reply, Request};
@@ -71,7 +71,8 @@ impl Only {
 
 /// Returns what happens to an execution if its node dies.
 fn if_lost(state: &State, row: &Execution) -> &'static str {
-    let spec = state.job(&row.job).map(|job| &job.spec);
+    let job = state.job_of(row);
+    let spec = job.as_ref().map(|job| &job.spec);
     match spec.is_some_and(|it| row.attempt <= it.retries && !it.rules().retry.never_lost) {
         true => "Lost, then retried",
         false => "Lost, without a retry",
@@ -82,10 +83,19 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
     let (state, node) = (&look.view.state, Shown::new(look, member));
     let is_other = |other: &&Member| other.id != member.id && other.status == MemberStatus::Alive;
     let others: Vec<&Member> = look.members.iter().filter(is_other).collect();
-    let (shared, mut only): (Vec<_>, Vec<_>) = state
-        .jobs()
-        .filter(|job| !job.spec.disabled && fits(&job.spec.tags, &member.tags))
-        .partition(|job| others.iter().any(|other| fits(&job.spec.tags, &other.tags)));
+    let (mut shared, mut only) = (0, Vec::new());
+    for job in state.jobs().filter(|job| !job.spec.disabled) {
+        let steps = job.spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
+        let steps: Vec<JobSpec> = steps.map(|step| job.spec.of_step(step)).collect();
+        let all = steps.iter().chain((!job.spec.is_workflow()).then_some(&*job.spec));
+        let here = all.filter(|spec| fits(&spec.tags, &member.tags));
+        // One step that needs this node makes the whole job depend on it.
+        match here.map(|spec| others.iter().any(|other| fits(&spec.tags, &other.tags))).min() {
+            Some(true) => shared += 1,
+            Some(false) => only.push(job),
+            None => {}
+        }
+    }
     only.sort_by_key(|job| (job.next.is_none(), job.next));
     let open = state.open().filter(|row| row.node.as_ref().is_some_and(|it| it.id == member.id));
     let quorum = match Voters::of(&look.status).spare() {
@@ -99,7 +109,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         running: open.take(ROWS).map(|row| (look.run(row), if_lost(state, row))).collect(),
         only_count: only.len(),
         only: only.iter().take(ROWS).map(|job| Only::new(state, job)).collect(),
-        shared: (!shared.is_empty()).then(|| counted(shared.len() as u64, "job")),
+        shared: (shared > 0).then(|| counted(shared, "job")),
         node,
         usage,
         runs,

@@ -7,6 +7,7 @@ use std::time::Duration as Span;
 use askama::Template;
 use axum::response::Response;
 use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::workflow_run::StepStatus;
 use cronclave_core::node::problems::{Problem, Voters};
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
 
@@ -20,6 +21,9 @@ use crate::error::ApiError;
 
 /// Maximum number of running executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;
+
+/// Maximum number of active steps that are named beside a run.
+const STEPS_MAX: usize = 3;
 
 /// Maximum number of problems of jobs that are shown, at first and on request.
 const PROBLEMS: usize = 20;
@@ -58,6 +62,8 @@ struct Now<'a> {
 
 struct Running {
     run: Run,
+    /// The active steps of a workflow, in words.
+    steps: String,
     /// The usual duration, and the elapsed time as a percentage of it.
     usual: Option<(Duration, u128)>,
 }
@@ -69,13 +75,22 @@ struct Due {
     is_paused: bool,
 }
 
+/// Returns the names of the first active steps of a run.
+fn active_steps(row: &Execution) -> String {
+    let steps = row.course.workflow.iter().flat_map(|run| run.iter());
+    let mut active = steps.filter(|(_, progress)| progress.status == StepStatus::Active);
+    let mut names: Vec<&str> = active.by_ref().take(STEPS_MAX).map(|it| &*it.0.name).collect();
+    names.extend(active.next().map(|_| "and others"));
+    names.join(", ")
+}
+
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let is_long = asked.params.flag("problems");
     let look = Look::with_problems(&asked, if is_long { PROBLEMS_MAX } else { PROBLEMS }).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));
 
-    let mut open: Vec<&Arc<Execution>> =
-        state.open().filter(|row| row.outcome == Outcome::Running).collect();
+    let open = state.open().filter(|row| row.outcome == Outcome::Running);
+    let mut open: Vec<&Arc<Execution>> = open.filter(|row| row.course.step.is_none()).collect();
     open.sort_by_key(|row| (row.started_at, row.id));
     let (mut usual, mut running) = (BTreeMap::new(), Vec::new());
     for row in &open[..open.len().min(RUNNING_MAX)] {
@@ -86,7 +101,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         let run = look.run(row);
         let both = usual[&row.job].zip(run.lasted);
         let usual = both.map(|(usual, lasted)| (usual.median, lasted.percent_of(usual.median)));
-        running.push(Running { run, usual });
+        running.push(Running { run, steps: active_steps(row), usual });
     }
 
     // Scheduled times up to the job's cursor are already processed. Their entries only trigger the

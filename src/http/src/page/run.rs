@@ -8,9 +8,10 @@ use axum::response::{IntoResponse, Response};
 use cronclave_core::history::query::Select;
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::exit_status;
+use cronclave_core::jobs::run_values::Datum;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 
-use super::formatting::{Duration, Moment, Run, link};
+use super::formatting::{Duration, Moment, Run, assignments, run_link};
 use super::history::{self, Usual};
 use super::{Frame, Look, page};
 use crate::error::ApiError;
@@ -40,6 +41,19 @@ struct Shown {
     gauge: Option<Gauge>,
     /// The executor settings that only this run had.
     settings: Vec<(String, String)>,
+    params: Vec<String>,
+    results: Vec<String>,
+    step: Option<OfStep>,
+}
+
+/// The place of an execution in a run with steps.
+struct OfStep {
+    name: String,
+    run: ExecutionId,
+    run_link: String,
+    round: u32,
+    /// The whole element of `for_each`.
+    item: Option<String>,
 }
 
 /// A duration against the usual range. Positions are percentages of the width.
@@ -91,17 +105,20 @@ pub(super) async fn show(
     }
     let output = plain(output);
     let start = output.ceil_char_boundary(output.len().saturating_sub(INLINE_LEN_MAX));
-    let all = history::newest(&asked, &name, LOOK_MAX).await;
+    let all = match &row.course.step {
+        Some(step) => {
+            let rows = history::steps(&asked, &name, step.run).await.rows.into_iter().rev();
+            rows.filter(|other| other.group == row.group).collect()
+        }
+        None => history::newest(&asked, &name, LOOK_MAX).await,
+    };
     let others = all.iter().rev().filter(|other| other.group == row.group).take(ATTEMPTS_MAX);
     let (runs, run) = (history::runs(&all), look.run(&row));
-    let usual = Usual::of(all.iter().filter(|other| other.id != id));
+    let usual = Usual::of(all.iter().filter(|other| other.id != id && row.course.step.is_none()));
+    let whole = |values| assignments(values, usize::MAX);
     let settings = row.course.with.iter().flat_map(|with| with.iter());
     page(&Shown {
-        frame: look.frame(
-            "jobs",
-            &format!("{name}, run {id}"),
-            format!("{}/runs/{id}", link(&name)),
-        ),
+        frame: look.frame("jobs", &format!("{name}, run {id}"), run_link(&name, id)),
         gauge: usual.zip(run.lasted).map(Gauge::new),
         run,
         ended: row.finished_at.map(Moment),
@@ -112,5 +129,14 @@ pub(super) async fn show(
         before: runs.iter().rfind(|it| it.group < row.group).map(|it| look.run(it)),
         after: runs.iter().find(|it| it.group > row.group).map(|it| look.run(it)),
         settings: settings.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        params: row.course.request.as_ref().map(|it| whole(&it.params)).unwrap_or_default(),
+        results: row.course.results.as_deref().map(whole).unwrap_or_default(),
+        step: row.course.step.as_ref().map(|step| OfStep {
+            name: step.name.clone(),
+            run: step.run,
+            run_link: run_link(&name, step.run),
+            round: step.round,
+            item: step.item.as_ref().map(Datum::text),
+        }),
     })
 }

@@ -15,6 +15,13 @@ const EXAMPLES = {
   "Call a URL": { name: "health-check", schedule: "*/5 * * * *", executor: "http", executor_config: { url: "https://example.com/health" } },
   "Check disks on all nodes": { name: "disk-check", schedule: "0 * * * *", tags: {}, ...shell("df -P / | awk '{ print } $5 + 0 > 90 { exit 1 }'", "1m") },
   "Weekly container": { name: "weekly-report", schedule: "0 7 * * MON", executor: "docker", executor_config: { image: "alpine:3", command: "date" } },
+  "Workflow with steps": {
+    name: "nightly-export", schedule: "30 2 * * *", executor: "steps", executor_config: undefined, params: { regions: ["eu", "us"] },
+    steps: [
+      { name: "export", for_each: { param: "regions" }, ...shell("echo export ${run:item} for ${run:date}") },
+      { name: "publish", parents: ["export"], ...shell("echo publish") },
+    ],
+  },
 };
 
 /** The words by which an error of the server names a field. */
@@ -125,9 +132,11 @@ document.getElementById("try").addEventListener("click", ({ target }) => attempt
 document.getElementById("examples")?.append(...Object.entries(EXAMPLES).map(([title, job]) => make("button", {
   onclick: ({ target }) => attempt(target, async () => {
     if (isEdited && !(await asked("Replace your input with this example?", "Replace"))) return;
-    await show({ ...EMPTY, ...job });
+    await show({ ...EMPTY, ...job }, !file.hidden || "steps" in job);
     isEdited = false;
   }),
 }, title)));
 
 show(saved.job);
+// The form has no fields for steps.
+if (saved.job.steps) attempt(views, () => show(saved.job, true));

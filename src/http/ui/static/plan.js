@@ -25,7 +25,10 @@ export const differences = (before, after, path = []) => {
 
 const oldAndNew = (before, after) => [before && make("del", {}, before), " ", after && make("ins", {}, after)];
 
-const changed = ({ before, after }) => make("div.mono", {}, ...differences(before, after)
+/** A definition with its steps by name, so that a change of one step does not show all of them. */
+const byStep = (job) => (Array.isArray(job?.steps) ? { ...job, steps: Object.fromEntries(job.steps.map((it) => [it.name, it])) } : job);
+
+const changed = ({ before, after }) => make("div.mono", {}, ...differences(byStep(before), byStep(after))
   .filter(({ path }) => path.join() !== "name")
   .map((it) => make("div", {}, make("span.quiet", {}, `${it.path.join(".")} `), ...oldAndNew(textOf(it.before), textOf(it.after)))));
 

@@ -25,12 +25,13 @@ const follow = (execution) => {
 
 /** Runs the action of a job once, and shows its output until the dialog is closed. */
 export const testRun = async (job) => {
+  if (job.steps) throw new Error("A job with steps has no test run. Save it with the schedule @manually, and run it.");
   // Roles and secrets that go by the beginning of a name or by a label cover this job too.
   const name = `${(job.name || "job").slice(0, 60)}-test-${Math.random().toString(36).slice(2, 10)}`;
   const path = `v1/${jobPath(name)}`;
-  const { executor, executor_config: config, metadata, timezone } = job;
+  const { executor, executor_config: config, metadata, timezone, params } = job;
   await call("PUT", path, {
-    displayname: "Temporary job of a test run", schedule: "@manually", tags: oneNode(job.tags), executor, executor_config: config, metadata, timezone,
+    displayname: "Temporary job of a test run", schedule: "@manually", tags: oneNode(job.tags), executor, executor_config: config, metadata, timezone, params,
   });
   let execution;
   // These calls are sent even if the tab is closing.
