@@ -1,6 +1,7 @@
 //! The parts that all pages have: navigation, the number of problems, banners, and the permissions
 //! of the user.
 
+use askama::filters::{Html, escape};
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::pauses::Pause;
@@ -47,7 +48,7 @@ impl Needs {
             } else {
                 return String::new();
             };
-            format!(r#" aria-disabled="true" title="{reason}""#)
+            denied(&reason)
         };
         Self {
             operator: needs(Rank::Operator, false),
@@ -56,6 +57,12 @@ impl Needs {
             admin: needs(Rank::Admin, true),
         }
     }
+}
+
+/// Returns the HTML attributes that disable a button for this reason.
+pub(super) fn denied(reason: &str) -> String {
+    let Ok(reason) = escape(reason, Html);
+    format!(r#" aria-disabled="true" title="{reason}""#)
 }
 
 /// A pause that is in force.

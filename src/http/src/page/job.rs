@@ -1,6 +1,7 @@
 //! The page of a job: past and future runs, the reason why it did not run, and its definition.
 
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::sync::Arc;
 
 use askama::Template;
@@ -17,10 +18,14 @@ use cronclave_core::node::job_problems;
 use cronclave_core::time::Wall;
 use cronclave_formats::job_definition::{bare, yaml};
 
+use super::approvals::Approvals;
+use super::backfill_progress::Progress;
 use super::formatting::{Moment, Run, lasted, link};
 use super::frame::Paused;
 use super::history::{Usual, newest};
 use super::job_problem::Trouble;
+use super::run_form::RunForm;
+use super::step_grid::Grid;
 use super::{Frame, Look, page};
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
@@ -78,6 +83,11 @@ struct Job {
     /// The time to explain, which is that of the newest run by default.
     at: Moment,
     answer: Option<String>,
+    grid: Option<Grid>,
+    approvals: Approvals,
+    form: RunForm,
+    can_backfill: bool,
+    backfill: Option<Progress>,
     yaml: String,
     /// The settings of the executor that can be overridden for one run.
     settings: Vec<(String, String)>,
@@ -146,14 +156,8 @@ pub(super) async fn show(
     let is_short = spec.is_workflow() && wanted.is_none() && !is_long;
     let rows = newest(&asked, &name, if is_short { STRIP_LEN as u64 } else { LOOK_MAX }).await;
     let answer = wanted.map(|at| explain(state, job, &rows, at, now).answer);
-    let mut next = Vec::new();
-    let mut last = now;
-    while next.len() < NEXT_MAX
-        && let Some(at) = next_after(state, job, last)
-    {
-        next.push(Moment(at));
-        last = at;
-    }
+    let next = successors(next_after(state, job, now), |last| next_after(state, job, *last));
+    let next: Vec<Moment> = next.take(NEXT_MAX).map(Moment).collect();
     let schedule = timing::parse_in(state, spec);
     let shown = serde_json::to_value(JobView::within(job, state)).unwrap_or_default();
     let linked = |name: &JobName| (name.to_string(), link(name));
@@ -163,7 +167,14 @@ pub(super) async fn show(
     let pause = state.pauses().of_job(spec).map(Paused::new);
     let pause = pause.filter(|own| frame.pauses.iter().all(|it| it.resume != own.resume));
     let problems = job_problems::of_job(state, job, &look.members, now);
+    let zone = timing::time_zone_of(state, spec);
+    let has_times = schedule.as_ref().is_ok_and(|it| !it.is_manual() && !it.has_interval());
     page(&Job {
+        grid: Grid::new(spec.rules().steps.all(), &rows, &zone),
+        approvals: Approvals::among(&look, state.open_of(job)),
+        form: RunForm::new(spec, &zone, &next),
+        can_backfill: has_times && !spec.is_child(),
+        backfill: state.backfill_of(&name).map(|it| Progress::new(it)),
         frame,
         name: name.to_string(),
         link: link(&name),
@@ -174,7 +185,7 @@ pub(super) async fn show(
         is_workflow: spec.is_workflow(),
         warnings: job_warnings::of(spec, &[]),
         pause,
-        troubles: problems.iter().map(Trouble::new).collect(),
+        troubles: problems.iter().map(|it| Trouble::new(state, it)).collect(),
         usual: Usual::of(&rows),
         missed: job.totals.missed,
         schedule: spec.schedule.trim().replace('\n', "; "),

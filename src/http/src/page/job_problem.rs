@@ -1,6 +1,7 @@
 //! A problem of a job, as the overview and the page of the job show it.
 
 use cronclave_core::node::job_problems::{JobProblem, Kind};
+use cronclave_core::state::State;
 
 use super::formatting::{Moment, link};
 
@@ -13,6 +14,8 @@ pub(super) struct Trouble {
     pub(super) words: &'static str,
     /// The id of the execution, if running it again can solve the problem.
     pub(super) again: Option<String>,
+    /// Whether the run has steps, so that a repeat can keep those that have succeeded.
+    pub(super) is_repeated: bool,
     pub(super) count: u64,
     pub(super) since: Moment,
     pub(super) last: Moment,
@@ -23,7 +26,7 @@ pub(super) struct Trouble {
 }
 
 impl Trouble {
-    pub(super) fn new(problem: &JobProblem) -> Self {
+    pub(super) fn new(state: &State, problem: &JobProblem) -> Self {
         let (words, has_ended) = match problem.kind {
             Kind::Failed => ("failed", true),
             Kind::Lost => ("lost", true),
@@ -41,6 +44,8 @@ impl Trouble {
             kind: if has_ended { words } else { "late" },
             words,
             again: id.filter(|_| has_ended).map(|id| id.to_string()),
+            is_repeated: problem.kind == Kind::Failed
+                && state.job(&problem.job).is_some_and(|job| job.spec.is_workflow()),
             count: problem.count,
             since: Moment(problem.since),
             last: Moment(problem.last_at),

@@ -10,6 +10,9 @@
 //! - Only the scripts in `ui/static` run in a page, and texts from users are escaped.
 //! - Without a leader the web UI shows the state of this server, and says so.
 
+mod approvals;
+mod backfill;
+mod backfill_progress;
 mod cluster;
 mod compression;
 mod definitions;
@@ -30,12 +33,18 @@ mod node;
 mod oidc_login;
 mod overview;
 mod period;
+mod repeat;
 mod run;
+mod run_form;
 mod scheduled;
 mod settings;
 mod static_files;
+mod step_details;
+mod step_graph;
+mod step_grid;
 mod timeline;
 mod versions;
+mod workflow_run;
 
 use std::sync::Arc;
 
@@ -46,7 +55,7 @@ use axum::extract::{Request as Call, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::access::{Credential, Rank, Role};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::pause_scope::Scope;
@@ -93,6 +102,8 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/jobs/{job}/edit", get(edit::change))
         .route("/jobs/{job}/versions", get(versions::show))
         .route("/jobs/{job}/runs/{execution}", get(run::show))
+        .route("/jobs/{job}/runs/{execution}/repeat", get(repeat::show))
+        .route("/jobs/{job}/backfill", get(backfill::show))
         .route("/new", get(edit::new))
         .route("/timeline", get(timeline::show))
         .route("/month", get(month::show))
@@ -169,6 +180,8 @@ struct Look {
     problems: Problems,
     who: String,
     role: Role,
+    /// Whether `who` is the name of a token of the cluster.
+    has_token: bool,
     now: Wall,
 }
 
@@ -196,7 +209,8 @@ impl Look {
         };
         let problems = problems::list(asked, &status, &members, Some(&view.state), max);
         let (who, role) = (asked.caller.name.clone(), Role::clone(&asked.caller.role));
-        Ok(Self { view, status, members, problems, who, role, now: now() })
+        let has_token = matches!(asked.caller.credential, Some(Credential::Token(_)));
+        Ok(Self { view, status, members, problems, who, role, has_token, now: now() })
     }
 
     /// Returns an execution as pages show it.

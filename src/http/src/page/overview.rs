@@ -1,4 +1,4 @@
-//! The start page: problems, nodes, running jobs and upcoming runs.
+//! The start page: problems, approvals, nodes, running jobs and upcoming runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,8 @@ use cronclave_core::jobs::workflow_run::StepStatus;
 use cronclave_core::node::problems::{Problem, Voters};
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
 
+use super::approvals::Approvals;
+use super::backfill_progress::Progress;
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
 use super::history::{self, Usual};
@@ -50,6 +52,8 @@ struct Now<'a> {
     /// Number of problems of jobs that are not shown.
     left_out: usize,
     is_long: bool,
+    approvals: Approvals,
+    backfills: Vec<Progress>,
     voters: Voters,
     missing: Vec<String>,
     spare: Option<usize>,
@@ -114,7 +118,9 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let mut nodes: Vec<&Member> =
         look.members.iter().filter(|node| node.status != MemberStatus::Left).collect();
     nodes.sort_by_key(|node| (node.status == MemberStatus::Alive, node.raft == RaftRole::None));
-    let all = look.problems.jobs.iter().map(Trouble::new);
+    let all = look.problems.jobs.iter().map(|it| Trouble::new(state, it));
+    let backfills = state.backfills().filter(|it| !it.status.has_ended());
+    let backfills = backfills.filter(|it| state.job(&it.plan.job).is_some());
     let (recovered, troubles) = all.partition(|it| it.recovered.is_some());
     page(&Now {
         // The problems include all of these notices, with a remedy for each.
@@ -125,6 +131,8 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         recovered,
         left_out: look.problems.jobs_total - look.problems.jobs.len(),
         is_long,
+        approvals: Approvals::among(&look, state.open()),
+        backfills: backfills.take(RUNNING_MAX).map(|it| Progress::new(it)).collect(),
         voters,
         missing: look.status.observed.silent.iter().map(ToString::to_string).collect(),
         spare: voters.spare(),

@@ -1,19 +1,22 @@
 //! The page of an execution: its output, its duration against the usual one, and the other attempts
 //! and nodes of the same run.
 
+use std::sync::Arc;
+
 use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::{IntoResponse, Response};
 use cronclave_core::history::query::Select;
 use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::exit_status;
 use cronclave_core::jobs::run_values::Datum;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 
 use super::formatting::{Duration, Moment, Run, assignments, run_link};
 use super::history::{self, Usual};
-use super::{Frame, Look, page};
+use super::{Frame, Look, page, workflow_run};
 use crate::error::ApiError;
 use crate::{ApiCall, mismatch};
 
@@ -80,14 +83,15 @@ fn plain(output: &str) -> String {
     lines.map(Option::unwrap_or_default).collect::<Vec<_>>().join("\n")
 }
 
-pub(super) async fn show(
+/// Returns the state, and the execution that the path names. The state is read first.
+pub(super) async fn find(
     path: Result<Path<(String, String)>, PathRejection>,
-    asked: ApiCall,
-) -> Result<Response, ApiError> {
+    asked: &ApiCall,
+) -> Result<(Look, Arc<Execution>), ApiError> {
     let Path((job, execution)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job.clone()))?;
     let id: ExecutionId = execution.parse().unwrap_or_default();
-    let look = Look::at(&asked).await?;
+    let look = Look::at(asked).await?;
     let row = match look.view.state.open_execution(id).filter(|row| row.job == name) {
         Some(row) => row.clone(),
         None => {
@@ -99,6 +103,21 @@ pub(super) async fn show(
             page.rows.first().cloned().ok_or_else(missing)?
         }
     };
+    Ok((look, row))
+}
+
+pub(super) async fn show(
+    path: Result<Path<(String, String)>, PathRejection>,
+    asked: ApiCall,
+) -> Result<Response, ApiError> {
+    let (look, row) = find(path, &asked).await?;
+    let (name, id) = (row.job.clone(), row.id);
+    // A run that has not begun has no steps yet.
+    let is_of_workflow = look.view.state.job(&name).is_some_and(|job| job.spec.is_workflow());
+    let is_run = is_of_workflow && row.node.is_none() && row.course.step.is_none();
+    if is_run || row.course.workflow.is_some() {
+        return workflow_run::show(asked, look, row).await;
+    }
     let output = exit_status::strip(&row.output, row.exit_code);
     if asked.params.flag("output") {
         return Ok(output.to_owned().into_response());

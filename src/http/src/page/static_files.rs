@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = files![
     "plan.js",
     "run.js",
     "schedule.js",
+    "steps.js",
     "streams.js",
     "terminal.js",
     "test-run.js",

@@ -107,7 +107,7 @@ impl Axis {
 }
 
 /// Returns an SVG path for each outcome, with one line for each series of its slots.
-fn paths(slots: &[&'static str]) -> BTreeMap<&'static str, String> {
+pub(super) fn paths(slots: &[&'static str]) -> BTreeMap<&'static str, String> {
     let (mut paths, mut x) = (BTreeMap::new(), 0);
     for series in slots.chunk_by(|a, b| a == b) {
         let (path, end) = paths.entry(series[0]).or_insert((String::new(), 0));

@@ -2,6 +2,8 @@
 
 use super::*;
 
+mod steps;
+
 /// A text that must never become a part of a page's HTML.
 const HOSTILE: &str = "<img src=x onerror=\"alert(1)\">";
 

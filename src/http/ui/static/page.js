@@ -16,11 +16,14 @@ const report = (text, path, { value, run }) => {
 const isReviewed = async (...all) => (await import("./plan.js")).review(...all);
 
 const press = async (button) => {
-  const { ask, action = button.textContent, keep, calendar, body, then, done = "Done" } = button.dataset;
+  const { ask, action = button.textContent, keep, calendar, body, reason, then, done = "Done" } = button.dataset;
   const [method, path] = button.dataset.call.split(" ");
-  if (ask && !(await asked(ask, action, keep))) return;
+  // `reason` is the question that the user answers, with a reason for the audit log.
+  const why = reason === undefined ? undefined : make("input", { maxLength: 200 });
+  const details = why && make("div.fields.answering", {}, make("p.text", {}, reason), make("label", {}, "Reason (optional)", why));
+  if (ask && !(await asked(ask, action, keep, details))) return;
   if (calendar && !(await isReviewed(`Delete the calendar ${calendar}?`, "Delete", { delete: { calendars: [calendar] } }))) return;
-  const answer = await request(method, path, body);
+  const answer = await request(method, path, why ? { ...JSON.parse(body), reason: why.value.trim() } : body);
   if (then) go(then); else report(done, path, answer);
 };
 
@@ -33,6 +36,10 @@ const send = async (form) => {
     if (value === (within ? field.defaultValue : "")) continue;
     if (field.type === "number") body[name] = Number(value);
     else body[name] = "list" in field.dataset ? entries(value) : value;
+  }
+  for (const { dataset, value, defaultValue } of form.querySelectorAll("[data-param]")) {
+    // The server knows the exact default.
+    if (value !== defaultValue) (body.params ??= {})[dataset.param] = "lines" in dataset ? entries(value, "\n") : value;
   }
   // A list that is left out stays as it is saved.
   for (const name of entries(form.querySelector("[data-clears]:checked")?.dataset.clears ?? "")) body[name] ??= [];

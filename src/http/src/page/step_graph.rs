@@ -1,0 +1,167 @@
+//! The steps of a job as boxes from left to right: [`Graph`]. Also the marks for their states.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cronclave_core::jobs::options::steps::{Step, StepRunOn};
+use cronclave_core::jobs::workflow_run::StepStatus;
+
+use super::formatting::clipped;
+
+/// Distances between the boxes, and their size, in pixels.
+const ACROSS: usize = 208;
+const DOWN: usize = 60;
+pub(super) const WIDTH: usize = 168;
+pub(super) const HEIGHT: usize = 46;
+
+/// Maximum number of characters of a name that fit into a box.
+const LETTERS_MAX: usize = 18;
+
+/// Maximum number of lines. Steps can have 32,000, which nobody could tell apart.
+const LINES_MAX: usize = 1_500;
+
+/// How a state of a step or an element is shown.
+#[derive(Clone, Copy)]
+pub(super) struct Mark {
+    pub(super) class: &'static str,
+    pub(super) word: &'static str,
+}
+
+impl Mark {
+    pub(super) fn of(step: &Step, status: StepStatus) -> Self {
+        let (class, word) = match status {
+            StepStatus::Active if step.approval().is_some() => ("waiting", "needs approval"),
+            StepStatus::Active => ("running", "running"),
+            StepStatus::Failed if step.may_fail => ("failed", "failed, allowed"),
+            StepStatus::LeftOut => ("skipped", "left out"),
+            StepStatus::Pending
+            | StepStatus::Succeeded
+            | StepStatus::Failed
+            | StepStatus::Blocked
+            | _ => (status.as_str(), status.as_str()),
+        };
+        Self { class, word }
+    }
+}
+
+/// What a page says about a step in its box.
+pub(super) struct Label {
+    pub(super) link: String,
+    pub(super) class: &'static str,
+    pub(super) text: String,
+}
+
+pub(super) struct Graph {
+    pub(super) boxes: Vec<StepBox>,
+    /// An SVG path for each value of `run_on`.
+    pub(super) lines: BTreeMap<&'static str, String>,
+    pub(super) lines_left_out: usize,
+    pub(super) width: usize,
+    pub(super) height: usize,
+}
+
+pub(super) struct StepBox {
+    pub(super) x: usize,
+    pub(super) y: usize,
+    pub(super) name: String,
+    /// The part of the name that fits into the box.
+    pub(super) short: String,
+    pub(super) label: Label,
+}
+
+impl Graph {
+    /// Draws the steps, each with one of the labels.
+    pub(super) fn new(steps: &[Step], labels: impl Iterator<Item = Label>) -> Self {
+        let parents = parents(steps);
+        let places = places(&parents);
+        let (mut lines, mut count) = (BTreeMap::<_, String>::new(), 0_usize);
+        for ((step, parents), (column, row)) in steps.iter().zip(&parents).zip(&places) {
+            let (x, y) = (column * ACROSS, row * DOWN + HEIGHT / 2);
+            for (left, above) in
+                parents.iter().take(LINES_MAX.saturating_sub(count)).map(|at| places[*at])
+            {
+                let (from, start) = (left * ACROSS + WIDTH, above * DOWN + HEIGHT / 2);
+                let (bend, middle) = (x - (ACROSS - WIDTH), x - (ACROSS - WIDTH) / 2);
+                let path = format!("M{from} {start}H{bend}C{middle} {start} {middle} {y} {x} {y}");
+                lines.entry(step.run_on.as_str()).or_default().push_str(&path);
+            }
+            count += parents.len();
+        }
+        let boxes = steps.iter().zip(&places).zip(labels).map(|((step, (column, row)), label)| {
+            let (name, short) = (step.name.clone(), clipped(&step.name, LETTERS_MAX));
+            StepBox { x: column * ACROSS, y: row * DOWN, name, short, label }
+        });
+        Self {
+            boxes: boxes.collect(),
+            lines,
+            lines_left_out: count.saturating_sub(LINES_MAX),
+            width: places.iter().map(|it| it.0 * ACROSS + WIDTH).max().unwrap_or(0) + 8,
+            height: places.iter().map(|it| it.1 * DOWN + HEIGHT).max().unwrap_or(0) + 8,
+        }
+    }
+}
+
+/// Returns the positions of the steps, each after its parents.
+pub(super) fn order(steps: &[Step]) -> Vec<usize> {
+    let (columns, mut order) = (columns(&parents(steps)), Vec::from_iter(0..steps.len()));
+    order.sort_by_key(|at| columns[*at]);
+    order
+}
+
+/// Returns the parents of each step. Those of a step with `run_on: always` are the last other ones.
+fn parents(steps: &[Step]) -> Vec<Vec<usize>> {
+    let is_always = |step: &Step| step.run_on == StepRunOn::Always;
+    let followed: BTreeSet<usize> = steps.iter().flat_map(|it| it.parents.clone()).collect();
+    let last = (0..steps.len()).filter(|at| !followed.contains(at) && !is_always(&steps[*at]));
+    let of = |it: &Step| if is_always(it) { last.clone().collect() } else { it.parents.clone() };
+    steps.iter().map(of).collect()
+}
+
+/// Returns the column of each step, which is to the right of all its parents.
+fn columns(parents: &[Vec<usize>]) -> Vec<usize> {
+    let mut columns = vec![0; parents.len()];
+    for _ in parents {
+        let before = columns.clone();
+        for (at, parents) in parents.iter().enumerate() {
+            columns[at] = parents.iter().map(|it| columns[*it] + 1).max().unwrap_or(0);
+        }
+        if columns == before {
+            break;
+        }
+    }
+    columns
+}
+
+/// Returns the column and the row of each step. A step keeps its row free up to its last child, so
+/// that no line passes behind a box.
+fn places(parents: &[Vec<usize>]) -> Vec<(usize, usize)> {
+    let columns = columns(parents);
+    let mut ends: Vec<usize> = columns.iter().map(|column| column + 1).collect();
+    for (column, parents) in columns.iter().zip(parents) {
+        for parent in parents {
+            ends[*parent] = ends[*parent].max(*column);
+        }
+    }
+    let mut order = Vec::from_iter(0..parents.len());
+    order.sort_by_key(|at| columns[*at]);
+    // The first free column of each row.
+    let (mut free, mut places) = (Vec::<usize>::new(), vec![(0, 0); parents.len()]);
+    for at in order {
+        let highest = parents[at].iter().map(|it| places[*it].1).min().unwrap_or(0);
+        let row = (highest..free.len()).find(|row| free[*row] <= columns[at]).unwrap_or(free.len());
+        free.resize(free.len().max(row + 1), 0);
+        (free[row], places[at]) = (ends[at], (columns[at], row));
+    }
+    places
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_box_is_placed_on_the_line_to_a_distant_child() {
+        // 3 follows 0 and 2, and 2 follows 1.
+        let parents = [vec![], vec![], vec![1], vec![0, 2], vec![0]];
+        assert_eq!(places(&parents), [(0, 0), (0, 1), (1, 1), (2, 0), (1, 2)]);
+    }
+}

@@ -1,0 +1,231 @@
+//! The page of a run with steps: a graph, a Gantt chart, approvals, and the details of one step.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::response::Response;
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::options::steps::Step;
+use cronclave_core::jobs::workflow_run::{StepProgress, StepStatus, WorkflowRun};
+use cronclave_core::time::Wall;
+
+use super::approvals::Approvals;
+use super::formatting::{Duration, Moment, Run, VALUE_LEN, assignments, number, run_link};
+use super::step_details::{Details, RESULTS_MAX};
+use super::step_graph::{self, Graph, Label, Mark};
+use super::{Frame, Look, aside, history, page, timeline};
+use crate::ApiCall;
+use crate::error::ApiError;
+
+/// Number of slots in a bar of the Gantt chart. Executions in the same slot share a mark.
+const SLOTS: u16 = 300;
+
+/// Number of runs of the job that are searched for the previous and the next one.
+const LOOK_MAX: u64 = 60;
+
+/// Maximum number of characters of a parameter.
+const PARAM_LEN: usize = 1_000;
+
+#[derive(Template)]
+#[template(path = "workflow_run.html")]
+struct Shown {
+    frame: Frame,
+    run: Run,
+    ended: Option<Moment>,
+    before: Option<Run>,
+    after: Option<Run>,
+    params: Vec<String>,
+    approvals: Approvals,
+    /// The number of the round; 0 if no step has begun.
+    round: u32,
+    is_cancelled: bool,
+    graph: Graph,
+    steps: Vec<StepRow>,
+    ended_steps: usize,
+    details: Option<Details>,
+    /// The number of executions that were not read.
+    unread: u64,
+}
+
+/// A step in the Gantt chart.
+struct StepRow {
+    /// Its position in the definition.
+    at: usize,
+    name: String,
+    /// The URL of its output, or of its details if it has not exactly one.
+    link: String,
+    details_link: String,
+    mark: Mark,
+    /// How many of its elements have succeeded, such as "2 of 3"; empty without elements.
+    elements: String,
+    /// The earlier round from which it was kept.
+    kept_from: Option<u32>,
+    /// The number of its executions in all rounds.
+    executions: usize,
+    node: String,
+    lasted: Option<Duration>,
+    reason: String,
+    results: Vec<String>,
+    /// An SVG path for each outcome.
+    paths: BTreeMap<&'static str, String>,
+}
+
+/// The present round of a run, with the executions of all rounds.
+struct Round<'a> {
+    record: &'a Execution,
+    run: &'a WorkflowRun,
+    /// The executions by the name of their step, oldest first.
+    executions: BTreeMap<&'a str, Vec<&'a Execution>>,
+    now: Wall,
+}
+
+impl<'a> Round<'a> {
+    fn new(record: &'a Execution, rows: &'a [Arc<Execution>], now: Wall) -> Option<Self> {
+        let mut executions: BTreeMap<&str, Vec<&Execution>> = BTreeMap::new();
+        for (step, row) in rows.iter().filter_map(|row| Some((row.course.step.as_ref()?, row))) {
+            executions.entry(&step.name).or_default().push(row);
+        }
+        Some(Self { record, run: record.course.workflow.as_ref()?, executions, now })
+    }
+
+    fn of_step(&self, step: &Step) -> &[&'a Execution] {
+        self.executions.get(step.name.as_str()).map_or(&[], Vec::as_slice)
+    }
+
+    fn slot(&self, at: Wall) -> usize {
+        let from = self.record.started_at.unwrap_or(self.now);
+        let whole = self.record.finished_at.unwrap_or(self.now).saturating_since(from);
+        let slot = at.saturating_since(from).as_micros() * u128::from(SLOTS);
+        let slot = u16::try_from(slot / whole.as_micros().max(1)).unwrap_or(SLOTS);
+        usize::from(slot.min(SLOTS - 1))
+    }
+
+    /// Returns the bar of a step: a thin line while it is active, and over it its executions.
+    fn paths(&self, step: &Step, progress: &StepProgress) -> BTreeMap<&'static str, String> {
+        let mut slots = [""; SLOTS as usize];
+        let mut fill = |start: Wall, end: Option<Wall>, class| {
+            slots[self.slot(start)..=self.slot(end.unwrap_or(self.now).max(start))].fill(class);
+        };
+        if let Some(start) = progress.began_at.filter(|_| progress.round == self.run.round) {
+            fill(start, progress.ended_at, "skipped");
+        }
+        let mut rows = self.of_step(step).to_vec();
+        rows.retain(|row| row.course.step.as_ref().is_some_and(|it| it.round == self.run.round));
+        rows.sort_by_key(|row| history::weight(row.outcome));
+        for row in rows {
+            if let Some(start) = row.started_at.or(row.finished_at) {
+                fill(start, row.finished_at, row.outcome.as_str());
+            }
+        }
+        timeline::paths(&slots)
+    }
+
+    fn row(&self, at: usize) -> Option<StepRow> {
+        let (step, progress) = self.run.step(at)?;
+        let (job, all) = (&self.record.job, self.of_step(step));
+        let details_link = format!("{}?step={}#step", run_link(job, self.record.id), step.name);
+        let has_output = step.for_each.is_none() && step.approval().is_none();
+        let first = progress.parts.first().filter(|_| has_output).and_then(|part| part.execution);
+        let own = || all.iter().filter(|row| Some(row.group) == first);
+        let last = own().next_back().filter(|_| own().filter(|it| it.attempt == 1).count() <= 1);
+        let output = last.map(|row| row.id).or(first.filter(|_| own().next().is_none()));
+        // The decision of an approval, or the reason for which an execution waits.
+        let note = all.last().filter(|_| step.for_each.is_none() && !progress.parts.is_empty());
+        let note = note.map(|row| row.reason.as_str()).filter(|_| progress.reason.is_empty());
+        let good = progress.parts.iter().filter(|it| it.status == StepStatus::Succeeded).count();
+        let span = progress.began_at.filter(|_| !progress.parts.is_empty());
+        let mut results = assignments(&self.run.results_of(at), VALUE_LEN);
+        results.truncate(RESULTS_MAX);
+        Some(StepRow {
+            at,
+            name: step.name.clone(),
+            link: output.map_or_else(|| details_link.clone(), |id| run_link(job, id)),
+            details_link,
+            mark: Mark::of(step, progress.status),
+            elements: match progress.parts.len() as u64 {
+                count if count == 0 || step.for_each.is_none() => String::new(),
+                count => format!("{} of {}", number(good as u64), number(count)),
+            },
+            kept_from: Some(progress.round).filter(|round| (1..self.run.round).contains(round)),
+            executions: all.len(),
+            node: last
+                .and_then(|row| Some(row.node.as_ref()?.name.to_string()))
+                .unwrap_or_default(),
+            lasted: span
+                .map(|it| Duration(progress.ended_at.unwrap_or(self.now).saturating_since(it))),
+            reason: note.unwrap_or(&progress.reason).to_owned(),
+            results,
+            paths: self.paths(step, progress),
+        })
+    }
+
+    /// Returns the details of the step that the address names, or else of the first one whose
+    /// elements run or have failed.
+    fn details(&self, asked: &ApiCall) -> Result<Option<Details>, ApiError> {
+        let is_busy = |(step, it): &(&Step, &StepProgress)| {
+            step.for_each.is_some() && [StepStatus::Active, StepStatus::Failed].contains(&it.status)
+        };
+        let step = match asked.params.value("step") {
+            Some(name) => {
+                self.run.step(self.run.definition.find(name).map_err(ApiError::NotFound)?)
+            }
+            None => self.run.iter().find(is_busy),
+        };
+        step.map(|it| Details::new(self.record, it, self.of_step(it.0), &asked.params, self.now))
+            .transpose()
+    }
+}
+
+impl StepRow {
+    fn label(&self) -> Label {
+        let text = match (self.elements.as_str(), self.mark.class) {
+            ("", _) => self.mark.word.to_owned(),
+            (elements, "succeeded") => format!("{elements} succeeded"),
+            (elements, class) => format!("{class}, {elements}"),
+        };
+        Label { link: self.link.clone(), class: self.mark.class, text }
+    }
+}
+
+/// Shows the run `record`.
+pub(super) async fn show(
+    asked: ApiCall,
+    look: Look,
+    record: Arc<Execution>,
+) -> Result<Response, ApiError> {
+    let found = history::steps(&asked, &record.job, record.id).await;
+    let runs = history::newest(&asked, &record.job, LOOK_MAX).await;
+    aside(move || {
+        let (state, job, id) = (&look.view.state, &record.job, record.id);
+        let (round, run) = (Round::new(&record, &found.rows, look.now), &record.course.workflow);
+        let definition = run.as_ref().map_or(&[][..], |run| run.definition.all());
+        let rows = step_graph::order(definition).into_iter();
+        let steps: Vec<StepRow> = rows.filter_map(|at| round.as_ref()?.row(at)).collect();
+        let labels: BTreeMap<usize, Label> = steps.iter().map(|it| (it.at, it.label())).collect();
+        let open = state.job(job).into_iter().flat_map(|job| state.open_of(job));
+        let given = record.course.request.as_ref().map(|request| &request.params);
+        let params = run.as_ref().map(|run| &run.params).or(given);
+        let progress = run.iter().flat_map(|run| &run.steps);
+        page(&Shown {
+            frame: look.frame("jobs", &format!("{job}, run {id}"), run_link(job, id)),
+            run: look.run(&record),
+            ended: record.finished_at.map(Moment),
+            before: runs.iter().find(|it| it.id < id).map(|it| look.run(it)),
+            after: runs.iter().rfind(|it| it.id > id).map(|it| look.run(it)).filter(|_| {
+                // An older run has other neighbours than those that were read.
+                runs.iter().any(|it| it.id == id)
+            }),
+            params: params.map(|it| assignments(it, PARAM_LEN)).unwrap_or_default(),
+            approvals: Approvals::among(&look, open.filter(|row| row.run() == id)),
+            round: run.as_ref().map_or(0, |run| run.round),
+            is_cancelled: run.as_ref().is_some_and(|run| run.cancels > 0),
+            graph: Graph::new(definition, labels.into_values()),
+            steps,
+            ended_steps: progress.filter(|it| it.status.has_ended()).count(),
+            details: round.map(|round| round.details(&asked)).transpose()?.flatten(),
+            unread: found.total.saturating_sub(found.rows.len() as u64),
+        })
+    })
+    .await
+}

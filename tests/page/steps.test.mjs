@@ -1,0 +1,112 @@
+// Jobs with steps in Chromium: a run, its approval and its repeat, parameters, and a backfill.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { after, afterEach, before, test } from "node:test";
+
+import { button, confirm, inspect, launch, tidy, user, visit } from "./browser.mjs";
+import { Cluster } from "./cluster.mjs";
+
+const HOSTILE = "<img src=x onerror=alert(1)>\"'&";
+let cluster, browser, context;
+
+const step = (name, command, more) => ({ name, executor_config: { shell: "true", command }, ...more });
+const save = (job) => cluster.call("s1", "POST", "v1/jobs", { schedule: "30 2 * * *", timezone: "Europe/Vienna", executor: "steps", ...job });
+const open = (path) => visit(context, cluster.url("s1", path));
+const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+
+/** Checks a screen at the width of a desk and of a phone. */
+const inspectBoth = async (page, name) => {
+  assert.equal(await page.locator("main img").count(), 0);
+  await inspect(page, `${name}-desk`);
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.emulateMedia({ colorScheme: "dark" });
+  await inspect(page, `${name}-phone`);
+  await page.setViewportSize({ width: 1_440, height: 900 });
+  await page.emulateMedia({ colorScheme: "light" });
+};
+
+before(async () => {
+  cluster = await Cluster.start();
+  await save({
+    name: "nightly",
+    params: { regions: { default: ["eu", "us"], description: HOSTILE }, mode: { of: ["changes", "full"], default: "changes" }, limit: 5 },
+    steps: [
+      step("start-db", "echo started"),
+      step("extract", "sleep 1; echo extracted for ${run:date}"),
+      step("transform", `echo \${run:item}; test \${run:item} = eu -o -e ${cluster.file("mended")}`, { parents: ["extract"], for_each: { param: "regions" } }),
+      { name: "confirm", parents: ["transform"], if: { param: "mode", is: "full" }, executor: "approval", executor_config: { question: `Replace all tables? ${HOSTILE}` } },
+      step("load", "echo loaded", { parents: ["start-db", "transform", "confirm"] }),
+      step("stop-db", "echo stopped", { run_on: "always", undoes: ["start-db"] }),
+    ],
+  });
+  browser = await launch();
+  context = await user(browser);
+}, { timeout: 90_000 });
+after(async () => { await browser?.close(); cluster?.stop(); });
+afterEach(() => tidy(context));
+
+test("the editor saves a job with steps from its form, and keeps the steps", async () => {
+  const saved = await cluster.call("s1", "GET", "v1/jobs/nightly");
+  const page = await open("jobs/nightly/edit");
+  await page.getByLabel("YAML (all settings)").waitFor();
+  await button(page, "Form").click();
+  await page.getByLabel("Owner").fill("data");
+  await button(page, "Review and save").click();
+  await confirm(page, "Save");
+  await page.waitForURL("**/jobs/nightly");
+  const { owner, steps, params } = await cluster.call("s1", "GET", "v1/jobs/nightly");
+  assert.deepEqual([owner, steps, params], ["data", saved.steps, saved.params]);
+});
+
+test("a run with parameters fails, is repeated, and is approved on the overview", async () => {
+  const page = await open("jobs/nightly");
+  await page.getByLabel("regions").fill(`eu\n${HOSTILE}`);
+  await page.getByLabel("mode").selectOption("full");
+  await page.getByLabel("For the day").fill("2024-12-24");
+  await button(page, "Start run").click();
+  await page.getByRole("link", { name: "Open run" }).click();
+  await shows(page, "#step tr", HOSTILE);
+  await page.locator("#repeat").waitFor();
+  await inspectBoth(page, "steps-failed");
+  await page.locator("#graph [data-key=extract]").click();
+  await shows(page, "#output", "extracted for 2024-12-24");
+  await page.goBack();
+
+  writeFileSync(cluster.file("mended"), "");
+  await page.locator("#repeat").click();
+  await shows(page, "#again", "transform: 1 of 2 elements");
+  await inspectBoth(page, "steps-repeat");
+  await button(page, "Repeat 5 steps").click();
+  await shows(page, "#approvals", HOSTILE);
+  await shows(page, "#steps", "Kept from round 1");
+  await inspectBoth(page, "steps-approval");
+
+  const overview = await open("");
+  await inspectBoth(overview, "steps-overview");
+  await button(overview, "Approve").click();
+  await overview.getByLabel("Reason (optional)").fill("checked");
+  await confirm(overview, "Approve");
+  await page.bringToFront();
+  await shows(page, "h1", "succeeded");
+  await shows(page, "#steps", "checked");
+});
+
+test("a backfill is planned on a calendar, paused, resumed and cancelled", async () => {
+  const page = await open("jobs/nightly/backfill");
+  await page.getByLabel("First day").fill("2024-12-20");
+  await page.getByLabel("Last day").fill("2025-01-20");
+  assert.equal(await page.locator("#plan .actions").isVisible(), false, "the old plan can be started");
+  await button(page, "Show plan").click();
+  // The run for the 24th has succeeded.
+  await button(page, "Start 31 runs").click();
+  await shows(page, "#progress", /[1-9] of 31 runs succeeded/);
+  await button(page, "Pause").click();
+  await button(page, "Resume").waitFor();
+  await inspectBoth(page, "steps-backfill");
+  await button(page, "Resume").click();
+  await shows(page, "#progress", "running");
+  await button(page, "Cancel").click();
+  await confirm(page, "Cancel backfill");
+  await shows(page, "#progress", "Last backfill");
+  await inspectBoth(await open("jobs/nightly"), "steps-job");
+});
