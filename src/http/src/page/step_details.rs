@@ -79,7 +79,7 @@ impl Row {
         Self {
             title: clipped(item.as_deref().unwrap_or("(empty)"), VALUE_LEN),
             link,
-            mark: Mark::of(step, part.status),
+            mark: Mark::of(step, part.status).with(own),
             node: last.as_ref().map(|it| it.node.clone()).unwrap_or_default(),
             lasted: last.as_ref().and_then(|it| it.lasted),
             reason: last.map_or_else(|| part.reason.clone(), |it| it.reason),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::options::steps::{Step, StepRunOn};
 use cronclave_core::jobs::workflow_run::StepStatus;
 
@@ -40,6 +41,17 @@ impl Mark {
             | _ => (status.as_str(), status.as_str()),
         };
         Self { class, word }
+    }
+
+    /// Returns the mark of a running step or element as waiting, if none of its executions has a
+    /// node.
+    pub(super) fn with(self, executions: &[&Execution]) -> Self {
+        let mut open = executions.iter().filter(|row| row.outcome.is_open()).peekable();
+        let waits = open.peek().is_some() && open.all(|row| row.outcome == Outcome::Waiting);
+        match waits && self.class == "running" {
+            true => Self { class: "waiting", word: "waiting" },
+            false => self,
+        }
     }
 }
 

@@ -142,7 +142,7 @@ impl<'a> Round<'a> {
             name: step.name.clone(),
             link: output.map_or_else(|| details_link.clone(), |id| run_link(job, id)),
             details_link,
-            mark: Mark::of(step, progress.status),
+            mark: Mark::of(step, progress.status).with(all),
             elements: match progress.parts.len() as u64 {
                 count if count == 0 || step.for_each.is_none() => String::new(),
                 count => format!("{} of {}", number(good as u64), number(count)),

@@ -173,6 +173,7 @@ async fn run_shows_its_steps_elements_and_rounds_with_links_to_outputs() {
     bench.fake.begin_flow();
     let earlier = format!("{output}Round 1, attempt 1: failed");
     assert_has(&bench.page(&path).await, &["Kept from round 1", "Round 2,", &earlier, "/cancel"]);
+    assert_has(&bench.page(&path).await, &["<title>transform, waiting, 1 of 2<"]);
 }
 
 #[tokio::test]
