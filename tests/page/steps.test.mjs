@@ -32,8 +32,9 @@ before(async () => {
     params: { regions: { default: ["eu", "us"], description: HOSTILE }, mode: { of: ["changes", "full"], default: "changes" }, limit: 5 },
     steps: [
       step("start-db", "echo started"),
-      step("extract", "sleep 1; echo extracted for ${run:date}"),
-      step("transform", `echo \${run:item}; test \${run:item} = eu -o -e ${cluster.file("mended")}`, { parents: ["extract"], for_each: { param: "regions" } }),
+      step("extract", "sleep 1; echo extracted"),
+      // Only the first element succeeds, until the second file exists.
+      step("transform", `mkdir ${cluster.file("first")} || test -e ${cluster.file("mended")}`, { parents: ["extract"], for_each: { param: "regions" }, at_once: 1 }),
       { name: "confirm", parents: ["transform"], if: { param: "mode", is: "full" }, executor: "approval", executor_config: { question: `Replace all tables? ${HOSTILE}` } },
       step("load", "echo loaded", { parents: ["start-db", "transform", "confirm"] }),
       step("stop-db", "echo stopped", { run_on: "always", undoes: ["start-db"] }),
@@ -69,7 +70,8 @@ test("a run with parameters fails, is repeated, and is approved on the overview"
   await page.locator("#repeat").waitFor();
   await inspectBoth(page, "steps-failed");
   await page.locator("#graph [data-key=extract]").click();
-  await shows(page, "#output", "extracted for 2024-12-24");
+  await shows(page, "#output", "extracted");
+  await page.locator('#facts time[datetime^="2024-12-24T01:30"]').waitFor();
   await page.goBack();
 
   writeFileSync(cluster.file("mended"), "");

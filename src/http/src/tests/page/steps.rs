@@ -25,6 +25,7 @@ fn step(name: &str, mut more: Value) -> Value {
 fn pipeline() -> Value {
     let confirm = json!({ "name": "confirm", "parents": ["transform"], "executor": "approval",
         "executor_config": { "question": HOSTILE } });
+    let regions = json!({ "param": "regions" });
     json!({ "name": "flow", "schedule": "30 2 * * *", "executor": "steps", "executor_config": {},
         "params": {
             "regions": { "default": ["eu", HOSTILE], "description": HOSTILE },
@@ -35,7 +36,7 @@ fn pipeline() -> Value {
         "steps": [
             step("stop", json!({ "run_on": "always" })),
             step("extract", json!({ "results": ["rows"], "retries": 0 })),
-            step("transform", json!({ "parents": ["extract"], "for_each": { "param": "regions" } })),
+            step("transform", json!({ "parents": ["extract"], "for_each": regions })),
             confirm,
         ],
     })
