@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration as Span;
 
-use cronclave_core::history::query::{Order, Page, Period, Select, Sort};
+use cronclave_core::history::query::{Page, Period, Select};
 use cronclave_core::history::store::PAGE_ROWS_MAX;
 use cronclave_core::id::{ExecutionId, JobName, NodeId};
 use cronclave_core::jobs::execution::{Execution, Outcome};
@@ -15,10 +15,14 @@ use cronclave_core::time::Wall;
 
 use super::formatting::Duration;
 use crate::authorization::now;
-use crate::{ANSWER_TIMEOUT, ApiCall};
+use crate::{ANSWER_TIMEOUT, ApiCall, mismatch};
 
 /// Number of executions from which the usual duration of a job is calculated.
 pub(super) const SAMPLE: u64 = 50;
+
+/// Maximum number of executions that are read from the end of a run with steps. Its page is
+/// updated every few seconds.
+const LAST_STEPS_MAX: u64 = 2 * PAGE_ROWS_MAX;
 
 async fn read(asked: &ApiCall, job: JobName, select: Select) -> Page {
     // A page makes many reads. With a disk that hangs, their timeouts must not add up.
@@ -32,11 +36,21 @@ async fn read(asked: &ApiCall, job: JobName, select: Select) -> Page {
     }
 }
 
-/// Returns the newest executions of a job, without their output.
+/// Returns the newest executions of a job, without their output and without those of steps.
 pub(super) async fn newest(asked: &ApiCall, job: &JobName, limit: u64) -> Vec<Arc<Execution>> {
-    let (sort, order) = (Sort::Id, Order::Descending);
-    let select = Select::Part { sort, order, skip: 0, limit, output_len_max: 0 };
-    read(asked, job.clone(), select).await.rows
+    read(asked, job.clone(), Select::WithoutSteps { skip: 0, limit }).await.rows
+}
+
+/// Returns the executions of the steps of a run, oldest first, without their output. Of a large run
+/// it returns the first page and the last ones.
+pub(super) async fn steps(asked: &ApiCall, job: &JobName, run: ExecutionId) -> Page {
+    let select = |skip| Select::StepsOf { run, skip, limit: PAGE_ROWS_MAX };
+    let mut found = read(asked, job.clone(), select(0)).await;
+    let rest = found.total.saturating_sub(LAST_STEPS_MAX).max(PAGE_ROWS_MAX)..found.total;
+    for skip in rest.step_by(PAGE_ROWS_MAX as usize) {
+        found.rows.extend(read(asked, job.clone(), select(skip)).await.rows);
+    }
+    found
 }
 
 /// Returns the newest executions of a job. It reads more of them until `is_enough` holds.
@@ -52,6 +66,35 @@ pub(super) async fn newest_until(
         }
     }
     newest(asked, job, PAGE_ROWS_MAX).await
+}
+
+/// Returns the records of a job for the scheduled times from `from` to `to`, without the progress
+/// of steps.
+///
+/// # Errors
+/// If not all of them can be read: a plan from a part of them would be wrong.
+pub(super) async fn scheduled(
+    asked: &ApiCall,
+    job: &JobName,
+    from: Wall,
+    to: Wall,
+) -> Result<Vec<Page>, String> {
+    let (mut pages, mut after) = (Vec::new(), None);
+    while now().saturating_since(asked.begun) <= ANSWER_TIMEOUT {
+        let (select, consistency) = (Select::Scheduled { from, to, after }, Consistency::Stale);
+        let request = Request::Executions { job: job.clone(), select, consistency };
+        let reply = asked.ask(ApiCall::deadline(), request).await.map_err(|it| it.to_string())?;
+        let Reply::Executions(mut page) = reply else { return Err(mismatch(&reply).to_string()) };
+        for row in &mut page.rows {
+            Arc::make_mut(row).course.workflow = None;
+        }
+        after = page.scan.next;
+        pages.push(*page);
+        if after.is_none() {
+            return Ok(pages);
+        }
+    }
+    Err("the history of the job takes too long to read: use cronclave job backfill".to_owned())
 }
 
 /// Reads executions of all jobs, and leaves out those of jobs outside of the caller's role.
