@@ -26,6 +26,10 @@ use crate::time::Wall;
 /// workflow that begins every minute.
 pub(super) const OPEN_RUNS_MAX: usize = 256;
 
+/// The most runs of first jobs of which a job remembers that it has a record for them. A late end
+/// for a run that it has forgotten adds a further record of a skip.
+pub(super) const RECORDED_RUNS_MAX: usize = 64;
+
 /// How a job has ended in one run of its workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Ending {
@@ -187,8 +191,8 @@ struct Held {
     /// jobs have changed since.
     key: Origins,
     stage: Stage,
-    /// Whether the child has already decided this run or a newer one, so that it needs no record if
-    /// the other parents do not end.
+    /// Whether the child has already decided this run, so that it needs no record if the other
+    /// parents do not end.
     is_repeat: bool,
 }
 
@@ -198,12 +202,28 @@ pub(crate) struct Join {
     ends: Vec<Held>,
     /// The newest decided run of each shared first job.
     decided: Origins,
+    /// The last [`RECORDED_RUNS_MAX`] decided runs of shared first jobs, in the order of their
+    /// decisions. Runs overlap, so an older run than these may still be undecided.
+    #[serde(default, rename = "recorded@2")]
+    recorded: Vec<ExecutionId>,
 }
 
 impl Join {
-    /// Returns a join for which these runs, and older ones, need no record.
+    /// Returns a join for which these runs need no record, nor older ones that have no known id.
     pub(super) fn after(decided: Origins) -> Self {
-        Self { ends: Vec::new(), decided }
+        let mut join = Self::default();
+        join.record(decided.values().flat_map(|run| [*run, ExecutionId::default()]));
+        Self { decided, ..join }
+    }
+
+    /// Remembers that these runs are decided.
+    fn record(&mut self, runs: impl Iterator<Item = ExecutionId>) {
+        for run in runs {
+            if !self.recorded.contains(&run) {
+                self.recorded.drain(..self.recorded.len().saturating_sub(RECORDED_RUNS_MAX - 1));
+                self.recorded.push(run);
+            }
+        }
     }
 
     /// Renames a parent, or a job before the parents.
@@ -234,8 +254,7 @@ impl Join {
                 && held.stage != Stage::Ready
                 && (held.key.is_empty() || is_same_run(&held.key, &key))
         };
-        let is_decided = |(first, run)| self.decided.get(first).is_some_and(|last| run <= last);
-        let is_repeat = key.iter().any(is_decided);
+        let is_repeat = key.values().any(|run| self.recorded.contains(run));
         self.ends.retain(|held| !is_replaced(held));
         let repairs = run_on == RunOn::Success && end.ending == Ending::Succeeded;
         self.ends.push(Held { end: end.clone(), key, stage: Stage::Open, is_repeat });
@@ -292,6 +311,7 @@ impl Join {
         ends_ready: bool,
     ) {
         add_newer(&mut self.decided, key);
+        self.record(key.values().copied());
         let mut positions = 0..;
         self.ends.retain_mut(|held| {
             if positions.next().is_some_and(|at| chosen.contains(&at)) {
@@ -442,6 +462,9 @@ impl Join {
     /// that are not decided, which have to be added again.
     pub(super) fn rewire(&mut self, parents: &Parents, has_other_parents: bool) -> Vec<End> {
         self.decided.retain(|first, _| parents.shared.contains(first));
+        if self.decided.is_empty() {
+            self.recorded.clear();
+        }
         let mut again = Vec::new();
         self.ends.retain_mut(|held| {
             held.key = parents.key_of(&held.end);

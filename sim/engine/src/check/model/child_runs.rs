@@ -199,7 +199,7 @@ impl Model {
         for job in self.workflows.firsts.keys().cloned().collect::<Vec<_>>() {
             let (parents, mut runs) = (self.parents(&job), self.newest_runs(&job));
             runs.retain(|first, _| is_shared(&parents, first));
-            self.workflows.join(&job).decided = runs;
+            self.workflows.join(&job).begin(runs);
         }
         for (child, ends) in std::mem::take(&mut self.met) {
             let has_failed = self.run_on(&child) == RunOn::Failure;

@@ -6,6 +6,9 @@ use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::options::RunOn;
 use cronclave_core::time::Wall;
 
+/// The most decided runs that a job remembers.
+const REMEMBERED_MAX: usize = 64;
+
 /// One run for each of some first jobs.
 pub(super) type Runs = BTreeMap<JobName, ExecutionId>;
 
@@ -62,13 +65,31 @@ pub(super) struct Join {
     ready: Vec<Kept>,
     /// Ends of decided runs that can be repaired.
     used: Vec<Kept>,
-    pub(super) decided: Runs,
+    decided: Runs,
+    /// All runs for which the job has a record, in the order of the decisions.
+    with_record: Vec<ExecutionId>,
     arrivals: u64,
 }
 
 impl Join {
     pub(super) fn is_empty(&self) -> bool {
         self.open.len() + self.ready.len() + self.used.len() + self.decided.len() == 0
+    }
+
+    /// The cluster is upgraded. These runs, and older ones without a known id, count as decided.
+    pub(super) fn begin(&mut self, runs: Runs) {
+        runs.values().flat_map(|run| [*run, ExecutionId::default()]).for_each(|it| self.note(it));
+        self.decided = runs;
+    }
+
+    fn remembers(&self, run: ExecutionId) -> bool {
+        self.with_record.iter().rev().take(REMEMBERED_MAX).any(|it| *it == run)
+    }
+
+    fn note(&mut self, run: ExecutionId) {
+        if !self.remembers(run) {
+            self.with_record.push(run);
+        }
     }
 
     /// A parent has ended.
@@ -83,7 +104,7 @@ impl Join {
             });
         }
         self.arrivals += 1;
-        let has_record = runs.iter().any(|(job, run)| Some(run) <= self.decided.get(job));
+        let has_record = runs.values().any(|run| self.remembers(*run));
         let own = Kept { number: self.arrivals, end: end.clone(), runs: runs.clone(), has_record };
         self.open.push(own.clone());
         let (family, mut set) = (family(parents, &end.job), vec![own]);
@@ -129,6 +150,7 @@ impl Join {
     /// The ends in `set`, of the parents in `family`, are decided.
     fn close(&mut self, family: &[JobName], set: Vec<Kept>, runs: &Runs, is_ready: bool) {
         raise(&mut self.decided, runs);
+        runs.values().for_each(|run| self.note(*run));
         for list in [&mut self.open, &mut self.used] {
             list.retain(|it| set.iter().all(|other| other.number != it.number));
         }
@@ -193,6 +215,7 @@ impl Join {
     /// The parents, or their first jobs, have changed. Returns the ends that count once more.
     pub(super) fn rewire(&mut self, parents: &Parents, has_other_parents: bool) -> Vec<End> {
         self.decided.retain(|first, _| is_shared(parents, first));
+        self.with_record.retain(|_| !self.decided.is_empty());
         for list in [&mut self.open, &mut self.ready, &mut self.used] {
             list.retain(|it| parents.iter().any(|(parent, _)| *parent == it.end.job));
             list.iter_mut().for_each(|it| it.runs = shared_runs(parents, &it.end));

@@ -8,7 +8,7 @@ use crate::jobs::execution::Outcome::{Failed, Lost, Missed, Skipped, Succeeded, 
 use crate::jobs::options::RunOn::{Completion, Failure, Success};
 use crate::jobs::pause_scope::Scope;
 use crate::state::command::{ClusterRule, Placement};
-use crate::state::joins::OPEN_RUNS_MAX;
+use crate::state::joins::{OPEN_RUNS_MAX, RECORDED_RUNS_MAX};
 use crate::state::level::Level;
 
 const DAY: i64 = 86_400;
@@ -360,6 +360,63 @@ fn oldest_nights_are_skipped_once_if_a_parent_is_too_far_behind() {
     bench.succeed(&["slow"], 1);
     bench.succeed(&["slow"], 3);
     assert_eq!(bench.nights("load"), [(1, Skipped), (2, Skipped), (3, Waiting)]);
+}
+
+/// Returns the pipeline after night 2, which has overtaken night 1. Of that, `fast` has ended.
+fn overtaken_night() -> Bench {
+    let mut bench = pipeline();
+    bench.night("extract", 1, Succeeded);
+    bench.check_good_night(2);
+    bench.succeed(&["fast"], 1);
+    bench
+}
+
+#[test]
+fn overtaken_night_gets_a_record_if_a_parent_is_too_far_behind() {
+    let mut bench = overtaken_night();
+    for night in 3..i64::try_from(OPEN_RUNS_MAX).unwrap() + 3 {
+        bench.night("extract", night, Succeeded);
+        bench.succeed(&["fast"], night);
+    }
+    bench.succeed(&["slow"], 1);
+    assert_eq!(bench.nights("load"), [(2, Succeeded), (1, Skipped)]);
+}
+
+#[test]
+fn overtaken_night_names_its_missing_parent_and_outlasts_a_change_of_parents() {
+    let mut bench = overtaken_night();
+    let awaited = bench.state.awaited_parents(&name("load"), None);
+    assert_eq!(awaited, Some((secs(DAY), vec![name("slow")])));
+    bench.put_idle(child("load", &["fast"], Success));
+    assert_eq!(bench.nights("load"), [(2, Succeeded), (1, Waiting)]);
+}
+
+#[test]
+fn overtaken_night_gets_a_record_if_the_other_parent_has_passed_it_over() {
+    let mut bench = pipeline();
+    bench.put_idle(spec("rates"));
+    bench.put_idle(child("sum", &["rates", "fast"], Success));
+    bench.put_idle(child("all", &["sum", "slow"], Success));
+    for night in 1..=2 {
+        bench.night("extract", night, Succeeded);
+        bench.succeed(&["fast"], night);
+    }
+    bench.night("rates", 2, Succeeded);
+    bench.succeed(&["sum", "slow"], 2);
+    bench.succeed(&["slow"], 1);
+    assert_eq!(bench.nights("all"), [(2, Waiting), (1, Skipped)]);
+}
+
+#[test]
+fn late_end_adds_a_record_only_if_its_decided_night_is_forgotten() {
+    let mut bench = pipeline();
+    for night in 1..=i64::try_from(OPEN_RUNS_MAX + RECORDED_RUNS_MAX).unwrap() + 1 {
+        bench.night("extract", night, Succeeded);
+        bench.succeed(&["fast"], night);
+    }
+    bench.succeed(&["slow"], 2);
+    bench.succeed(&["slow"], 1);
+    assert_eq!(bench.nights("load")[RECORDED_RUNS_MAX + 1..], [(1, Skipped)]);
 }
 
 #[test]
