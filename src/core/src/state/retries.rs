@@ -22,6 +22,7 @@ use crate::state::State;
 use crate::state::execution_results::{book, count};
 use crate::state::level::Level;
 use crate::state::turn::Turn;
+use crate::time::Wall;
 
 impl State {
     /// Returns whether an execution with this result may be retried. Before [`Level::LOST`],
@@ -106,15 +107,14 @@ impl State {
     }
 
     /// Returns the lost attempts of a job whose retries wait, as they are remembered when its
-    /// history is deleted: without a time of their end. They still hold up their retries, but
-    /// their results count for nothing.
+    /// history is deleted: see [`without_history`].
     pub(super) fn awaited_lost(&self, job: &Job) -> Vec<Arc<Execution>> {
         if self.level < Level::AWAITED_LOST || is_planted(Fault::HistoryTakesTheLostOne) {
             return Vec::new();
         }
         let waiting = self.open_of(job).filter(|record| record.outcome == Outcome::Waiting);
         let lost = waiting.filter_map(|record| self.lost_before(record));
-        lost.map(|it| Arc::new(Execution { finished_at: None, ..Execution::clone(it) })).collect()
+        lost.map(|record| Arc::new(without_history(record))).collect()
     }
 
     /// Notes that an execution that was given up as lost still runs, or is lost again.
@@ -131,8 +131,7 @@ impl State {
     /// Replaces `lost` by the real result. It creates no retry: either there is one already, or the
     /// run was given up long ago.
     pub(super) fn correct(&mut self, turn: &mut Turn, record: Arc<Execution>, result: &RunResult) {
-        // Without this time, it was deleted with the history of its job.
-        let Some(lost_at) = record.finished_at else { return };
+        let Some(lost_at) = lost_in_history_at(&record) else { return };
         let record = book(record, result, turn.stamp);
         let Some(job) = self.jobs.get(&record.job).cloned() else { return };
         let mut job = (*job).clone();
@@ -205,6 +204,18 @@ impl State {
             }
         }
     }
+}
+
+/// Returns a lost attempt as it is remembered after the history of its job was deleted. It still
+/// holds up its retry, but its result counts for nothing. The mark is that it has no time of its
+/// end, which every other lost attempt has.
+fn without_history(lost: &Execution) -> Execution {
+    Execution { finished_at: None, ..lost.clone() }
+}
+
+/// Returns when the history has recorded an attempt as lost; `None` if it is [`without_history`].
+fn lost_in_history_at(lost: &Execution) -> Option<Wall> {
+    lost.finished_at
 }
 
 fn spare(record: &mut Execution, first: ExecutionId) {

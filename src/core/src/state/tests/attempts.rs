@@ -137,6 +137,21 @@ fn a_lost_run_that_goes_on_keeps_its_retry_waiting() {
 }
 
 #[test]
+fn lost_attempt_of_a_deleted_history_holds_up_its_retry_and_its_result_is_not_counted() {
+    let mut bench = Bench::retrying(1, Retry::default());
+    let run = bench.at(3).fire("a", &["n1"])[0];
+    let retry = bench.at(70).finish(run, Outcome::Lost).unwrap();
+    bench.run(Command::ForgetRuns { name: name("a") });
+    bench.at(90).starts(run);
+    bench.check_image();
+    let kept = |bench: &Bench| bench.state.kept_back(bench.job("a"), bench.row(retry));
+    assert_eq!(kept(&bench), Some(format!("execution {run} still runs on n1")));
+    bench.at(99).finish(run, Outcome::Succeeded);
+    assert_eq!((kept(&bench), bench.row(retry).outcome), (None, Outcome::Waiting));
+    assert_eq!((bench.job("a").success_count, bench.rows_of("a").len()), (0, 1));
+}
+
+#[test]
 fn older_servers_read_the_same_log_and_do_not_try_lost_runs_again() {
     let mut bench = Bench::default();
     bench.run(Command::Raise { level: Level::TOTALS, by: String::new() });
