@@ -9,7 +9,9 @@ use std::time::Duration;
 use cronclave_core::dispatch::output::{self, Patience, Position, Question};
 use cronclave_core::id::NodeId;
 use cronclave_core::node::problems::{self, Known, Upkeep};
-use cronclave_core::node::request::{Member, MemberStatus, NodeStatus, RaftRole, Reply, Request};
+use cronclave_core::node::request::{
+    Member, MemberStatus, NodeStatus, RaftRole, Reply, Request, RequestError,
+};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
@@ -55,8 +57,9 @@ pub(super) struct Operator {
     /// The last status of each node, with the number of processes that it had then.
     statuses: BTreeMap<usize, (NodeStatus, usize)>,
     members: BTreeMap<usize, Vec<Member>>,
-    /// The open requests for outputs, each with its position.
-    outputs: BTreeMap<OpId, usize>,
+    /// The open requests for outputs, each with its position, and with whether it has to go to a
+    /// node whose version does not send outputs.
+    outputs: BTreeMap<OpId, (usize, bool)>,
     /// What was wrong at the last look, and since when.
     untruths: BTreeMap<(usize, String), Mono>,
 }
@@ -104,20 +107,25 @@ impl Sim {
             Question { execution, from: Position::Byte(from as u64), patience: Patience::AtOnce };
         self.ask(Requester::Operator, via, |sim, op| {
             if sim.calm_since().is_some() && sim.machines[via].host.is_some() {
-                sim.operator.outputs.insert(op, from);
+                let is_too_old = via != host && sim.machines[host].level < Level::RULES;
+                sim.operator.outputs.insert(op, (from, is_too_old));
             }
             Request::Output { node, question }
         });
     }
 
     pub(super) fn operator_answered(&mut self, op: OpId, via: usize, answer: &Answer) {
-        if let Some(from) = self.operator.outputs.remove(&op) {
+        if let Some((from, is_too_old)) = self.operator.outputs.remove(&op) {
             let is_right = |answer: &output::Answer| match answer {
                 output::Answer::Part(part) => part.bytes == OUTPUT.as_bytes()[from..],
                 output::Answer::Absent => true,
                 output::Answer::Busy => false,
             };
-            let holds = matches!(answer, Answer::Reply(Reply::Output(it)) if is_right(it));
+            let holds = if is_too_old {
+                matches!(answer, Answer::Reply(Reply::Failed(RequestError::OutputUnavailable(_))))
+            } else {
+                matches!(answer, Answer::Reply(Reply::Output(it)) if is_right(it))
+            };
             if !holds {
                 self.check_calm(self.now, || format!("the output from byte {from} is {answer:?}"));
             }
