@@ -162,7 +162,9 @@ impl Sim {
 
     /// Returns whether a leader exchanges packets with a quorum, however slowly.
     fn keeps_lead(&self, leader: usize) -> bool {
-        let passes = |from: usize, to: usize| !self.net.is_cut(from, to) && !self.hung[to][from];
+        let passes = |from: usize, to: usize| {
+            from == to || !(self.net.is_cut(from, to) || self.hung[to][from])
+        };
         let answers = |host: &usize| {
             let machine = &self.machines[*host];
             machine.host.is_some()
