@@ -151,11 +151,21 @@ fn is_server(options: &Options, target: Target) -> bool {
 }
 
 /// Returns whether so many disks may be lost in a run that acknowledged writes may be lost.
+///
+/// After another mark, `@0` may be another server, so it counts again. That is not so after a
+/// `heal all`: a plan that repeats a loss in rounds lets the cluster repair it in between, and has
+/// to be checked in full.
 fn may_lose(plan: &Plan) -> bool {
-    let loses =
-        |action: &Action| matches!(action, Action::Wipe(_) | Action::SetBack(_) | Action::Rot(..));
-    let steps = plan.steps.iter().filter(|step| loses(&step.action));
-    let lost: BTreeSet<Target> = steps.flat_map(|step| step.action.targets()).collect();
+    let (mut marks, mut is_unrepaired) = (0, false);
+    let mut lost: BTreeSet<(usize, Target)> = BTreeSet::new();
+    for action in plan.steps.iter().map(|step| &step.action) {
+        marks += usize::from(*action == Action::Mark && is_unrepaired);
+        is_unrepaired &= *action != Action::HealAll;
+        if let Action::Wipe(target) | Action::SetBack(target) | Action::Rot(target, _) = action {
+            lost.insert((if matches!(target, Target::After(_)) { marks } else { 0 }, *target));
+            is_unrepaired = true;
+        }
+    }
     lost.len() > plan.options.servers - (plan.options.servers / 2 + 1)
 }
 
@@ -356,5 +366,22 @@ impl Sim {
         if !self.is_over {
             self.after(super::SAMPLE_EVERY, super::Event::Sample);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_disk_counts_again_after_a_mark_unless_the_cluster_was_healed() {
+        let may_lose_with = |between: &str| {
+            let first = "plan 1\nservers 3\nt=7.000 mark\nt=7.000 wipe @1";
+            let plan = format!("{first}\n{between}\nt=40.000 wipe @1\nt=60.000 end\n");
+            may_lose(&plan.parse().unwrap())
+        };
+        assert!(!may_lose_with("t=8.000 restart @1"));
+        assert!(may_lose_with("t=8.000 mark"));
+        assert!(!may_lose_with("t=8.000 heal all\nt=39.000 mark"));
     }
 }
