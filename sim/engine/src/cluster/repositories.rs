@@ -11,7 +11,6 @@ use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, Key};
 use cronclave_core::node::request::{Request, Transaction};
 use cronclave_core::state::State;
-use cronclave_core::state::level::Level;
 
 use super::clients::{Requester, author};
 use super::{Event, Sim};
@@ -27,13 +26,7 @@ const PAUSE: Range = Range::micros(1_000, 1_000_000);
 impl Sim {
     /// Makes the next of `left` rounds. The changes of a round are planned on the same state.
     pub(super) fn apply_as_owners(&mut self, left: u32) {
-        if left == 0 || self.now >= self.end {
-            return;
-        }
-        let pause = self.draws.admin.span(PAUSE);
-        self.after(pause, Event::Owners(left - 1));
-        let state = self.newest_state().filter(|state| state.level() >= Level::TRANSACTIONS);
-        let Some(state) = state else { return };
+        let Some(state) = self.begin_round(left, PAUSE, Event::Owners) else { return };
         for _ in 0..self.draws.admin.number(1..=3) {
             let name = OWNERS[self.draws.admin.index(OWNERS.len())];
             let takes_over = !name.is_empty() && self.draws.admin.chance(200_000);

@@ -51,15 +51,25 @@ pub(super) struct Team {
 }
 
 impl Sim {
+    /// Begins the next of `left` rounds of transactions, and queues the event `next` for the rest.
+    /// Returns the state to plan on; `None` if this round makes no change.
+    pub(super) fn begin_round(
+        &mut self,
+        left: u32,
+        pause: Range,
+        next: fn(u32) -> Event,
+    ) -> Option<State> {
+        if left == 0 || self.now >= self.end {
+            return None;
+        }
+        let pause = self.draws.admin.span(pause);
+        self.after(pause, next(left - 1));
+        self.newest_state().filter(|state| state.level() >= Level::TRANSACTIONS)
+    }
+
     /// Makes the next of `left` changes.
     pub(super) fn make_transactions(&mut self, left: u32) {
-        if left == 0 || self.now >= self.end {
-            return;
-        }
-        let pause = self.draws.admin.span(PAUSE);
-        self.after(pause, Event::Transactions(left - 1));
-        let state = self.newest_state().filter(|state| state.level() >= Level::TRANSACTIONS);
-        let Some(state) = state else { return };
+        let Some(state) = self.begin_round(left, PAUSE, Event::Transactions) else { return };
         // Changes that are planned on the same state are in a race.
         if self.draws.admin.chance(150_000) {
             self.rekey(&state);
