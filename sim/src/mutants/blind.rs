@@ -31,7 +31,7 @@ const GROUPS: [usize; 3] = [1, 6, 16];
 const SLOWER_MAX: [u32; 2] = [3, 10];
 const SLACK: Duration = Duration::from_secs(3);
 
-/// What is known of a fault.
+/// The results of the runs with one fault.
 #[derive(Clone, Debug, Default)]
 struct Trial {
     /// Number of runs that have reached it.
@@ -42,7 +42,7 @@ struct Trial {
     is_dropped: bool,
 }
 
-/// What has made a group red.
+/// The cause of a violation in a run with a group of faults.
 #[derive(Debug, PartialEq, Eq)]
 enum Culprit {
     /// A fault by itself, and the checker that has found it.

@@ -51,7 +51,7 @@ const OF_FAULTS: [&str; 13] = [
     "stopping",
 ];
 
-/// What the operator has read and noticed.
+/// The reports that the operator has read, and the errors in them.
 #[derive(Debug, Default)]
 pub(super) struct Operator {
     /// The last status of each node, with the number of processes that it had then.
@@ -60,7 +60,7 @@ pub(super) struct Operator {
     /// The open requests for outputs, each with its position, and with whether it has to go to a
     /// node whose version does not send outputs.
     outputs: BTreeMap<OpId, (usize, bool)>,
-    /// What was wrong at the last look, and since when.
+    /// The errors in the last reports, each with the time since which it lasts.
     untruths: BTreeMap<(usize, String), Mono>,
 }
 

@@ -25,7 +25,7 @@ const HOPS_MAX: u32 = 12;
 /// Time for the pauses of requests that meet another change.
 const SLACK: Duration = Duration::from_millis(150);
 
-/// With slower syncs, an election needs no fault.
+/// The longest sync of a calm cluster, in microseconds. Slower ones can cause an election.
 const SYNC_MAX: u64 = 20_000;
 
 impl Sim {

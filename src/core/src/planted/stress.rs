@@ -10,7 +10,8 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 crate::faults! {
-    /// A limit of the core that a simulation can make small.
+    /// A limit of the core that a simulation can make small. It is exhaustive, so that the
+    /// simulator does not compile until it has small values for a new one.
     pub enum Limit {
         /// Bytes of log entries in one message to a follower.
         AppendBytes = "append-bytes",
@@ -63,6 +64,7 @@ crate::faults! {
 
 crate::faults! {
     /// A branch that is right at any time, and rare in a healthy cluster.
+    #[non_exhaustive]
     pub enum Rare {
         /// A leader sends an order again before its time.
         RepeatedOrder = "repeated-order",
@@ -77,6 +79,7 @@ crate::faults! {
 
 /// The small limits and the provoked branches of a simulation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Stress {
     /// The limits that differ from those in production.
     pub limits: BTreeMap<Limit, u32>,

@@ -16,7 +16,7 @@ use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::steps::Step;
 use crate::check::violations::{Count, Judge, Verdict};
 
-/// What one server has reported.
+/// The events that one server has reported.
 #[derive(Debug, Default)]
 struct Reported {
     runs: Vec<(ExecutionId, Outcome)>,

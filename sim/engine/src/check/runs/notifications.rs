@@ -67,7 +67,7 @@ struct Deliveries {
     /// Those that may be sent and need not be: their job or rule was deleted, or they were dropped.
     optional: BTreeSet<Key>,
     sent: BTreeMap<Key, Sent>,
-    /// When the rule was changed while it had notifications.
+    /// The times at which the rule was changed while it had notifications.
     changes: Vec<Mono>,
 }
 
@@ -103,7 +103,7 @@ impl Deliveries {
 pub(crate) struct Notifications {
     count: Count,
     rules: BTreeMap<String, Deliveries>,
-    /// When servers have become the leader.
+    /// The times at which a server became the leader.
     elections: Vec<Mono>,
 }
 

@@ -21,7 +21,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 
 impl Leader {
     /// Returns until when a run that has a node waits for more of them; `None` if it does not wait.
-    /// It is missed after `deadline`.
+    /// `deadline` is the time after which the run is missed.
     pub(super) fn awaits_nodes(
         &self,
         now: Now,
