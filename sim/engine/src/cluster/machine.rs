@@ -69,6 +69,8 @@ pub(crate) struct Machine {
     pub(crate) level: Level,
     /// Whether its configuration keeps the cluster at its level.
     pub(crate) holds_level: bool,
+    /// Changes of the configuration that wait for the end of the running node.
+    changes: Vec<Setting>,
     /// Time at which the certificate of the agent was issued.
     pub(crate) certified: Wall,
     /// Whether a client has asked to revoke that certificate.
@@ -130,6 +132,7 @@ impl Machine {
             has_left: false,
             level: Level(options.level),
             holds_level: false,
+            changes: Vec::new(),
             certified: Wall::EPOCH,
             is_expelled: false,
             own_config: None,
@@ -137,13 +140,23 @@ impl Machine {
         }
     }
 
-    /// Changes the configuration for the next start.
+    /// Changes the configuration for the next start. A running node keeps its own until it ends.
     pub(crate) fn configure(&mut self, setting: Setting) {
-        match setting {
-            Setting::RaftMultiplier(by) => self.config.raft_multiplier = by,
-            Setting::SnapshotKb(kb) => self.config.log = log_bounds(kb),
-            Setting::Level(level) => self.level = Level(level),
-            Setting::UpgradeHold(holds) => self.holds_level = holds,
+        self.changes.push(setting);
+        if self.host.is_none() {
+            self.apply_changes();
+        }
+    }
+
+    /// Lets the changes of the configuration take effect, while no node runs.
+    pub(crate) fn apply_changes(&mut self) {
+        for setting in std::mem::take(&mut self.changes) {
+            match setting {
+                Setting::RaftMultiplier(by) => self.config.raft_multiplier = by,
+                Setting::SnapshotKb(kb) => self.config.log = log_bounds(kb),
+                Setting::Level(level) => self.level = Level(level),
+                Setting::UpgradeHold(holds) => self.holds_level = holds,
+            }
         }
     }
 

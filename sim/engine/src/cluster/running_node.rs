@@ -244,6 +244,7 @@ impl Sim {
         machine.is_paused = false;
         machine.life += 1;
         let Some(dead) = machine.host.take() else { return };
+        machine.apply_changes();
         self.control.push(super::Control::Down(host));
         self.tell(host, || What::Down { why: why.to_owned() });
         self.note_broken_off(&dead);
