@@ -22,6 +22,7 @@ impl Model {
         self.last_stamp = self.last_stamp.max(entry.stamp);
         self.ended_runs.clear();
         self.drop_abandoned_parts();
+        self.drop_owners_of_deleted();
         let known = entry.id.map_or(WriteResult::Done, |id| self.writes.look(id));
         let mut context = EntryContext { index, stamp: self.last_stamp, slot: 0, steps };
         let is_done = match known {

@@ -14,7 +14,7 @@ use super::executions::ExpectedExecutions;
 use super::history::KeptRecords;
 use super::job::Job;
 use super::run_counts::{Days, Ends, Group};
-use super::transactions::Staged;
+use super::transactions::{Owned, Staged};
 use super::write_dedup::WriteDedup;
 use super::zone_rules::RulesInEffect;
 
@@ -43,6 +43,7 @@ pub(crate) struct Model {
     pub(crate) level: Level,
     pub(super) writes: WriteDedup,
     pub(crate) staged: Staged,
+    pub(super) owned: Owned,
     /// The role of the client whose entry is being applied, if it has shown a credential.
     pub(super) role: Option<Role>,
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::id::{CommandId, JobName, Revision};
 use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::definitions::{Definition, Edit};
+use cronclave_core::jobs::definitions::{Definition, Edit, Item, Key, PauseOptions};
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
@@ -27,7 +27,17 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// The staged parts of each transaction, and when the last one came.
 pub(crate) type Staged = BTreeMap<CommandId, (Vec<Vec<(Edit, Timing)>>, Wall)>;
 
+/// The settings that have an owner, as they were last saved with it. A job has its own.
+pub(super) type Owned = BTreeMap<Key, Item>;
+
 impl Model {
+    /// A setting that is deleted loses its owner.
+    pub(super) fn drop_owners_of_deleted(&mut self) {
+        let mut owned = std::mem::take(&mut self.owned);
+        owned.retain(|_, item| !self.has_definition(&item.definition.clone().deleted()));
+        self.owned = owned;
+    }
+
     pub(super) fn drop_abandoned_parts(&mut self) {
         let now = self.last_stamp;
         self.staged.retain(|_, (_, at)| now.saturating_since(*at) <= ABANDONED_AFTER);
@@ -101,9 +111,7 @@ impl Model {
         let (mut copy, mut steps) = (self.definitions(), Vec::new());
         let mut trial = EntryContext { steps: &mut steps, ..*context };
         let is_accepted = |(edit, timing): &(Edit, Timing)| {
-            copy.has(&edit.before.definition)
-                && copy.may_edit(edit)
-                && copy.edit(&mut trial, edit, *timing)
+            copy.has(&edit.before) && copy.may_edit(edit) && copy.edit(&mut trial, edit, *timing)
         };
         if !edits.iter().all(is_accepted) {
             return false;
@@ -131,7 +139,7 @@ impl Model {
     ) -> bool {
         let (mut copy, mut steps) = (self.definitions(), Vec::new());
         let mut trial = EntryContext { steps: &mut steps, ..*context };
-        edits.iter().all(|(edit, _)| self.has(&edit.before.definition))
+        edits.iter().all(|(edit, _)| self.has(&edit.before))
             && edits.iter().all(|(edit, timing)| copy.edit(&mut trial, edit, *timing))
             && edits.iter().all(|(edit, timing)| self.edit(context, edit, *timing))
     }
@@ -146,6 +154,7 @@ impl Model {
         copy.rules.pauses.clone_from(&self.rules.pauses);
         copy.rules.secrets.clone_from(&self.rules.secrets);
         copy.access = self.access.clone();
+        copy.owned.clone_from(&self.owned);
         copy.rules.misfire = self.rules.misfire;
         for (label, Limit { max, .. }) in &self.rules.limits {
             copy.rules.limits.insert(label.clone(), Limit { max: *max, runs: BTreeSet::new() });
@@ -157,6 +166,10 @@ impl Model {
         if let Some((from, to)) = edit.renames() {
             return self.rename(context, from, to);
         }
+        match edit.after.owner().is_empty() || edit.after.job().is_some() {
+            true => self.owned.remove(&edit.after.key()),
+            false => self.owned.insert(edit.after.key(), edit.after.clone()),
+        };
         let command = Command::defining(&edit.after.definition, timing);
         let counts = edit.after.job().zip(edit.progress.as_ref());
         (edit.before.definition == edit.after.definition || self.carry_out(context, &command))
@@ -176,6 +189,12 @@ impl Model {
         for pause in self.rules.pauses.iter_mut().filter(|pause| is_its(&pause.scope)) {
             pause.scope = Scope::Job(to.clone());
         }
+        let pause = |job: &JobName| {
+            Definition::Pause(Scope::Job(job.clone()), Some(PauseOptions::default()))
+        };
+        if let Some(old) = self.owned.remove(&pause(from).key()) {
+            self.owned.insert(pause(to).key(), Item::from(pause(to)).owned_by(old.owner()));
+        }
         (Arc::make_mut(&mut job.spec).name, job.revision) = (to.clone(), Revision(context.index.0));
         context.steps.extend([
             Step::RuleEffect(RuleEffect::Renamed(from.clone(), to.clone())),
@@ -186,8 +205,14 @@ impl Model {
         true
     }
 
-    /// Returns whether a job or setting is as a client saw it.
-    fn has(&mut self, seen: &Definition) -> bool {
+    /// Returns whether a job or setting is as a client saw it, and has the same owner.
+    fn has(&mut self, seen: &Item) -> bool {
+        let is_setting = seen.job().is_none() && seen.definition.exists();
+        self.has_definition(&seen.definition)
+            && (!is_setting || self.owned.get(&seen.key()).map_or("", Item::owner) == seen.owner())
+    }
+
+    fn has_definition(&mut self, seen: &Definition) -> bool {
         match seen {
             Definition::Job(name, spec) => self.jobs.get(name).map(|it| &it.spec) == spec.as_ref(),
             Definition::Timezone(zone) => self.zone == *zone,
