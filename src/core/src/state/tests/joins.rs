@@ -378,7 +378,6 @@ fn overtaken_night_gets_a_record_if_a_parent_is_too_far_behind() {
         bench.night("extract", night, Succeeded);
         bench.succeed(&["fast"], night);
     }
-    bench.succeed(&["slow"], 1);
     assert_eq!(bench.nights("load"), [(2, Succeeded), (1, Skipped)]);
 }
 
