@@ -1,6 +1,6 @@
 //! The events of runs in a log entry, as `docs/notifications.md` defines them: [`Happenings`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{ExecutionId, JobName};
@@ -48,9 +48,9 @@ impl Happenings {
         let mut add = |execution, occasions| {
             all.push(Happening { execution, job: job_of(execution), occasions });
         };
-        let mut reported = Vec::new();
+        let mut reported: BTreeSet<ExecutionId> = unplaced_retries(applied).collect();
         if let Command::Started { execution, .. } | Command::Finished { execution, .. } = command {
-            reported.push(*execution);
+            reported.insert(*execution);
         } else if let Command::Mark(marked) = command {
             reported.extend(marked.iter().map(|(id, _)| *id));
         }
@@ -124,4 +124,14 @@ impl Happenings {
         }
         all
     }
+}
+
+/// Returns the retries that have failed or were cancelled before they got a node. They end as other
+/// attempts do, so they can turn out to be late. One that a late success replaces does not count.
+fn unplaced_retries<'a>(applied: &AppliedEntry<'a>) -> impl Iterator<Item = ExecutionId> + use<'a> {
+    applied.changes.iter().filter_map(|change| {
+        let Change::Put(row) = change else { return None };
+        let is_given_up = row.outcome == Outcome::Failed || row.course.cancelled.is_some();
+        (row.attempt > 1 && row.node.is_none() && is_given_up).then_some(row.id)
+    })
 }
