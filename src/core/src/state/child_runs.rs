@@ -99,11 +99,17 @@ impl State {
         // The job may have got other first jobs since the run began.
         let own = row.course.lineage.as_ref().map(|lineage| &lineage.origins);
         let origin = |first: &JobName| {
-            let run = own.and_then(|own| own.get(first).copied());
-            (first.clone(), run.unwrap_or_else(|| self.newest_run(first).0))
+            let known = own.and_then(|own| own.get(first).copied());
+            (first.clone(), known.unwrap_or_else(|| self.run_before(first, run)))
         };
         let lineage = Lineage { time, origins: self.firsts_of(job).iter().map(origin).collect() };
         Some(self.end(job, run, ending, Arc::new(lineage)))
+    }
+
+    /// Returns the run of `first` for which `run` counts if it does not descend from one: the last
+    /// ended run, unless that began later. All such older runs count for one without an id.
+    fn run_before(&self, first: &JobName, run: ExecutionId) -> ExecutionId {
+        Some(self.newest_run(first).0).filter(|newest| *newest <= run).unwrap_or_default()
     }
 
     /// Returns an end. That of a first job begins a run of its workflows.
@@ -324,10 +330,7 @@ impl State {
 
     /// Returns the lineage of a run from before the upgrade.
     fn guess(&self, job: &JobName, run: ExecutionId, time: Wall) -> Arc<Lineage> {
-        let origin = |first: &JobName| {
-            let newest = Some(self.newest_run(first).0).filter(|newest| *newest <= run);
-            (first.clone(), newest.unwrap_or_default())
-        };
+        let origin = |first: &JobName| (first.clone(), self.run_before(first, run));
         Arc::new(Lineage { time, origins: self.firsts_of(job).iter().map(origin).collect() })
     }
 }

@@ -98,8 +98,12 @@ impl Model {
                 self.workflows.newest.insert(job.clone(), (run, time));
             }
             runs.insert(job.clone(), run);
-        } else if let Some((_, own)) = self.workflows.inherited.get(&run) {
-            runs.iter_mut().for_each(|(first, run)| *run = *own.get(first).unwrap_or(run));
+        } else {
+            // A run from before a change of its first jobs counts for no run that began after it.
+            runs.values_mut().filter(|it| **it > run).for_each(|it| *it = ExecutionId::default());
+            if let Some((_, own)) = self.workflows.inherited.get(&run) {
+                runs.iter_mut().for_each(|(first, run)| *run = *own.get(first).unwrap_or(run));
+            }
         }
         End { job, run, ending, time, runs }
     }

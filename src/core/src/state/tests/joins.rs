@@ -328,6 +328,20 @@ fn end_from_before_a_change_of_the_first_job_counts_for_no_later_night() {
 }
 
 #[test]
+fn run_that_began_before_a_change_of_its_first_job_counts_for_no_later_night() {
+    let mut bench = pipeline();
+    bench.put(spec("slow"));
+    let old = bench.at(DAY).fire("slow", &["n1"])[0];
+    bench.put_idle(child("slow", &["extract"], Success));
+    bench.night("extract", 2, Succeeded);
+    bench.succeed(&["fast"], 2);
+    bench.finish(old, Succeeded);
+    assert_eq!(bench.nights("load"), [(1, Skipped)]);
+    bench.succeed(&["slow"], 2);
+    assert_eq!(bench.nights("load"), [(1, Skipped), (2, Waiting)]);
+}
+
+#[test]
 fn new_parent_that_has_missed_the_night_leaves_a_record() {
     let mut bench = pipeline();
     bench.night("extract", 1, Succeeded);
