@@ -330,7 +330,7 @@ fn end_from_before_a_change_of_the_first_job_counts_for_no_later_night() {
 #[test]
 fn run_that_began_before_a_change_of_its_first_job_counts_for_no_later_night() {
     let mut bench = pipeline();
-    bench.put(spec("slow"));
+    bench.put_idle(spec("slow"));
     let old = bench.at(DAY).fire("slow", &["n1"])[0];
     bench.put_idle(child("slow", &["extract"], Success));
     bench.night("extract", 2, Succeeded);
