@@ -192,6 +192,7 @@ impl<M: Machine> Engine<M> {
         let tasks = TaskIds::default();
         let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, told);
         if let Some((meta, state)) = decoded {
+            meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
             machine.keep_decoded(meta, state);
         }
         let limits = Limits {

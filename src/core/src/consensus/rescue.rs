@@ -9,13 +9,14 @@
 //! same entries.
 //!
 //! **Invariants**
-//! - Nothing is removed from the log or the snapshot.
+//! - Nothing is removed from the snapshot, nor from a log that continues it.
 //! - The new entries have a term above that of the vote and of every other entry, and the new vote
 //!   has the same term.
 //! - A server that is not a member is rejected, since its log may be outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::types::{
@@ -82,7 +83,7 @@ pub enum RescueError {
 /// # Errors
 /// If a record cannot be decoded.
 pub fn survey(recovered: &Recovered) -> Result<Survey, DecodeError> {
-    let id = |bytes: Option<&bytes::Bytes>| -> Result<Option<LogId>, DecodeError> {
+    let id = |bytes: Option<&Bytes>| -> Result<Option<LogId>, DecodeError> {
         bytes.map(|bytes| decode("log id", bytes)).transpose()
     };
     let vote = recovered.vote.as_ref();
@@ -92,10 +93,11 @@ pub fn survey(recovered: &Recovered) -> Result<Survey, DecodeError> {
         meta.map(|bytes| decode("snapshot meta", bytes)).transpose()?;
     let covered = meta.as_ref().and_then(|meta| meta.last_log_id);
     let purged = id(recovered.purged.as_ref())?;
-    let in_log = recovered.entries.last();
+    let entries = valid_entries(recovered, covered.map(position));
+    let in_log = entries.last();
     let in_log = in_log.map(|(index, term, _)| Position { term: *term, index: *index });
     let known = [covered, purged].into_iter().flatten().map(position);
-    let membership = membership_of(recovered, meta)?;
+    let membership = membership_of(entries, meta)?;
     let seat = membership.membership();
     Ok(Survey {
         term: vote.map(|vote| Term(vote.leader_id.term)),
@@ -121,7 +123,7 @@ pub fn rescue(
     recovered: &Recovered,
     me: NodeId,
     addr: Option<&str>,
-    commands: &[bytes::Bytes],
+    commands: &[Bytes],
 ) -> Result<Vec<Record>, RescueError> {
     let survey = survey(recovered)?;
     if survey.membership.is_none() {
@@ -189,12 +191,21 @@ pub fn describe(body: &[u8]) -> Result<Described, DecodeError> {
     })
 }
 
-/// Returns the existing log as records for the new one. If the snapshot is ahead of the log, as
-/// after a crash between the writes of the two, the new log begins after the snapshot.
+/// Returns the entries of the log. There are none if the snapshot is ahead of it or contradicts it,
+/// as after a crash between the writes of the two.
+fn valid_entries(recovered: &Recovered, snapshot: Option<Position>) -> &[(LogIndex, Term, Bytes)] {
+    let continues = |last: Position| {
+        let next = recovered.entries.iter().find(|(index, ..)| *index >= last.index);
+        next.is_some_and(|(index, term, _)| *index > last.index || *term == last.term)
+    };
+    if snapshot.is_none_or(continues) { &recovered.entries } else { &[] }
+}
+
+/// Returns the existing log as records for the new one. Without valid entries, the new log begins
+/// after the snapshot.
 fn base(recovered: &Recovered, snapshot: Option<Position>) -> Result<Vec<Record>, DecodeError> {
     let mut records = Vec::with_capacity(recovered.entries.len() + 8);
-    let in_log = recovered.entries.last().map(|entry| entry.0);
-    let ahead = snapshot.filter(|snapshot| Some(snapshot.index) > in_log);
+    let ahead = snapshot.filter(|_| valid_entries(recovered, snapshot).is_empty());
     if let Some(ahead) = ahead {
         let body = encode(&log_id(ahead));
         records.push(Record::Purge { upto: ahead.index, body });
@@ -211,11 +222,11 @@ fn base(recovered: &Recovered, snapshot: Option<Position>) -> Result<Vec<Record>
 
 /// Returns the last membership in the log, or that of the snapshot if the log has none.
 fn membership_of(
-    recovered: &Recovered,
+    entries: &[(LogIndex, Term, Bytes)],
     meta: Option<SnapshotMeta>,
 ) -> Result<StoredMembership, DecodeError> {
     let covered = meta.as_ref().and_then(|meta| meta.last_log_id).map(|id| id.index);
-    for (index, _, body) in recovered.entries.iter().rev() {
+    for (index, _, body) in entries.iter().rev() {
         if Some(index.0) <= covered {
             break;
         }

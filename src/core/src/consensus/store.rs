@@ -204,6 +204,19 @@ impl LogStore {
         Ok(Self { inner: Arc::new(Mutex::new(inner)) })
     }
 
+    /// Drops the whole log if it does not contain `last`, the last entry of the snapshot.
+    ///
+    /// A leader's snapshot and the records that cut the log for it are written independently. After
+    /// a crash between them, the log ends before the snapshot or contradicts it.
+    pub(crate) fn follow_snapshot(&self, last: LogId) {
+        let mut inner = lock(&self.inner);
+        let is_purged = inner.purged.is_some_and(|purged| last.index <= purged.index);
+        if !is_purged && inner.get(last.index).is_none_or(|stored| stored.log_id != last) {
+            inner.truncate(last.index);
+            inner.purge(last);
+        }
+    }
+
     /// Returns the term of the entry at `index`, if it is in the log.
     pub(crate) fn term_at(&self, index: LogIndex) -> Option<Term> {
         lock(&self.inner).get(index.0).map(|stored| term_of(&stored.log_id))
@@ -452,6 +465,34 @@ impl Inner {
         }
     }
 
+    /// Removes the entries from the index `from` on.
+    fn truncate(&mut self, from: u64) {
+        if from >= self.next_index() {
+            return;
+        }
+        let keep = self.slice(&(0..from)).1;
+        self.entries.truncate(keep);
+        self.packed = self.packed.min(keep);
+        self.record(Record::Truncate { from: LogIndex(from) });
+    }
+
+    /// Removes the entries up to and including `log_id`, which a snapshot covers.
+    fn purge(&mut self, log_id: LogId) {
+        if self.purged.is_some_and(|purged| log_id <= purged) {
+            return;
+        }
+        let next = self.next_index();
+        let gone = self.slice(&(0..=log_id.index)).1;
+        self.begin = self.end_before(gone);
+        self.entries.drain(..gone);
+        self.packed = self.packed.saturating_sub(gone);
+        self.purged = Some(log_id);
+        self.record(Record::Purge { upto: index_of(&log_id), body: encode(&log_id) });
+        if log_id.index >= next {
+            self.record(Record::Reset { next: LogIndex(log_id.index + 1) });
+        }
+    }
+
     fn last(&self) -> Option<LogId> {
         self.entries.back().map(|stored| stored.log_id).or(self.purged)
     }
@@ -625,33 +666,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        let mut inner = lock(&self.inner);
-        let from = last_log_id.map_or(0, |last| last.index + 1);
-        if from >= inner.next_index() {
-            return Ok(());
-        }
-        let keep = inner.slice(&(0..from)).1;
-        inner.entries.truncate(keep);
-        inner.packed = inner.packed.min(keep);
-        inner.record(Record::Truncate { from: LogIndex(from) });
+        lock(&self.inner).truncate(last_log_id.map_or(0, |last| last.index + 1));
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        let mut inner = lock(&self.inner);
-        if inner.purged.is_some_and(|purged| log_id <= purged) {
-            return Ok(());
-        }
-        let next = inner.next_index();
-        let gone = inner.slice(&(0..=log_id.index)).1;
-        inner.begin = inner.end_before(gone);
-        inner.entries.drain(..gone);
-        inner.packed = inner.packed.saturating_sub(gone);
-        inner.purged = Some(log_id);
-        inner.record(Record::Purge { upto: index_of(&log_id), body: encode(&log_id) });
-        if log_id.index >= next {
-            inner.record(Record::Reset { next: LogIndex(log_id.index + 1) });
-        }
+        lock(&self.inner).purge(log_id);
         Ok(())
     }
 }

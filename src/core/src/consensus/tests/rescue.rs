@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::EntryPayload;
 
 use super::world::{Note, World, id, keep};
+use crate::codec::encode;
 use crate::codec::record::Recovered;
 use crate::consensus::*;
 use crate::id::{LogIndex, NodeId, Term};
@@ -92,8 +94,8 @@ fn what_was_never_committed_counts_as_committed() {
     assert_eq!(texts(&world, leader), wanted.map(Bytes::from_static));
 }
 
-#[test]
-fn a_log_behind_its_snapshot_goes_on_behind_it() {
+/// Returns a cluster whose leader has purged its log behind a snapshot, and that leader.
+fn with_a_snapshot() -> (World, NodeId) {
     let tweak = |config: &mut EngineConfig| {
         config.log.snapshot_after_bytes = 2_000;
         (config.log.keep_bytes, config.log.keep_entries) = (0, 0);
@@ -107,6 +109,41 @@ fn a_log_behind_its_snapshot_goes_on_behind_it() {
         world.commit(leader, seq, &[b'x'; 100]);
     }
     world.run_for(Duration::from_secs(1));
+    (world, leader)
+}
+
+#[test]
+fn log_that_contradicts_its_snapshot_is_dropped_at_a_start_and_by_a_rescue() {
+    for (term, beyond, is_rescued) in [(0, 5, false), (99, 5, false), (99, 0, false), (99, 5, true)]
+    {
+        let (mut world, server) = with_a_snapshot();
+        world.kill(server);
+        // The same state as after a crash between the snapshot of a leader and the cut of the log.
+        let disk = &mut world.servers.get_mut(&server).unwrap().disk;
+        let last = survey(disk).unwrap().snapshot.unwrap();
+        let stale = |index| {
+            let log_id = LogId::new_term_index(term, index);
+            let body = encode(&Entry { log_id, payload: EntryPayload::Blank });
+            (LogIndex(index), Term(term), body)
+        };
+        disk.entries = (0..last.index.0 + beyond).map(stale).collect();
+        (disk.purged, disk.committed) = (None, None);
+        assert_eq!(survey(disk).unwrap().last, Some(last));
+        if is_rescued {
+            go_on_alone(&mut world, server);
+        } else {
+            world.start(server);
+        }
+        let leader = world.await_leader();
+        world.commit(leader, 1_000, b"after");
+        world.until("equal states", |w| (texts(w, server) == texts(w, leader)).then_some(()));
+        assert!(world.servers[&server].disk.entries.iter().all(|entry| entry.1 != Term(term)));
+    }
+}
+
+#[test]
+fn a_log_behind_its_snapshot_goes_on_behind_it() {
+    let (mut world, leader) = with_a_snapshot();
     // The same state as after a crash between the snapshot of a leader and the purge of the covered
     // entries.
     let disk = &mut world.servers.get_mut(&leader).unwrap().disk;
