@@ -280,6 +280,9 @@ impl Roster {
                     }
                     self.drive(|foca, out| foca.handle_timer(timer, out));
                 }
+                // After a change of its identity, foca sets no timer until it gets an update. While
+                // a copy has the place of this node, none may ever come. An empty one is enough.
+                self.drive(|foca, out| foca.apply_many(std::iter::empty(), false, out));
                 if self.joins.poll_timeout().is_none_or(|at| at > self.now) {
                     return;
                 }

@@ -243,6 +243,20 @@ fn two_to_nine_nodes_find_each_other_despite_loss() {
 }
 
 #[test]
+fn original_gets_its_place_back_however_long_its_copy_has_run() {
+    for seed in 0..8 {
+        let mut world = World::of(seed, 8);
+        world.run_until(30 * SEC, World::is_complete);
+        let mut copy = config(8, &["first"]);
+        (copy.me.id, copy.me.boot) = (id(7), Boot(2));
+        world.start(8, copy);
+        world.run_for(20 * SEC);
+        world.stop(8);
+        world.run_until(30 * SEC, World::is_complete);
+    }
+}
+
+#[test]
 fn nodes_stay_known_to_each_other_for_an_hour_without_a_false_alarm() {
     let mut world = World::of(5, 5);
     world.loss_percent = 2;
