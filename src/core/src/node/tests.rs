@@ -436,6 +436,29 @@ fn a_change_of_a_job_does_not_overtake_what_is_due() {
 }
 
 #[test]
+fn change_right_after_another_one_of_its_job_does_not_overtake_what_is_due() {
+    let put = |schedule: &str, retries| {
+        let spec = JobSpec { schedule: schedule.to_owned(), retries, ..(*spec("a")).clone() };
+        Request::Write(Write::PutJob(Arc::new(spec)))
+    };
+    let mut bench = Bench::start();
+    bench.ask(put("@every 10s", 0));
+    let (clock, time) = (bench.now, Duration::from_secs(35));
+    bench.now = Now { mono: clock.mono + time, wall: clock.wall + time };
+    // The first change keeps the times, and is not applied when the second one arrives.
+    let request = put("@every 10s", 1);
+    bench.node.push(bench.now, Input::Request { id: RequestId(100), request });
+    let second = bench.ask(put("@every 1h", 1));
+    (0..10).for_each(|_| bench.pass(Duration::from_millis(50)));
+    assert!(matches!(bench.replies[&second], Reply::Written(_)));
+    let missed = bench.changes().into_iter().map(|(_, change)| {
+        let Change::Put(row) = change else { return 0 };
+        row.span.map_or(1, |span| span.count)
+    });
+    assert_eq!(missed.sum::<u64>() + bench.launched.len() as u64, 3);
+}
+
+#[test]
 fn an_operator_learns_which_time_zone_counts() {
     let mut bench = Bench::start();
     let told = |bench: &mut Bench| -> Vec<String> {

@@ -172,7 +172,16 @@ impl Lead {
         else {
             return Err(Refusal::NotLeader);
         };
-        if changed.iter().any(|(name, _)| pending.is_due(name, stamp)) {
+        // A pending change makes new claims void, also if it keeps the times of its job.
+        let loses_claims = |name: &JobName, spec| {
+            let is_due = |job: &Job| job.next.is_some_and(|due| due <= stamp);
+            pending.is_changing(name)
+                && state.job(name).is_some_and(|job| ends_times(job, spec) && is_due(job))
+        };
+        if changed
+            .iter()
+            .any(|(name, spec)| pending.is_due(name, stamp) || loses_claims(name, *spec))
+        {
             return Err(Refusal::NotYet);
         }
         let may_claim = *may_claim;
