@@ -98,8 +98,12 @@ impl Model {
                 self.workflows.newest.insert(job.clone(), (run, time));
             }
             runs.insert(job.clone(), run);
-        } else if let Some((_, own)) = self.workflows.inherited.get(&run) {
-            runs.iter_mut().for_each(|(first, run)| *run = *own.get(first).unwrap_or(run));
+        } else {
+            // A run from before a change of its first jobs counts for no run that began after it.
+            runs.values_mut().filter(|it| **it > run).for_each(|it| *it = ExecutionId::default());
+            if let Some((_, own)) = self.workflows.inherited.get(&run) {
+                runs.iter_mut().for_each(|(first, run)| *run = *own.get(first).unwrap_or(run));
+            }
         }
         End { job, run, ending, time, runs }
     }
@@ -199,7 +203,7 @@ impl Model {
         for job in self.workflows.firsts.keys().cloned().collect::<Vec<_>>() {
             let (parents, mut runs) = (self.parents(&job), self.newest_runs(&job));
             runs.retain(|first, _| is_shared(&parents, first));
-            self.workflows.join(&job).decided = runs;
+            self.workflows.join(&job).begin(runs);
         }
         for (child, ends) in std::mem::take(&mut self.met) {
             let has_failed = self.run_on(&child) == RunOn::Failure;
