@@ -406,9 +406,13 @@ impl Clients {
         let is_toggle =
             |what: &What| matches!(what, What::Write { write: Write::ToggleJob(_), .. });
         let is_toggle = self.requests.get_mut(request).is_some_and(|open| is_toggle(&open.what));
+        // A repeat or a backfill names a revision itself. Only its client can prepare it anew.
+        let is_prepared = |what: &What| matches!(what, What::Write { write: Write::Run(_), .. });
+        let is_prepared = self.requests.get_mut(request).is_some_and(|it| is_prepared(&it.what));
+        let may_begin_again = !is_prepared && !is_planted(Fault::ConflictOfTheLeader);
         match result {
             // The client has named no revision, so the conflict is not its concern.
-            Ok(applied) if applied.is_overtaken() && !is_planted(Fault::ConflictOfTheLeader) => {
+            Ok(applied) if applied.is_overtaken() && may_begin_again => {
                 self.requests.begin_again(request);
             }
             // Only the first entry of the write shows whether it has enabled or disabled the job.
