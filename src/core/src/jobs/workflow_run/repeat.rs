@@ -65,10 +65,16 @@ impl WorkflowRun {
             undoing.flat_map(|(_, it)| it.undoes.iter().copied()).collect();
         for (at, step) in steps.iter().enumerate() {
             next.steps[at] = Arc::new(match earlier(at) {
-                Some((_, kept)) if !runs(at) && !undone.contains(&at) => {
+                Some((old, kept)) if !runs(at) && !undone.contains(&at) => {
                     let name = |at: usize| self.step(at).map(|(step, _)| &step.name);
                     let by = kept.blocked_by.and_then(|at| definition.find(name(at)?).ok());
-                    StepProgress { blocked_by: by, also_after: Vec::new(), ..kept.clone() }
+                    let mut kept = kept.clone();
+                    // A later round must not take these for the elements of the new definition.
+                    let is_outdated = step.for_each.is_some() && !has_same_parts(step, old);
+                    if is_outdated && kept.status != StepStatus::Succeeded {
+                        kept.parts.clear();
+                    }
+                    StepProgress { blocked_by: by, also_after: Vec::new(), ..kept }
                 }
                 earlier => {
                     let goes_on =
@@ -115,9 +121,14 @@ impl WorkflowRun {
     }
 }
 
+/// Returns whether two versions of a step have the same elements and give the same results.
+fn has_same_parts(step: &Step, earlier: &Step) -> bool {
+    step.for_each == earlier.for_each && step.results == earlier.results
+}
+
 /// Returns the elements of a failed step, of which those that have not succeeded run again.
 fn kept_parts(step: &Step, (earlier, progress): (&Step, &StepProgress)) -> Vec<Part> {
-    let is_same = step.for_each == earlier.for_each && step.results == earlier.results;
+    let is_same = has_same_parts(step, earlier);
     if step.for_each.is_none() || !is_same || progress.status == StepStatus::Succeeded {
         return Vec::new();
     }

@@ -89,6 +89,19 @@ fn repeat_after_a_change_needs_a_version_and_the_results_that_it_reads() {
 }
 
 #[test]
+fn failed_step_that_got_a_list_while_it_was_kept_runs_for_that_list() {
+    let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a" }, { "name": "b" }] }));
+    let run = cluster.run();
+    cluster.succeed("a");
+    cluster.fail("b");
+    cluster.put(json!({ "steps": [{ "name": "a" }, { "name": "b", "for_each": ["eu", "us"] }] }));
+    cluster.repeat(run, RepeatFrom::Step("a".to_owned()), Some(Version::Current));
+    cluster.succeed("a");
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    assert_eq!(cluster.active(), "b[eu] b[us]");
+}
+
+#[test]
 fn repeat_obeys_the_concurrency_policy_and_starts_the_children_that_were_blocked() {
     let (mut cluster, run) = Cluster::after_a_bad_night();
     cluster.put(json!({ "name": "child", "parents": ["job"], "tags": { "dc": "1:1" } }));
