@@ -186,6 +186,12 @@ impl State {
 fn result_of(run: &WorkflowRun) -> RunResult {
     let mut failures = run.failures();
     let reason = match (failures.next(), failures.count()) {
+        // A repeat from another step keeps those that were blocked, for example by a cancel.
+        (None, _) if run.cancels == 0 => {
+            let blocked = run.iter().find(|(_, it)| it.status == StepStatus::Blocked);
+            let say = |name| format!("step {name} has not run: repeat the run from that step");
+            blocked.map(|(step, _)| say(&step.name)).unwrap_or_default()
+        }
         (None, _) => String::new(),
         (Some((step, it)), 0) => format!("step {} has failed: {}", step.name, it.reason),
         (Some((step, it)), more) => {

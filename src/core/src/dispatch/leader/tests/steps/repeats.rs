@@ -73,6 +73,22 @@ fn repeat_from_a_step_waits_for_what_was_undone_before_its_parents() {
 }
 
 #[test]
+fn repeat_does_not_succeed_while_it_keeps_a_blocked_step() {
+    let steps = json!([{ "name": "a" }, { "name": "b" }, { "name": "c", "parents": "b" }]);
+    let mut cluster = Cluster::new(json!({ "steps": steps }));
+    let run = cluster.run();
+    cluster.succeed("a");
+    cluster.fail("b");
+    let mut steps = steps;
+    steps[1]["may_fail"] = json!(true);
+    cluster.put(json!({ "steps": steps }));
+    cluster.repeat(run, RepeatFrom::Step("a".to_owned()), Some(Version::Current));
+    cluster.succeed("a");
+    assert_eq!(cluster.outcome(run), "failed: succeeded failed blocked");
+    assert_eq!(cluster.row(run).reason, "step c has not run: repeat the run from that step");
+}
+
+#[test]
 fn repeat_after_a_change_needs_a_version_and_the_results_that_it_reads() {
     let (mut cluster, run) = Cluster::after_a_bad_night();
     let mut job = nightly();
