@@ -92,6 +92,7 @@ impl From<WorldFault> for Detection {
 }
 
 const CALM: &str = "scenarios/calm_cluster";
+const STEPS: &str = "scenarios/steps_of_all_kinds";
 const TRANSACTIONS: &str = "scenarios/transactions_through_outages";
 
 impl From<Fault> for Detection {
@@ -100,6 +101,17 @@ impl From<Fault> for Detection {
         match fault {
             Fault::AbsentServerNotAsked => {
                 by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
+            }
+            Fault::ActiveRunTakesNewSteps
+            | Fault::BackfillRunsATimeTwice
+            | Fault::CancelSkipsAlways
+            | Fault::ElementTooMany
+            | Fault::NodeOutOfTurn
+            | Fault::RequestIdForgotten
+            | Fault::StepAfterItsFirstParent => by(&["steps"]).plan_with(STEPS, 1..=3),
+            Fault::BlockedStepHidden => by(&["steps"]).plan_with(STEPS, 1..=3).seen_in(CRONCLAVE),
+            Fault::LaterAttemptGivesResults => {
+                by(&["steps"]).plan_with("scenarios/steps_on_lost_agents", 1..=4)
             }
             Fault::BatchSavedInPart | Fault::PlanIgnoresPauses => {
                 by(&["planned runs"]).plan("scenarios/folder_through_outages")

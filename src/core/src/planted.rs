@@ -59,10 +59,18 @@ faults! {
     pub enum Fault {
         /// The level is raised without a server that is down, whose version is unknown.
         AbsentServerNotAsked = "absent-server-not-asked",
+        /// The steps of an active run get the settings that their job has now.
+        ActiveRunTakesNewSteps = "active-run-takes-new-steps",
         /// An agent reports a server as in doubt long after that votes again.
         AgentKeepsADoubt = "agent-keeps-a-doubt",
+        /// A backfill runs its first time twice.
+        BackfillRunsATimeTwice = "backfill-runs-a-time-twice",
         /// The edits of a batch before a rejected one stay saved.
         BatchSavedInPart = "batch-saved-in-part",
+        /// A repeated run succeeds although steps that a cancel has blocked never ran.
+        BlockedStepHidden = "blocked-step-hidden",
+        /// The first cancel of a run also blocks its steps with `run_on: always`.
+        CancelSkipsAlways = "cancel-skips-always",
         /// A cancelled execution is retried.
         CancelledRunRetried = "cancelled-run-retried",
         /// A new leader starts no child runs that were created under the previous leader.
@@ -77,6 +85,8 @@ faults! {
         ConflictOfTheLeader = "conflict-of-the-leader",
         /// A job combines parents that descend from different runs of their first job.
         JoinMixesRuns = "join-mixes-runs",
+        /// A retry gives the results of its step although the lost attempt has succeeded before.
+        LaterAttemptGivesResults = "later-attempt-gives-results",
         /// A repeated save is answered with the job that another client has saved since.
         LaterValueAnswered = "later-value-answered",
         /// A node on a copy of a data directory is accepted beside the original.
@@ -97,6 +107,8 @@ faults! {
         DistanceIgnored = "distance-ignored",
         /// Elections that nobody wins are repeated with the same timeouts.
         ElectionsNeverSlowDown = "elections-never-slow-down",
+        /// One element of a `for_each` more than `at_once` allows runs at the same time.
+        ElementTooMany = "element-too-many",
         /// A change of the key overwrites a secret that was set in the meantime.
         RekeyOverwritesASecret = "rekey-overwrites-a-secret",
         /// A paused job that is renamed runs again.
@@ -171,6 +183,8 @@ faults! {
         MoreLateThanTheMax = "more-late-than-the-max",
         /// The next run of a saved job is calculated in the cluster's time zone, not in the job's.
         NextInAnotherZone = "next-in-another-zone",
+        /// A run is on one node more at the same time than `at_once` allows.
+        NodeOutOfTurn = "node-out-of-turn",
         /// A waiting execution is given up at once if its job has a `node_wait`.
         NodeWaitCutShort = "node-wait-cut-short",
         /// A notification counts as delivered when it is sent, not when somebody has accepted it.
@@ -216,6 +230,8 @@ faults! {
         ReadBeforeFirstCommit = "read-before-first-commit",
         /// A write that one leader has rejected counts as not done, although an earlier one got it.
         RefusalHidesEarlierAttempt = "refusal-hides-earlier-attempt",
+        /// A repeated request with the same id creates a second run.
+        RequestIdForgotten = "request-id-forgotten",
         /// A delivery result is proposed although the deletion of its rule is already in the log.
         ResultBehindADeletion = "result-behind-a-deletion",
         /// The delivery result for a deleted notification rule counts for a new rule of its name.
@@ -249,6 +265,8 @@ faults! {
         StartNotSealed = "start-not-sealed",
         /// The last status that a restore brings from another cluster replaces that of own runs.
         StatusFromElsewhere = "status-from-elsewhere",
+        /// A step is decided as soon as one of its parents has ended.
+        StepAfterItsFirstParent = "step-after-its-first-parent",
         /// A leader that is asked to stop does not hand over its leadership.
         StopWithoutHandOver = "stop-without-hand-over",
         /// A lost execution that has succeeded announces the failure of its run once more.

@@ -3,6 +3,7 @@
 mod committed;
 mod recorded;
 mod service;
+mod step_runs;
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,7 @@ use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, Op
 use super::runs::clock_changes::ClockChanges;
 use super::runs::retention::Retention;
 use super::setup::Setup;
+use super::step_runs::StepRuns;
 use super::violations::{Judge, Verdict, Violation};
 use crate::check::clients::audit_log::AuditLog;
 use crate::check::clients::durability::Durability;
@@ -89,6 +91,7 @@ pub struct Checkers {
     reasons: Reasons,
     job_rules: JobRules,
     service: Service,
+    step_runs: StepRuns,
     next_run_times: NextRunTimes,
     planned_runs: PlannedRuns,
     transactions: Transactions,
@@ -136,6 +139,7 @@ impl Checkers {
             reasons: Reasons::new(),
             job_rules: JobRules::new(),
             service: Service::new(),
+            step_runs: StepRuns::new(),
             next_run_times: NextRunTimes::new(),
             planned_runs: PlannedRuns::new(),
             transactions: Transactions::new(),
@@ -181,6 +185,9 @@ impl Checkers {
             Observation::Started(start) => self.on_start(start),
             Observation::Ended { execution, host, result, is_heard } => {
                 self.ledger.on_end(&mut self.judge, (execution, host), result, is_heard);
+                if self.has_steps() {
+                    self.step_runs.on_ended(execution, result);
+                }
                 // An execution that ended with its machine is counted when the node goes down.
                 if result.outcome != Outcome::Lost {
                     self.situations.on_ended(host, execution, is_heard);
@@ -253,7 +260,7 @@ impl Checkers {
     /// Returns what the cluster should have recorded or started by now and has not.
     pub fn overdue(&self, at: Mono, wall: Wall) -> Option<String> {
         if !self.has_log() {
-            return None;
+            return self.unended_run();
         }
         let overdue = self.ledger.overdue((&self.model, &self.availability), (at, wall));
         let overdue =
@@ -401,22 +408,27 @@ impl Checkers {
             verdicts.extend(self.planned_runs.verdict(judge));
             verdicts.extend(self.transactions.verdicts(judge));
         }
+        if self.has_steps() {
+            verdicts.extend([self.ledger.verdict(judge), self.step_runs.verdict(judge)]);
+        }
         verdicts
     }
 
-    /// Returns whether all committed entries are known, and form one log.
+    /// Returns whether all committed entries are known, form one log, and are in the model.
     fn has_log(&self) -> bool {
-        self.is_one_log && self.commits.is_whole()
+        self.is_one_log && self.commits.is_whole() && !self.setup.has_steps
     }
 }
 
 /// Requests of clients, and starts of processes.
 impl Checkers {
     fn on_asked(&mut self, op: OpId, via: usize, request: &Request) {
-        let judge = &mut self.judge;
-        if self.is_one_log && self.commits.is_whole() {
-            self.execution_lists.look(judge, &self.model);
+        if self.has_log() {
+            self.execution_lists.look(&mut self.judge, &self.model);
+        } else if self.has_steps() {
+            self.step_runs.on_asked(op, request);
         }
+        let judge = &mut self.judge;
         self.execution_lists.on_asked(op, request, self.linearizability.told());
         self.linearizability.on_asked(op, request);
         self.durability.on_asked(op, request);
@@ -434,6 +446,8 @@ impl Checkers {
             self.durability.on_answered(&mut self.judge, op, answer, upto);
             self.execution_lists.on_answered(self.judge.at, op, answer);
             self.transactions.on_answered(&mut self.judge, op, answer);
+        } else if self.has_steps() {
+            self.step_runs.on_answered(op, answer);
         }
     }
 

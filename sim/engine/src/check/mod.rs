@@ -16,6 +16,7 @@
 //! | `reasons` | a run that is missed, skipped or late without the reason that it states |
 //! | `chains` | a run of a child job that is lost, repeated or not allowed |
 //! | `workflows` | a job that mixes runs of its workflow, or has no record of one |
+//! | `steps` | a step, repeat or backfill that runs too early, twice, or with wrong values |
 //! | `queues`, `limits`, `pauses` | a run that starts in spite of them, or waits without need |
 //! | `paused never runs`, `retry follows` | the same for pauses and retries, without the model |
 //! | `cancelled runs`, `lost runs` | a cancelled run that starts or is retried; wrong retries |
@@ -37,6 +38,7 @@
 //! | `model` | the reference model: what the committed log says about jobs and runs |
 //! | `raft` | checkers of Raft's rules, and copies of all logs that were ever written |
 //! | `runs` | checkers of runs |
+//! | `step_runs` | the checker of jobs with steps |
 //! | `clients` | checkers of the answers that clients get |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
 //! | [`coverage`] | situations that a campaign must have met |
@@ -55,6 +57,7 @@ pub mod observations;
 mod raft;
 pub(crate) mod runs;
 mod setup;
+mod step_runs;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]

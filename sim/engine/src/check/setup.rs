@@ -35,6 +35,9 @@ pub struct Setup {
     pub may_lose: bool,
     /// Whether a rejected message of a peer is a violation. It is none where messages are forged.
     pub forbids_rejections: bool,
+    /// Whether jobs have steps. The reference model knows none, so the checker `steps` runs in the
+    /// place of those that need the model.
+    pub has_steps: bool,
 }
 
 impl Default for Setup {
@@ -57,6 +60,7 @@ impl Default for Setup {
             may_rot: false,
             may_lose: false,
             forbids_rejections: false,
+            has_steps: false,
         }
     }
 }

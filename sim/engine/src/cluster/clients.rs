@@ -302,6 +302,7 @@ impl Sim {
             Requester::Operator => self.operator_answered(op, via, answer),
             Requester::Nobody => {}
         }
+        self.continue_step_request(op, via, answer);
     }
 
     /// The pause of a client is over, and it sends a request.
@@ -316,6 +317,9 @@ impl Sim {
         let is_read = self.draws.load.number(0..=99) < u64::from(self.options.reads);
         match is_read {
             true => self.ask(requester, via, |sim, _| sim.some_read()),
+            false if self.options.steps > 0 => {
+                self.ask(requester, via, |sim, op| sim.some_step_request(op, via));
+            }
             false => self.ask(requester, via, |sim, op| Request::Write(sim.some_write(op))),
         }
     }

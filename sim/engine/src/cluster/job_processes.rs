@@ -32,6 +32,8 @@ pub(crate) struct Process {
     killed: Option<String>,
     /// The later life of the machine in which a node waits for its end.
     awaited: Option<u64>,
+    /// Whether it belongs to a step, and so gives results.
+    is_step: bool,
 }
 
 impl Sim {
@@ -55,12 +57,13 @@ impl Sim {
         self.starts += 1;
         self.check_start(spec);
         self.see(&Observation::Started(&start));
+        self.checkers.on_launch(spec);
         self.tell(host, || What::Process(format!("{} of {} starts", spec.execution, spec.job)));
         self.serial += 1;
         let life = self.machines[host].life;
-        let job = spec.job.clone();
-        let process = Process { job, life, serial: self.serial, killed: None, awaited: None };
+        let (job, is_step) = (spec.job.clone(), spec.run.is_step);
         let (execution, serial) = (spec.execution, self.serial);
+        let process = Process { job, life, serial, killed: None, awaited: None, is_step };
         self.machines[host].processes.insert(execution, process);
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });
@@ -129,6 +132,10 @@ impl Sim {
         let result = match process.killed {
             Some(reason) => result(Outcome::Failed, reason, None),
             None if fails => result(Outcome::Failed, "exit status: 3".to_owned(), Some(3)),
+            None if process.is_step => RunResult {
+                results: self.some_results(execution),
+                ..result(Outcome::Succeeded, String::new(), Some(0))
+            },
             None => result(Outcome::Succeeded, String::new(), Some(0)),
         };
         let machine = &self.machines[host];

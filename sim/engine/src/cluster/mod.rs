@@ -15,6 +15,7 @@
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `receiver` | the webhook or mail server that gets the notifications |
 //! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
+//! | `step_clients`, `random_steps` | the same about jobs with steps |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
@@ -58,6 +59,7 @@ mod probes;
 mod promptness;
 mod random_jobs;
 mod random_rules;
+mod random_steps;
 mod receiver;
 pub mod rehearsed;
 mod repositories;
@@ -66,6 +68,7 @@ mod running_node;
 pub(crate) mod sessions;
 mod situations;
 mod snapshots;
+mod step_clients;
 mod transactions;
 mod zone_rules;
 
@@ -318,6 +321,7 @@ pub(crate) struct Sim {
     control: Vec<Control>,
     draws: Streams,
     clients: Clients,
+    step_clients: step_clients::StepClients,
     team: transactions::Team,
     stock: BulkJobs,
     probes: Probes,
@@ -379,6 +383,7 @@ impl Sim {
             net: Net::new(&options),
             hung: vec![vec![false; count]; count],
             clients: Clients::new(&options),
+            step_clients: step_clients::StepClients::default(),
             team: transactions::Team::default(),
             stock: BulkJobs::of(&options),
             probes: Probes::default(),

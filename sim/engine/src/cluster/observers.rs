@@ -100,6 +100,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
         may_lose: may_lose(plan),
         history: options.history,
+        has_steps: options.steps > 0,
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()

@@ -70,7 +70,7 @@ impl Pauses {
 
 impl Sim {
     pub(super) fn begin_rules(&mut self) {
-        if self.options.rules > 0 {
+        if self.options.rules > 0 || self.options.steps > 0 {
             self.after(WATCH_EVERY, Event::Pauses);
         }
     }

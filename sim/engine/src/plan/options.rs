@@ -117,6 +117,9 @@ pub struct Options {
     pub timed_pauses: u32,
     /// Number of workflows with joins that are created at the beginning and never changed.
     pub workflows: u8,
+    /// Number of jobs with steps. Clients write only about these, and about one job that goes
+    /// through its nodes in turns. The checkers that need the reference model do not run.
+    pub steps: u8,
     /// Number of jobs in a hundred that use secrets. Clients also set and delete secrets and
     /// restrict their use, and notifications are sent.
     pub secrets: u32,
@@ -181,6 +184,7 @@ impl Default for Options {
             rules: 0,
             timed_pauses: 0,
             workflows: 0,
+            steps: 0,
             secrets: 0,
             deferrals: 0,
             alerts: 0,

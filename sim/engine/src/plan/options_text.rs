@@ -60,6 +60,7 @@ impl Options {
         let counts = [
             ("timed-pauses", self.timed_pauses.to_string()),
             ("workflows", self.workflows.to_string()),
+            ("steps", self.steps.to_string()),
             ("deferrals", self.deferrals.to_string()),
             ("alerts", self.alerts.to_string()),
             ("slow-receivers", self.slow_receivers.to_string()),
@@ -111,6 +112,7 @@ impl Options {
             "rules" => self.rules = number(value).map_err(told)?,
             "timed-pauses" => self.timed_pauses = number(value).map_err(told)?,
             "workflows" => self.workflows = number(value).map_err(told)?,
+            "steps" => self.steps = number(value).map_err(told)?,
             "secrets" => self.secrets = number(value).map_err(told)?,
             "deferrals" => self.deferrals = number(value).map_err(told)?,
             "alerts" => self.alerts = number(value).map_err(told)?,

@@ -18,6 +18,7 @@ use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::Group;
 use crate::jobs::text_ends::head;
 use crate::planted::stress::{Limit, limit};
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -61,7 +62,7 @@ impl State {
         let rows =
             self.claim_with(turn, claim, (targets, *is_forced), settings.as_ref(), Some(request))?;
         // A request whose run was skipped can be sent again.
-        if !id.is_empty() && rows.fate != Fate::Ends {
+        if !id.is_empty() && rows.fate != Fate::Ends && !is_planted(Fault::RequestIdForgotten) {
             self.request_ids.remember(key, rows.first, turn.stamp);
         }
         Ok(rows)

@@ -23,6 +23,7 @@ use crate::jobs::run_details::{RunRequest, RunTimes, StepExecution};
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values::{self, Values};
 use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
+use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::run_command::Repeat;
@@ -44,6 +45,11 @@ impl State {
         let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created)?;
         let Some(step) = &record.course.step else { return Some(Arc::clone(job)) };
         let run = self.workflow_run(step.run).filter(|run| run.round == step.round)?;
+        if is_planted(Fault::ActiveRunTakesNewSteps)
+            && let Some(new) = job.spec.rules().steps.all().get(step.position)
+        {
+            return Some(Arc::new(job.of_step(new, &run.inherited)));
+        }
         Some(Arc::new(job.of_step(run.step(step.position)?.0, &run.inherited)))
     }
 
@@ -187,7 +193,7 @@ fn result_of(run: &WorkflowRun) -> RunResult {
     let mut failures = run.failures();
     let reason = match (failures.next(), failures.count()) {
         // A repeat from another step keeps those that were blocked, for example by a cancel.
-        (None, _) if run.cancels == 0 => {
+        (None, _) if run.cancels == 0 && !is_planted(Fault::BlockedStepHidden) => {
             let blocked = run.iter().find(|(_, it)| it.status == StepStatus::Blocked);
             let say = |name| format!("step {name} has not run: repeat the run from that step");
             blocked.map(|(step, _)| say(&step.name)).unwrap_or_default()
@@ -314,7 +320,7 @@ impl State {
             self.edit_run(turn, step.run, |run| {
                 match (&record.node, record.outcome) {
                     // The attempt that has succeeded first has given the results.
-                    _ if record.is_spare() => {}
+                    _ if record.is_spare() && !is_planted(Fault::LaterAttemptGivesResults) => {}
                     (Some(node), Outcome::Succeeded) => run.on_success(part, &node.name, &results),
                     (_, outcome) if is_last && outcome != Outcome::Succeeded => {
                         run.on_failure(part, &record.reason);

@@ -21,6 +21,9 @@ impl Checkers {
             && let Some(Work::Command(bytes)) = work
             && let Ok(entry) = decode::<Stamped>("log entry", &bytes)
         {
+            if self.setup.has_steps {
+                return self.replay_steps(index, mark.term, &entry);
+            }
             let mut steps = std::mem::take(&mut self.steps);
             steps.clear();
             self.model.rules.at = self.judge.at;

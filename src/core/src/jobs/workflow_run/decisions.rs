@@ -9,6 +9,7 @@ use crate::jobs::options::steps::{
     ELEMENTS_AT_ONCE, ELEMENTS_MAX, Elements, Source, Step, StepRunOn,
 };
 use crate::jobs::text_ends::head;
+use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The reason of steps and elements that a cancel keeps from running.
@@ -56,7 +57,8 @@ impl WorkflowRun {
 
     /// Returns whether a cancel of the run applies to a step.
     pub(crate) fn is_cancelled(&self, step: &Step) -> bool {
-        self.cancels > u32::from(step.run_on == StepRunOn::Always)
+        let is_spared = step.run_on == StepRunOn::Always && !is_planted(Fault::CancelSkipsAlways);
+        self.cancels > u32::from(is_spared)
     }
 
     /// Returns the steps on which the decision about a step depends, with their positions.
@@ -75,7 +77,8 @@ impl WorkflowRun {
                 .iter()
                 .all(|(it, is)| it.run_on == StepRunOn::Always || is.status.has_ended());
         }
-        self.parents(step, at).all(|(_, _, progress)| progress.status.has_ended())
+        let ended = || self.parents(step, at).map(|(_, _, progress)| progress.status.has_ended());
+        ended().all(|it| it) || (is_planted(Fault::StepAfterItsFirstParent) && ended().any(|it| it))
     }
 
     fn decide(&mut self, step: &Step, at: usize, now: Wall, events: &mut Vec<Event>) {
@@ -186,6 +189,7 @@ impl WorkflowRun {
         let count = |status| self.steps[at].parts.iter().filter(|it| it.status == status).count();
         let (active, pending) = (count(StepStatus::Active), count(StepStatus::Pending));
         let most = step.at_once.unwrap_or(ELEMENTS_AT_ONCE).max(1) as usize;
+        let most = most + usize::from(is_planted(Fault::ElementTooMany));
         let is_cancelled = self.is_cancelled(step);
         let room = if is_cancelled { pending } else { most.saturating_sub(active).min(pending) };
         if room == 0 && active > 0 {

@@ -1,0 +1,38 @@
+//! What the checker `steps` is shown. It runs in the place of the reference model.
+
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::id::{LogIndex, Term};
+use cronclave_core::state::command::Stamped;
+
+use super::Checkers;
+use crate::check::applied_entry::AppliedEntry;
+
+impl Checkers {
+    /// Returns whether jobs have steps, and all committed entries are known and form one log.
+    pub(super) fn has_steps(&self) -> bool {
+        self.setup.has_steps && self.is_one_log && self.commits.is_whole()
+    }
+
+    /// The entry at `index` has just been committed. Of the model, only its clock is kept.
+    pub(super) fn replay_steps(&mut self, index: LogIndex, term: Term, entry: &Stamped) {
+        self.equal_states.on_entry(&mut self.judge, (index, entry), &self.model, &[]);
+        let states = self.equal_states.previous().zip(self.equal_states.newest());
+        let Some((before, (state, changes))) = states else { return };
+        self.model.last_stamp = state.last_stamp();
+        let applied = AppliedEntry { index, term, state, changes };
+        self.step_runs.on_entry(&mut self.judge, (before, &applied), entry);
+    }
+
+    /// The process whose start was just observed has got these instructions.
+    pub(crate) fn on_launch(&mut self, spec: &LaunchSpec) {
+        if self.has_steps() {
+            self.step_runs.on_launch(&mut self.judge, spec);
+        }
+    }
+
+    /// Returns a run from before the end of the plan that has not ended.
+    pub(super) fn unended_run(&self) -> Option<String> {
+        let (state, _) = self.equal_states.newest().filter(|_| self.has_steps())?;
+        self.step_runs.unended(state, self.setup.end?)
+    }
+}

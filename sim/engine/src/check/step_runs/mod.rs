@@ -1,0 +1,198 @@
+//! The checker `steps`: what users expect of jobs with steps, of `at_once`, of requests with
+//! parameters or an id, and of backfills.
+//!
+//! It reads the records of the product, and what processes really get and give. It predicts
+//! nothing, and so needs no reference model.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `rounds` | the records of each round of a run, by step and element |
+//! | `order` | when a step may be decided, and how its run may end |
+//! | `processes` | what a process gets, and how many run at the same time |
+//! | `requests` | runs by hand, and backfills |
+
+mod order;
+mod processes;
+mod requests;
+mod rounds;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::run_values::Values;
+use cronclave_core::state::State;
+use cronclave_core::state::command::{Command, Stamped};
+use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+use cronclave_core::time::{Mono, Wall};
+
+use self::processes::Processes;
+use self::requests::Requests;
+use self::rounds::Round;
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::violations::{Count, Judge, Verdict};
+
+#[derive(Debug)]
+pub(crate) struct StepRuns {
+    count: Count,
+    /// The newest record of each execution.
+    records: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// All runs, also those of jobs without steps.
+    runs: BTreeMap<ExecutionId, Run>,
+    /// The runs with steps that have begun and not ended.
+    active: BTreeSet<ExecutionId>,
+    /// The executions that clients have cancelled.
+    cancelled: BTreeSet<ExecutionId>,
+    processes: Processes,
+    requests: Requests,
+}
+
+/// What is known of a run.
+#[derive(Debug)]
+struct Run {
+    /// When it was created or last repeated.
+    since: Mono,
+    /// The time and the parameters with which it was created.
+    time: Wall,
+    params: Values,
+    /// The `at_once` of its job when it got its nodes, if it has no steps.
+    at_once: Option<u32>,
+    rounds: BTreeMap<u32, Round>,
+}
+
+impl StepRuns {
+    pub(crate) fn new() -> Self {
+        Self {
+            count: Count::new("steps"),
+            records: BTreeMap::new(),
+            runs: BTreeMap::new(),
+            active: BTreeSet::new(),
+            cancelled: BTreeSet::new(),
+            processes: Processes::default(),
+            requests: Requests::default(),
+        }
+    }
+
+    /// A log entry was applied to the state `before`.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        entry: &Stamped,
+    ) {
+        let ended = applied.changes.iter().filter_map(|change| match change {
+            Change::Put(record) => Some(record),
+            Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
+        });
+        let is_changed = |it: &&Arc<Execution>| {
+            self.records.get(&it.id).is_none_or(|known| !Arc::ptr_eq(known, it))
+        };
+        let changed = ended.chain(applied.state.open().filter(is_changed));
+        let (steps, runs): (Vec<_>, Vec<_>) = changed.partition(|it| it.course.step.is_some());
+        self.note_cancels(before, &entry.command);
+        for record in &runs {
+            self.on_run(judge, applied.state, record);
+        }
+        self.on_steps(judge, &steps, &entry.command);
+        for record in runs.iter().filter(|it| !it.outcome.is_open()) {
+            if self.active.remove(&record.id) {
+                self.check_end(judge, record);
+            }
+        }
+        for id in &self.active {
+            self.count.check(judge, applied.state.open_execution(*id).is_some(), || {
+                format!("the active run {id} is gone after entry {}", applied.index)
+            });
+        }
+        self.check_requests(judge, (before, applied), entry);
+    }
+
+    /// Notes which executions a command cancels, and whether it is the second time for a run.
+    fn note_cancels(&mut self, before: &State, command: &Command) {
+        let is_cancelled = |record: &&Arc<Execution>| {
+            if let Command::Run(run) = command
+                && let RunCommand::ChangeBackfill(_, id, BackfillChange::Cancel) = **run
+            {
+                return record.backfill() == Some(id) && record.course.step.is_none();
+            }
+            matches!(command, Command::Cancel { execution, .. } if *execution == record.id)
+        };
+        for record in before.open().filter(is_cancelled) {
+            self.cancelled.insert(record.id);
+            let round = self.runs.get_mut(&record.id).and_then(|it| it.rounds.values_mut().last());
+            if let Some(round) = round {
+                round.is_cancelled_twice = round.is_cancelled;
+            }
+        }
+    }
+
+    /// The record of a run, or of an execution of a job without steps, is new or has changed.
+    fn on_run(&mut self, judge: &mut Judge, state: &State, record: &Arc<Execution>) {
+        self.records.insert(record.id, Arc::clone(record));
+        self.check_result(judge, record);
+        let (id, job) = (record.run(), state.job(&record.job));
+        let run = self.runs.entry(id).or_insert_with(|| Run {
+            since: judge.at,
+            time: record.time(),
+            params: record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default(),
+            at_once: None,
+            rounds: BTreeMap::new(),
+        });
+        self.count.check(judge, record.time() == run.time, || {
+            format!("{} is for {}, but its run for {}", record.id, record.time(), run.time)
+        });
+        if record.node.is_some() && run.at_once.is_none() {
+            run.at_once = Some(job.and_then(|job| job.spec.rules().at_once).unwrap_or(u32::MAX));
+        }
+        let (Some(progress), Some(job)) = (&record.course.workflow, job) else { return };
+        if !run.rounds.contains_key(&progress.round) {
+            let round = match run.rounds.values().last() {
+                None => Round::first(job.spec.rules().steps.clone(), job.revision),
+                Some(earlier) => {
+                    run.since = judge.at;
+                    earlier.repeated(progress)
+                }
+            };
+            run.rounds.insert(progress.round, round);
+        }
+        let is_last = run.rounds.keys().last() == Some(&progress.round);
+        let Some(round) = run.rounds.get_mut(&progress.round) else { return };
+        let is_same = progress.definition == round.definition && progress.params == run.params;
+        self.count.check(judge, is_last && is_same && !round.has_ended, || {
+            format!("round {} of {id} has changed, or was over: {record:?}", progress.round)
+        });
+        round.on_progress(record, progress);
+        if record.started_at.is_some() && self.active.insert(id) {
+            let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
+            let runs = |it: &&Arc<Execution>| it.run() != id && it.outcome != Outcome::Waiting;
+            // Of two that begin with one entry, a forced one may be the second.
+            let is_older = |it: &&Arc<Execution>| {
+                self.records.get(&it.id).is_some_and(|it| it.outcome != Outcome::Waiting)
+                    && !it.course.is_forced
+            };
+            let other = state.open_of(job).filter(runs).find(is_older).filter(|_| is_alone);
+            self.count.check(judge, other.is_none(), || {
+                format!(
+                    "{id} of {} begins in spite of its concurrency beside {other:?}",
+                    record.job
+                )
+            });
+        }
+    }
+
+    /// Returns a run that was created or repeated before `end`, and has not ended.
+    pub(crate) fn unended(&self, state: &State, end: Mono) -> Option<String> {
+        let is_old = |id| self.runs.get(&id).is_some_and(|run| run.since <= end);
+        let newest = state.open().filter(|it| is_old(it.run())).last()?;
+        let Execution { id, job, outcome, node, .. } = &**newest;
+        let (run, outcome) = (newest.run(), outcome.as_str());
+        Some(format!("run {run} of {job} has not ended: {id} is {outcome} on {node:?}"))
+    }
+
+    pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
+        self.count.verdict(judge)
+    }
+}

@@ -1,0 +1,237 @@
+//! When a step may be decided, and how its run may end.
+//!
+//! - Each step of each round is decided once and has a record. A repeat runs nothing that it keeps.
+//! - A step is decided after its parents, and one with `run_on: always` after all others.
+//! - It runs only if its `run_on` allows that, and is skipped only with a cause.
+//! - After a cancel only steps with `run_on: always` run, and only a second cancel ends them.
+//! - A run succeeds exactly if it was not cancelled, and no step has failed or was blocked.
+
+use std::sync::Arc;
+
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::options::steps::{Elements, Source, Step, StepRunOn};
+use cronclave_core::jobs::run_details::StepExecution;
+use cronclave_core::jobs::run_values::{Datum, Values};
+use cronclave_core::jobs::workflow_run::StepStatus;
+use cronclave_core::state::command::Command;
+use cronclave_core::state::run_command::RunCommand;
+
+use super::StepRuns;
+use super::processes::is_result;
+use super::rounds::{Round, StepRecords, texts};
+use crate::check::violations::Judge;
+
+impl StepRuns {
+    /// These records of steps are new or have changed with `command`.
+    pub(super) fn on_steps(
+        &mut self,
+        judge: &mut Judge,
+        records: &[&Arc<Execution>],
+        command: &Command,
+    ) {
+        let all = || records.iter().filter_map(|it| Some((*it, it.course.step.as_deref()?)));
+        let mut new = Vec::new();
+        for (record, place) in all() {
+            let is_new = self.records.insert(record.id, Arc::clone(record)).is_none();
+            let wrong = self.add(record, place, is_new).err();
+            self.report(judge, record, wrong.or_else(|| unapproved(record, command)));
+            self.check_result(judge, record);
+            new.push(is_new);
+        }
+        for (_, place) in all() {
+            let round =
+                self.runs.get_mut(&place.run).and_then(|it| it.rounds.get_mut(&place.round));
+            let step = round.and_then(|round| round.steps.get_mut(&place.name));
+            if let Some(part) = step.and_then(|step| step.parts.get_mut(&place.part)) {
+                part.has_ended = part.open.is_empty();
+            }
+        }
+        for ((record, place), is_new) in all().zip(new) {
+            let Some(run) = self.runs.get(&place.run) else { continue };
+            let Some(round) = run.rounds.get(&place.round) else { continue };
+            let Some((step, records)) = round.named(&place.name) else { continue };
+            let is_spared = step.run_on == StepRunOn::Always
+                && !round.is_cancelled_twice
+                && !self.cancelled.contains(&record.id);
+            let wrong = if is_spared && record.course.cancelled.is_some() {
+                Some("is cancelled, though it always runs".to_owned())
+            } else if is_new {
+                wrong_decision(round, step, records)
+                    .or_else(|| wrong_element(round, (step, records), place, &run.params))
+            } else {
+                None
+            };
+            let wrong = wrong.or_else(|| wrong_node(round, step, record));
+            self.report(judge, record, wrong);
+        }
+    }
+
+    /// Counts a comparison for an execution, and reports what is wrong with it.
+    pub(super) fn report(&mut self, judge: &mut Judge, record: &Execution, wrong: Option<String>) {
+        self.count.check(judge, wrong.is_none(), || {
+            let (id, run, job) = (record.id, record.run(), &record.job);
+            let step = record.course.step.as_ref();
+            let step = step.map(|it| format!(", round {}, step {}", it.round, it.name));
+            let (step, wrong) = (step.unwrap_or_default(), wrong.unwrap_or_default());
+            format!("{id} (run {run} of {job}{step}) {wrong}")
+        });
+    }
+
+    /// Adds a record to those of its step.
+    ///
+    /// # Errors
+    /// If the step has no place for it.
+    fn add(
+        &mut self,
+        record: &Arc<Execution>,
+        place: &StepExecution,
+        is_new: bool,
+    ) -> Result<(), String> {
+        let run = self.runs.get_mut(&place.run).ok_or("has no run")?;
+        let round = run.rounds.get_mut(&place.round).ok_or("has no round")?;
+        let step = round.steps.get_mut(&place.name).ok_or("has no step")?;
+        if (record.time(), record.revision) != (run.time, round.revision) {
+            return Err(format!("has another time or version than its round: {record:?}"));
+        }
+        if is_new {
+            let part = step.parts.get(&place.part);
+            if step.is_kept || part.is_some_and(|part| part.is_kept && record.outcome.is_open()) {
+                return Err("repeats what the round keeps".to_owned());
+            }
+            if !self.active.contains(&place.run) || step.has_ended() {
+                return Err("is created after the end of its step or run".to_owned());
+            }
+            if !record.outcome.is_open() {
+                step.passed = Some(Arc::clone(record));
+                let has_run = step.parts.values().any(|part| !part.is_kept);
+                return if has_run { Err("is a second decision".to_owned()) } else { Ok(()) };
+            }
+            if part.is_some_and(|part| part.has_ended || !part.firsts.contains_key(&record.group)) {
+                return Err("runs its step or element a second time".to_owned());
+            }
+        }
+        step.parts.entry(place.part).or_default().add(record);
+        Ok(())
+    }
+
+    /// A run that had begun has ended.
+    pub(super) fn check_end(&mut self, judge: &mut Judge, record: &Execution) {
+        let round = self.runs.get(&record.id).and_then(|run| run.rounds.values().last());
+        let (Some(round), Some(progress)) = (round, &record.course.workflow) else { return };
+        let wrong = round.iter().zip(progress.iter()).find_map(|((step, records), (_, shown))| {
+            let (name, status) = (&step.name, shown.status);
+            let is_true = (status == StepStatus::Succeeded) == records.has_succeeded()
+                && (status == StepStatus::Failed) == records.has_failed();
+            (!records.has_ended() || !is_true)
+                .then(|| format!("ends with step {name} as {status:?}, which has {records:?}"))
+        });
+        let wrong = wrong.or_else(|| {
+            round.iter().enumerate().find_map(|(at, (step, records))| {
+                let shown = progress.results_of(at).get("id")?.text();
+                let (name, ids) = (&step.name, records.results("id"));
+                (!is_result(&shown, records))
+                    .then(|| format!("ends with {shown} as the result of {name}, not {ids:?}"))
+            })
+        });
+        let bad = round.iter().find(|it| holds_back(*it)).map(|(step, _)| &step.name);
+        let is_good = bad.is_none() && !round.is_cancelled;
+        let outcome = record.outcome;
+        let wrong = wrong.or_else(|| {
+            ((outcome == Outcome::Succeeded) != is_good).then(|| {
+                format!("ends as {outcome:?}, and the step that failed or was blocked is {bad:?}")
+            })
+        });
+        self.report(judge, record, wrong);
+    }
+}
+
+/// Returns whether a step counts as a failure for those after it.
+pub(super) fn holds_back((step, records): (&Step, &StepRecords)) -> bool {
+    records.is_blocked() || (records.has_failed() && !step.may_fail)
+}
+
+/// Returns a step that has to end before `step` is decided, and has not.
+pub(super) fn awaited<'a>(round: &'a Round, step: &Step) -> Option<&'a Step> {
+    let comes_first = |at: usize, other: &Step| match step.run_on == StepRunOn::Always {
+        true => other.run_on != StepRunOn::Always,
+        false => step.parents.contains(&at),
+    };
+    let mut all = round.iter().enumerate();
+    all.find(|(at, (other, it))| comes_first(*at, other) && !it.has_ended()).map(|(_, it)| it.0)
+}
+
+fn wrong_decision(round: &Round, step: &Step, records: &StepRecords) -> Option<String> {
+    if let Some(other) = awaited(round, step) {
+        return Some(format!("is created before the end of {}", other.name));
+    }
+    let parents = || step.parents.iter().filter_map(|at| round.at(*at));
+    let has_failure = parents().any(holds_back);
+    // A repeat also waits for steps that were undone, and their failure counts.
+    let may_have_failure = has_failure
+        || (round.iter().any(|(it, _)| !it.undoes.is_empty()) && round.iter().any(holds_back));
+    let is_cancelled = match step.run_on == StepRunOn::Always {
+        true => round.is_cancelled_twice,
+        false => round.is_cancelled,
+    };
+    let all_skipped = !step.parents.is_empty() && parents().all(|(_, it)| it.is_skipped());
+    let (may_run, has_to_run) = if step.run_on == StepRunOn::Success {
+        (!has_failure && !all_skipped, !may_have_failure && !all_skipped)
+    } else if step.run_on == StepRunOn::Failure {
+        (may_have_failure, has_failure)
+    } else {
+        (true, true)
+    };
+    let run_on = step.run_on.as_str();
+    if records.is_skipped() {
+        let has_cause = !has_to_run || is_cancelled || !step.conditions.is_empty();
+        return (!has_cause).then(|| format!("is skipped without a cause, with run_on {run_on}"));
+    }
+    // A cancel that is sent again may be in the log twice, and counts once.
+    let is_stopped = is_cancelled && step.run_on != StepRunOn::Always;
+    (is_stopped || !may_run)
+        .then(|| format!("runs in spite of a cancel or of its parents, with run_on {run_on}"))
+}
+
+/// Checks that an execution has its element of the list, and that no element is left out.
+fn wrong_element(
+    round: &Round,
+    (step, records): (&Step, &StepRecords),
+    place: &StepExecution,
+    params: &Values,
+) -> Option<String> {
+    let is_whole = records.passed.is_none() || records.has_succeeded();
+    let is_new = records.parts.values().all(|part| !part.is_kept);
+    // A repeat continues with the list of the earlier round.
+    let list = step.for_each.as_ref().filter(|_| is_whole && is_new)?;
+    let elements = if let Elements::Written(all) = list {
+        all.iter().map(Datum::text).collect()
+    } else if let Elements::Of(Source::Param(name)) = list {
+        texts(&params.get(name)?.text())
+    } else if let (Elements::Of(Source::Result(giver, name)), 1) = (list, place.round) {
+        round.named(giver).filter(|(_, it)| it.has_exact_results())?.1.results(name)
+    } else {
+        return None;
+    };
+    let item = place.item.as_ref().map(Datum::text);
+    (elements.len() != records.part_count || elements.get(place.part) != item.as_ref()).then(|| {
+        let (at, count) = (place.part, records.part_count);
+        format!("has {item:?} as element {at} of {count}, but the list is {elements:?}")
+    })
+}
+
+fn wrong_node(round: &Round, step: &Step, record: &Execution) -> Option<String> {
+    let (other, records) = round.at(step.same_node_as?)?;
+    let node = &record.node.as_ref()?.name;
+    let mut nodes = records.successes().into_iter().filter_map(|it| it.node.as_ref());
+    (!nodes.any(|it| it.name == *node))
+        .then(|| format!("is on {node}, where {} has not succeeded", other.name))
+}
+
+fn unapproved(record: &Execution, command: &Command) -> Option<String> {
+    let is_approved = matches!(command, Command::Run(run) if matches!(
+        **run,
+        RunCommand::Approve { execution, is_approved: true, .. } if execution == record.id
+    ));
+    (record.is_approval() && (record.outcome == Outcome::Succeeded) != is_approved)
+        .then(|| format!("is {:?} after {command:?}", record.outcome))
+}

@@ -1,0 +1,151 @@
+//! What a process gets, and how many run at the same time.
+//!
+//! - All processes of a run get the same time and parameters, and those of a round the commands of
+//!   one version.
+//! - A process starts after the parents of its step, and reads the results of the attempts that
+//!   have succeeded. These are the results that their processes really gave.
+//! - No more processes run than `at_once` allows. Lost ones do not count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
+use cronclave_core::jobs::options::steps::StepRunOn;
+use cronclave_core::jobs::run_details::StepExecution;
+use cronclave_core::jobs::run_values::{Datum, Values};
+use cronclave_core::time::Wall;
+
+use super::order::awaited;
+use super::rounds::{Round, StepRecords, texts};
+use super::{Run, StepRuns};
+use crate::check::violations::Judge;
+
+/// The default of references to results, in the jobs of clients.
+const NONE: &str = "none";
+
+#[derive(Debug, Default)]
+pub(super) struct Processes {
+    running: BTreeSet<ExecutionId>,
+    /// The results of the processes that have succeeded.
+    given: BTreeMap<ExecutionId, Values>,
+    /// The previous time that the first step of each run has got.
+    previous: BTreeMap<ExecutionId, Option<String>>,
+}
+
+impl StepRuns {
+    /// A process starts.
+    pub(crate) fn on_launch(&mut self, judge: &mut Judge, spec: &LaunchSpec) {
+        let record = self.records.get(&spec.execution).cloned();
+        let known = record.and_then(|record| Some((self.runs.get(&record.run())?, record)));
+        self.count.check(judge, known.is_some(), || {
+            format!("{} of {} starts without a committed record", spec.execution, spec.job)
+        });
+        let Some((run, record)) = known else { return };
+        self.processes.running.insert(record.id);
+        let mut wrong = wrong_request(run, &record, spec);
+        let mut most = run.at_once;
+        if let Some(place) = &record.course.step
+            && let Some(round) = run.rounds.get(&place.round)
+        {
+            let previous = spec.run.variables.get("CRONCLAVE_PREVIOUS_TIME").cloned();
+            let first = self.processes.previous.entry(place.run).or_insert(previous.clone());
+            let differs = || format!("gets the previous time {previous:?}, and others {first:?}");
+            wrong = wrong.or_else(|| (*first != previous).then(differs));
+            wrong = wrong.or_else(|| wrong_for_step(round, place, spec));
+            most = round.named(&place.name).and_then(|(step, _)| step.at_once);
+        }
+        let step = |it: &Execution| it.course.step.as_ref().map(|it| (it.round, it.name.clone()));
+        let running = self.processes.running.iter().filter_map(|id| self.records.get(id));
+        let beside = running.filter(|it| {
+            it.outcome.is_open() && it.run() == record.run() && step(it) == step(&record)
+        });
+        let beside: Vec<String> = beside.map(|it| it.id.to_string()).collect();
+        let exceeded = most.filter(|most| beside.len() > *most as usize);
+        let exceeded = exceeded.map(|most| format!("makes {beside:?} run, with at_once {most}"));
+        self.report(judge, &record, wrong.or(exceeded));
+    }
+
+    /// A process has ended.
+    pub(crate) fn on_ended(&mut self, execution: ExecutionId, result: &RunResult) {
+        self.processes.running.remove(&execution);
+        if result.outcome == Outcome::Succeeded {
+            self.processes.given.insert(execution, result.results.clone());
+        }
+    }
+
+    /// Checks that a recorded success on a node is that of its process, with its results.
+    pub(super) fn check_result(&mut self, judge: &mut Judge, record: &Execution) {
+        if record.outcome == Outcome::Succeeded && record.node.is_some() {
+            let given = self.processes.given.get(&record.id);
+            let kept = record.course.results.as_deref().cloned().unwrap_or_default();
+            let wrong = (given != Some(&kept))
+                .then(|| format!("has succeeded with {kept:?}, but its process with {given:?}"));
+            self.report(judge, record, wrong);
+        }
+    }
+}
+
+/// Checks the time, the id and the parameters of the run.
+fn wrong_request(run: &Run, record: &Execution, spec: &LaunchSpec) -> Option<String> {
+    let variables = &spec.run.variables;
+    let time = chrono::DateTime::parse_from_rfc3339(&spec.time).ok();
+    let is_right = time.map(|it| Wall::from_utc(&it).as_secs()) == Some(run.time.as_secs())
+        && variables.get("CRONCLAVE_RUN") == Some(&record.run().to_string())
+        && run.params.iter().all(|(name, datum)| {
+            let variable = format!("CRONCLAVE_PARAM_{}", name.to_ascii_uppercase());
+            let inserted = spec.run.values.get(&format!("${{param:{name}}}"));
+            variables.get(&variable) == Some(&datum.text())
+                && inserted.is_none_or(|it| *it == datum.text())
+        });
+    (!is_right).then(|| {
+        let (got, Run { time, params, .. }) = (&spec.time, run);
+        format!("gets {got} and {variables:?}, but its run has {time} and {params:?}")
+    })
+}
+
+fn wrong_for_step(round: &Round, place: &StepExecution, spec: &LaunchSpec) -> Option<String> {
+    let (step, _) = round.named(&place.name)?;
+    let variable = |name: &str| spec.run.variables.get(name).map(String::as_str);
+    if let Some(other) = awaited(round, step) {
+        return Some(format!("starts before the end of {}", other.name));
+    }
+    let (got, own) = (spec.config.get("command"), step.executor_config.get("command"));
+    if got.map(String::as_str) != own {
+        return Some(format!("runs {got:?}, but its round began with {own:?}"));
+    }
+    let item = place.item.as_ref().map(Datum::text);
+    if variable("CRONCLAVE_ITEM") != item.as_deref() {
+        return Some(format!("gets {:?} for {item:?}", variable("CRONCLAVE_ITEM")));
+    }
+    let mut others = round.iter().filter(|(it, _)| it.run_on != StepRunOn::Always);
+    if variable("CRONCLAVE_OUTCOME") == Some("succeeded")
+        && let Some((other, _)) = others.find(|(step, it)| it.has_failed() && !step.may_fail)
+    {
+        return Some(format!("is told of a success, though {} has failed", other.name));
+    }
+    if let [parent] = step.parents[..] {
+        let (parent, records) = round.at(parent)?;
+        let got = variable("CRONCLAVE_IN_ID").unwrap_or(NONE);
+        if !parent.results.is_empty() && !is_result(got, records) {
+            return Some(format!("gets {got} from {}, which has {records:?}", parent.name));
+        }
+    }
+    spec.run.values.iter().find_map(|(reference, got)| {
+        let (giver, _) = reference.strip_prefix("${result:")?.split_once(".id")?;
+        let (_, records) = round.named(giver)?;
+        let ids = records.results("id");
+        (!is_result(got, records)).then(|| format!("reads {got} for {reference}, not {ids:?}"))
+    })
+}
+
+/// Returns whether `got` is the result `id` of a step, which names the process that gave it.
+pub(super) fn is_result(got: &str, records: &StepRecords) -> bool {
+    let (all, ids) = (texts(got), records.results("id"));
+    match records.has_succeeded() {
+        true if records.has_exact_results() => all == ids,
+        true if got == NONE => records.is_of_other_version,
+        true => all.iter().all(|it| ids.contains(it)),
+        false => got == NONE,
+    }
+}

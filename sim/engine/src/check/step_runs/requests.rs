@@ -1,0 +1,194 @@
+//! Runs by hand, and backfills.
+//!
+//! - A run has the time and the parameters that its client has asked for.
+//! - Requests with the same id give one run.
+//! - A backfill runs each planned time once and no other, no more of them at once than was asked,
+//!   does not stand still, and never moves the scheduled times of its job.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cronclave_core::id::{ExecutionId, LogIndex};
+use cronclave_core::jobs::backfill::{Backfill, BackfillStatus};
+use cronclave_core::jobs::execution::{Execution, Trigger};
+use cronclave_core::node::request::{Reply, Request, RunOptions, Write};
+use cronclave_core::state::State;
+use cronclave_core::state::claim::Plan;
+use cronclave_core::state::command::{Command, Stamped};
+use cronclave_core::state::command_result::{Applied, Fate, Rows};
+use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+use cronclave_core::time::Wall;
+
+use super::StepRuns;
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::observations::{Answer, OpId};
+use crate::check::violations::Judge;
+
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    /// The requests for runs that have no answer yet.
+    asked: BTreeMap<OpId, Arc<RunOptions>>,
+    /// The answers that are not checked yet. One can come before its entry is seen as committed.
+    answered: Vec<(OpId, Arc<RunOptions>, Rows)>,
+    /// The run of each id of a request, by the entry that has created its job.
+    ids: BTreeMap<(LogIndex, String), ExecutionId>,
+    /// The times of each backfill that has not ended.
+    backfills: BTreeMap<ExecutionId, Times>,
+}
+
+#[derive(Debug, Default)]
+struct Times {
+    /// The times of its last plan.
+    planned: BTreeSet<Wall>,
+    /// The times for which it has created a run.
+    created: BTreeSet<Wall>,
+    /// Planned times for which another run was active.
+    taken: BTreeSet<Wall>,
+}
+
+impl StepRuns {
+    pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
+        if let Request::Write(Write::RunAs(_, options)) = request {
+            self.requests.asked.insert(op, Arc::clone(options));
+        }
+    }
+
+    pub(crate) fn on_answered(&mut self, op: OpId, answer: &Answer) {
+        if let Some(asked) = self.requests.asked.remove(&op)
+            && let Answer::Reply(Reply::Written(applied)) = answer
+            && let Applied::Claimed(claims) = &**applied
+            && let [Ok(rows)] = claims[..]
+        {
+            self.requests.answered.push((op, asked, rows));
+        }
+    }
+
+    fn check_answer(&mut self, judge: &mut Judge, op: OpId, asked: &RunOptions, rows: Rows) {
+        let run = self.runs.get(&rows.first);
+        let is_right = match rows.fate {
+            Fate::Ends => return,
+            Fate::Known => {
+                self.requests.ids.iter().any(|((_, id), run)| *id == asked.id && *run == rows.first)
+            }
+            Fate::Starts | Fate::Waits => run.is_some_and(|run| {
+                (asked.time.is_empty() || asked.time == run.time.to_string())
+                    && asked.params.iter().all(|(name, it)| run.params.get(name) == Some(it))
+            }),
+        };
+        self.count.check(judge, is_right, || {
+            let has = run.map(|run| (run.time, &run.params));
+            format!("op-{} with {asked:?} is answered with {rows:?}, which has {has:?}", op.0)
+        });
+    }
+
+    /// Checks the runs that an entry has created for requests and for backfills.
+    pub(super) fn check_requests(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        entry: &Stamped,
+    ) {
+        if let Command::Run(command) = &entry.command {
+            let result = before.clone().apply(applied.index, entry).0;
+            self.on_plan(applied.index, command, &result);
+        }
+        let is_first = |it: &&Arc<Execution>| it.id == it.run() && it.trigger == Trigger::Manual;
+        let created: BTreeMap<_, _> =
+            applied.created().filter(is_first).map(|it| (it.id, it)).collect();
+        for record in created.into_values() {
+            let wrong = match record.backfill() {
+                Some(backfill) => self.requests.on_backfill_run(backfill, record),
+                None => self.requests.on_run_by_hand(record, &entry.command),
+            };
+            self.report(judge, record, wrong);
+        }
+        let known = self.requests.answered.extract_if(.., |it| it.2.first.claim <= applied.index);
+        for (op, asked, rows) in known.collect::<Vec<_>>() {
+            self.check_answer(judge, op, &asked, rows);
+        }
+        for backfill in applied.state.backfills() {
+            let Some(times) = self.requests.backfills.get_mut(&backfill.id) else { continue };
+            let wrong = times.wrong((before, applied.state), backfill, &entry.command);
+            self.count.check(judge, wrong.is_none(), || {
+                let (id, job, index) = (backfill.id, &backfill.plan.job, applied.index);
+                format!("backfill {id} of {job} {} after entry {index}", wrong.unwrap_or_default())
+            });
+            if backfill.status.has_ended() {
+                self.requests.backfills.remove(&backfill.id);
+            }
+        }
+    }
+
+    /// Notes the times of a backfill that has begun or was resumed.
+    fn on_plan(&mut self, index: LogIndex, command: &RunCommand, result: &Applied) {
+        let (id, plan) = match (command, result) {
+            (RunCommand::Backfill(plan), Applied::Claimed(claims)) => match claims[..] {
+                [Ok(rows)] if rows.first.claim == index => (rows.first, plan),
+                _ => return,
+            },
+            (
+                RunCommand::ChangeBackfill(_, id, BackfillChange::Resume(_, plan)),
+                Applied::SettingsChanged,
+            ) => (*id, plan),
+            _ => return,
+        };
+        let times = self.requests.backfills.entry(id).or_default();
+        times.planned = plan.times.iter().copied().collect();
+    }
+}
+
+impl Requests {
+    fn on_run_by_hand(&mut self, record: &Execution, command: &Command) -> Option<String> {
+        let Command::Claim(claims) = command else { return None };
+        let Plan::Asked(asked) = &claims.first()?.plan else { return None };
+        // A request whose run was skipped can be sent again.
+        if asked.id.is_empty() || !record.outcome.is_open() {
+            return None;
+        }
+        let first = self.ids.insert((record.job_created, asked.id.clone()), record.id)?;
+        Some(format!("is created for the request {}, which has the run {first}", asked.id))
+    }
+
+    fn on_backfill_run(&mut self, backfill: ExecutionId, record: &Execution) -> Option<String> {
+        let time = record.time();
+        let times = self.backfills.get_mut(&backfill).filter(|it| it.planned.contains(&time));
+        match times.map(|times| times.created.insert(time)) {
+            Some(true) => None,
+            Some(false) => Some(format!("is the second run of backfill {backfill} for {time}")),
+            None => Some(format!("is for {time}, which backfill {backfill} has not planned")),
+        }
+    }
+}
+
+impl Times {
+    /// Returns what is wrong with a backfill after `command`.
+    fn wrong(
+        &mut self,
+        (before, state): (&State, &State),
+        backfill: &Backfill,
+        command: &Command,
+    ) -> Option<String> {
+        let job = state.job(&backfill.plan.job)?;
+        let is_own = |it: &&Arc<Execution>| it.backfill() == Some(backfill.id);
+        self.taken.extend(state.open_of(job).filter(|it| !is_own(it)).map(|it| it.time()));
+        let active: BTreeSet<_> = state.open_of(job).filter(is_own).map(|it| it.run()).collect();
+        let may_move = !matches!(
+            command,
+            Command::Run(_) | Command::Place(_) | Command::Finished { .. } | Command::Cancel { .. }
+        );
+        let earlier = before.job(&job.spec.name).map(|job| (job.next, job.cursor));
+        let is_missing = |it: &&Wall| !self.created.contains(it) && !self.taken.contains(it);
+        if !may_move && earlier != Some((job.next, job.cursor)) {
+            Some(format!("has moved the next scheduled time from {earlier:?} to {:?}", job.next))
+        } else if active.len() > backfill.plan.options.at_once as usize {
+            Some(format!("has the runs {active:?} at once"))
+        } else if backfill.status == BackfillStatus::Running && state.open_of(job).next().is_none()
+        {
+            Some("stands still".to_owned())
+        } else {
+            let missing = self.planned.iter().find(is_missing);
+            let missing = missing.filter(|_| backfill.status == BackfillStatus::Done);
+            missing.map(|time| format!("is done without a run for {time}"))
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The records of one round of a run, by step and element: [`Round`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cronclave_core::id::{ExecutionId, Revision};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::options::steps::{Step, Steps};
+use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
+use serde_json::Value;
+
+#[derive(Debug)]
+pub(super) struct Round {
+    /// The version with which it began.
+    pub(super) definition: Steps,
+    pub(super) revision: Revision,
+    /// The records of each step, by its name.
+    pub(super) steps: BTreeMap<String, StepRecords>,
+    pub(super) is_cancelled: bool,
+    pub(super) is_cancelled_twice: bool,
+    pub(super) has_ended: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct StepRecords {
+    /// Whether these are the records of an earlier round, which a repeat has kept.
+    pub(super) is_kept: bool,
+    /// Whether they were kept from another version, whose results may have another shape.
+    pub(super) is_of_other_version: bool,
+    /// The only record of a step that has ended without an execution.
+    pub(super) passed: Option<Arc<Execution>>,
+    /// The number of its elements, or 1.
+    pub(super) part_count: usize,
+    pub(super) parts: BTreeMap<usize, PartRecords>,
+}
+
+/// The executions of one element, or of a step without `for_each`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PartRecords {
+    /// Whether it has succeeded in an earlier round.
+    pub(super) is_kept: bool,
+    /// Whether its last execution has ended. Results that arrive later count for nothing.
+    pub(super) has_ended: bool,
+    /// The first attempt of each attempt. A step has one first attempt for each of its nodes.
+    pub(super) firsts: BTreeMap<ExecutionId, ExecutionId>,
+    pub(super) open: BTreeSet<ExecutionId>,
+    /// For each first attempt, the one whose success was recorded first.
+    successes: BTreeMap<ExecutionId, Arc<Execution>>,
+}
+
+impl Round {
+    pub(super) fn first(definition: Steps, revision: Revision) -> Self {
+        let steps = definition.all().iter().map(|it| (it.name.clone(), StepRecords::default()));
+        Self {
+            steps: steps.collect(),
+            definition,
+            revision,
+            is_cancelled: false,
+            is_cancelled_twice: false,
+            has_ended: false,
+        }
+    }
+
+    /// Returns the next round, with the records of what `next` shows its client as kept.
+    pub(super) fn repeated(&self, next: &WorkflowRun) -> Self {
+        let mut round = Self::first(next.definition.clone(), next.revision);
+        for (step, progress) in next.iter() {
+            let Some(mut kept) = self.steps.get(&step.name).cloned() else { continue };
+            kept.is_kept = progress.status.has_ended();
+            if !kept.is_kept {
+                let stays = |at: usize| progress.parts.get(at).map(|it| it.status);
+                kept.parts.retain(|at, _| stays(*at) == Some(StepStatus::Succeeded));
+                kept.passed = None;
+            }
+            kept.parts.values_mut().for_each(|part| part.is_kept = true);
+            kept.is_of_other_version = (kept.is_kept || !kept.parts.is_empty())
+                && (kept.is_of_other_version || next.revision != self.revision);
+            round.steps.insert(step.name.clone(), kept);
+        }
+        round
+    }
+
+    /// The record of the run has changed.
+    pub(super) fn on_progress(&mut self, record: &Execution, progress: &WorkflowRun) {
+        self.is_cancelled = record.course.cancelled.is_some();
+        self.has_ended = !record.outcome.is_open();
+        for (step, progress) in progress.iter() {
+            if let Some(records) = self.steps.get_mut(&step.name).filter(|it| !it.is_kept) {
+                records.part_count = progress.parts.len();
+            }
+        }
+    }
+
+    /// Returns each step with its records.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Step, &StepRecords)> {
+        (0..self.steps.len()).filter_map(|at| self.at(at))
+    }
+
+    pub(super) fn at(&self, at: usize) -> Option<(&Step, &StepRecords)> {
+        let step = self.definition.all().get(at)?;
+        Some((step, self.steps.get(&step.name)?))
+    }
+
+    pub(super) fn named(&self, name: &str) -> Option<(&Step, &StepRecords)> {
+        self.at(self.definition.find(name).ok()?)
+    }
+}
+
+impl StepRecords {
+    pub(super) fn has_ended(&self) -> bool {
+        let has_run = self.parts.values().any(|part| !part.is_kept);
+        self.is_kept
+            || self.passed.is_some()
+            || (has_run && self.parts.values().all(|part| part.has_ended))
+    }
+
+    pub(super) fn has_succeeded(&self) -> bool {
+        let is_good = |at| self.parts.get(&at).is_some_and(PartRecords::has_succeeded);
+        match &self.passed {
+            Some(record) => record.outcome == Outcome::Succeeded,
+            None => self.has_ended() && (0..self.part_count).all(is_good),
+        }
+    }
+
+    pub(super) fn is_skipped(&self) -> bool {
+        self.passed.as_ref().is_some_and(|record| record.outcome == Outcome::Skipped)
+    }
+
+    /// Returns whether its record says that a failure or a cancel has kept it from running.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_skipped() && self.passed.iter().any(|it| it.reason.starts_with("blocked"))
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_ended() && !self.has_succeeded() && !self.is_skipped()
+    }
+
+    /// Returns the attempts that have succeeded, in the order of the elements and the nodes.
+    pub(super) fn successes(&self) -> Vec<&Arc<Execution>> {
+        let all = self.parts.iter();
+        let all = all.flat_map(|(at, part)| part.successes.values().map(move |it| (*at, it)));
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|(at, it)| (*at, it.node.as_ref().map(|node| &node.name)));
+        all.into_iter().map(|(_, it)| it).collect()
+    }
+
+    /// Returns the texts in the result `name` of these attempts.
+    pub(super) fn results(&self, name: &str) -> Vec<String> {
+        let all = self.successes().into_iter();
+        let all = all.filter_map(|it| it.course.results.as_ref()?.get(name));
+        all.flat_map(|datum| texts(&datum.text())).collect()
+    }
+
+    /// Returns whether the results are known exactly. A retry may have moved to a node on which the
+    /// step has succeeded already, and a list has one result of each node.
+    pub(super) fn has_exact_results(&self) -> bool {
+        let is_spread = |part: &PartRecords| {
+            let nodes = part.successes.values().map(|it| it.node.as_ref().map(|node| &node.name));
+            nodes.collect::<BTreeSet<_>>().len() == part.successes.len()
+        };
+        !self.is_of_other_version && self.parts.values().all(is_spread)
+    }
+}
+
+impl PartRecords {
+    /// One of its records is new or has changed.
+    pub(super) fn add(&mut self, record: &Arc<Execution>) {
+        if self.has_ended {
+            return;
+        }
+        let before = record.course.after.filter(|_| record.attempt > 1);
+        let first = before.and_then(|it| self.firsts.get(&it).copied()).unwrap_or(record.id);
+        self.firsts.insert(record.id, first);
+        match record.outcome.is_open() {
+            true => self.open.insert(record.id),
+            false => self.open.remove(&record.id),
+        };
+        if record.outcome == Outcome::Succeeded {
+            self.successes.entry(first).or_insert_with(|| Arc::clone(record));
+        }
+    }
+
+    fn has_succeeded(&self) -> bool {
+        self.has_ended && self.firsts.values().all(|first| self.successes.contains_key(first))
+    }
+}
+
+/// Returns the elements of a JSON list, or else the text alone.
+pub(super) fn texts(text: &str) -> Vec<String> {
+    let plain = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+    let list = serde_json::from_str::<Vec<Value>>(text);
+    list.map_or_else(|_| vec![text.to_owned()], |all| all.iter().map(plain).collect())
+}
