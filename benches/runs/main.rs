@@ -6,6 +6,7 @@
 //!   lone one, 1,000 and 10,000 that are due at one instant, and 1,000 runs a second. What the
 //!   machine alone takes for as many processes stands beside it.
 //! - `-- --only state` measures the replicated state alone: bytes and time for each job.
+//! - `-- --only steps` measures workflows alone: a chain of 200 steps, and 1,000 elements.
 
 #![expect(clippy::print_stdout, reason = "a bench prints what it measures")]
 #![expect(clippy::print_stderr, reason = "the shared harness shows logs of a failed run")]
@@ -24,6 +25,7 @@ mod machine;
 #[allow(dead_code, reason = "the other bench uses what this one does not")]
 mod sample;
 mod state;
+mod steps;
 
 use mimalloc::MiMalloc;
 
@@ -45,8 +47,10 @@ fn main() {
     println!("{}", sample::machine());
     match value("--only").as_deref() {
         Some("state") => state::measure(count),
-        Some(other) => panic!("--only takes `state`, not {other:?}"),
+        Some("steps") => steps::measure(),
+        Some(other) => panic!("--only takes `state` or `steps`, not {other:?}"),
         None => {
+            steps::measure();
             let mut bench = bench::Bench::start();
             bench.fill(count);
             bench.takeover();

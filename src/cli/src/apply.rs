@@ -9,12 +9,14 @@
 //! | `job_parts` | finds the steps and parameters of a job |
 //! | `plan_text` | a plan as text for a terminal |
 //! | `export` | `cronclave export` |
+//! | `trial` | `cronclave job test` |
 //! | `yaml_outline`, `yaml_edit` | positions in a YAML file; changes that keep its comments |
 
 mod export;
 mod files;
 mod job_parts;
 mod plan_text;
+pub(crate) mod trial;
 mod yaml_edit;
 mod yaml_outline;
 

@@ -44,6 +44,8 @@ pub(crate) enum JobCommand {
     /// Create or update jobs from files or folders: YAML, JSON or TOML, one job or a list in each
     /// file
     Apply(apply::ApplyArgs),
+    /// Show which steps of the workflow in a file would run after a failure; needs no cluster
+    Test(apply::trial::TrialArgs),
     /// Edit a job in an editor: $VISUAL, $EDITOR or vi
     Edit {
         /// The name of the job
@@ -174,6 +176,7 @@ pub(crate) fn run(
             Ok(())
         }
         JobCommand::Apply(args) => apply::jobs(args, asking).map(|it| *code = it),
+        JobCommand::Test(args) => apply::trial::run(args, asking),
         JobCommand::Edit { job } => edit::run(asking, job),
         JobCommand::Run(args) => start(asking, args),
         JobCommand::Backfill(args) => backfill::create(args, asking),

@@ -101,6 +101,7 @@ fn job() -> Value {
     let about = "The earlier name. A job that has it is renamed, and keeps its history.";
     fields[RENAMED_FROM] = described(json!({ "type": ["string", "null"] }), about);
     fields["params"] = described(map_of(&param()), about_of(&fields["params"]));
+    fields["hook"] = described(hook(), about_of(&fields["hook"]));
     let steps = json!({ "type": ["array", "null"], "items": step(&fields) });
     fields["steps"] = described(steps, about_of(&fields["steps"]));
     let mut job = object(&fields);
@@ -156,6 +157,23 @@ fn param() -> Value {
     }));
     param["type"] = json!(["object", "array", "string", "number", "boolean", "null"]);
     param
+}
+
+fn hook() -> Value {
+    let proof = object(&json!({
+        "header": described(text(), "The header that has the proof."),
+        "secret": described(text(), "The name of a secret of the cluster."),
+    }));
+    let mut hook = object(&json!({
+        "signature": described(proof.clone(), "The header has the HMAC-SHA256 of the body."),
+        "token": described(proof, "The header has the secret itself."),
+        "delivery_header": described(text(), "The header with the id of a delivery."),
+        "only": described(map_of(&json!({})), "JSON pointers, and the values that start a run."),
+        "params": described(map_of(&text()), "The JSON pointer for each parameter."),
+        "per_minute": described(number(), "The most runs in a minute. Default: 60."),
+    }));
+    hook["type"] = json!(["object", "null"]);
+    hook
 }
 
 /// Returns the schema of a step. `job` has those of the fields of a job.

@@ -18,9 +18,9 @@ use serde_json::Value;
 use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
 use super::{
-    Api, audit, backfills, backup, cluster, debug_vars, events, executions, health, job_list, jobs,
-    metrics, notifications, openapi, output, plan, problems, report, restore, rules, run_calls,
-    run_options, run_view, runs, schedules, secrets, tokens, zone_rules,
+    Api, audit, backfills, backup, cluster, debug_vars, events, executions, health, hooks,
+    job_list, jobs, metrics, notifications, openapi, output, plan, problems, report, restore,
+    rules, run_calls, run_options, run_view, runs, schedules, secrets, tokens, zone_rules,
 };
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
@@ -440,6 +440,11 @@ fn of_whole_runs() -> Vec<Call> {
         .by(Rank::Viewer)
         .takes::<run_calls::ApprovalBody>()
         .gives::<Run>(),
+        post("/v1/hooks/{job}", hooks::deliver, "Start a job with the secret of its hook")
+            .by_anybody()
+            .may_take::<Value>()
+            .gives::<hooks::Delivered>()
+            .gives_with::<hooks::Delivered>(202),
     ]
 }
 

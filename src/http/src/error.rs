@@ -78,6 +78,9 @@ pub(super) enum ApiError {
     /// Too many writes are in progress. Nothing was changed; retry later.
     #[error("{0} writes are in progress, which is the maximum: try again")]
     TooMany(usize),
+    /// A hook has started too many runs. Nothing was changed; retry later.
+    #[error("{0}")]
+    TooOften(String),
     /// Too many long-running calls are open. Nothing was changed; retry later.
     #[error(
         "{0} event streams, waiting reads or waiting runs are open on this server, which is the \
@@ -131,7 +134,7 @@ impl ApiError {
             Self::Conflict(_) => (StatusCode::CONFLICT, "conflict"),
             Self::Changed(_) => (StatusCode::CONFLICT, "changed"),
             Self::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "payload_too_large"),
-            Self::TooMany(_) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
+            Self::TooMany(_) | Self::TooOften(_) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
             Self::TooManyOpen(_) => (StatusCode::SERVICE_UNAVAILABLE, "busy"),
             Self::BodyTimeout(_) => (StatusCode::REQUEST_TIMEOUT, "body_timeout"),
             Self::Node(error) => class_of_node(error),
@@ -206,6 +209,7 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         Reject::Forgotten => RequestError::Unknown.into(),
         Reject::Denied(denial) => ApiError::Forbidden(denial.to_string()),
         Reject::ParentNotFound => ApiError::NotFound(reject.to_string()),
+        Reject::TooManyDeliveries(_) => ApiError::TooOften(reject.to_string()),
         Reject::StaleRevision(_)
         | Reject::Disabled
         | Reject::NotDue(_)

@@ -25,6 +25,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::error::ApiError;
+use super::job_warnings::steps_of;
 use super::query::{Order, Page, Params, invalid};
 use super::{ApiCall, X_NEXT, with_total};
 
@@ -154,7 +155,10 @@ impl Narrow {
             && (self.owner.is_empty() || owns(&spec.owner) || owns(&spec.owner_email))
             && mentions(spec, &self.text)
             && self.condition.is_none_or(|holds| holds(state, job))
-            && self.node.as_ref().is_none_or(|tags| fits(&spec.tags, tags))
+            && self.node.as_ref().is_none_or(|tags| match spec.is_workflow() {
+                true => steps_of(spec).any(|(_, step)| fits(&step.tags, tags)),
+                false => fits(&spec.tags, tags),
+            })
     }
 }
 

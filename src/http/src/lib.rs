@@ -41,6 +41,7 @@ mod error;
 mod events;
 mod executions;
 mod health;
+mod hooks;
 mod job_in_path;
 mod job_list;
 mod job_warnings;

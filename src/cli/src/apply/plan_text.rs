@@ -53,8 +53,22 @@ pub(super) fn changes(plan: &Value, deleted: &str) -> String {
             Some("delete") => format!("- {title} {deleted}{last}\n"),
             _ => format!("~ {title}{last}\n{}", difference(change)),
         };
+        all += &blocked_steps(&change["blocks"]);
     }
     all
+}
+
+/// Returns a line for each step whose failure blocks others.
+fn blocked_steps(blocks: &Value) -> String {
+    const NAMED_MAX: usize = 8;
+    let all = blocks.as_object().into_iter().flatten().map(|(step, blocked)| {
+        let names: Vec<&str> = list(blocked).iter().filter_map(Value::as_str).collect();
+        let (named, more) = names.split_at(names.len().min(NAMED_MAX));
+        let more =
+            if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+        format!("    if {step} fails, it blocks {}{more}", named.join(", "))
+    });
+    lines(&all.collect(), |line| line.as_str().unwrap_or_default().to_owned())
 }
 
 /// Returns errors or warnings, one in a line that begins with `level`.

@@ -134,7 +134,9 @@ impl JobProblem {
 
     /// Returns the problem of one execution.
     pub(crate) fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
-        let line = Some(last_line(&record.output)).filter(|line| *line != record.reason);
+        // The output of a workflow lists its steps, of which the last one may have succeeded.
+        let line = record.course.workflow.is_none().then(|| last_line(&record.output));
+        let line = line.filter(|line| *line != record.reason);
         Self {
             count: record.span.map_or(1, |span| span.count),
             execution: Some(record.id),

@@ -11,6 +11,7 @@ use cronclave_core::history::audit_entry::AuditEntry;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::definitions::{Edit, Key};
 use cronclave_core::jobs::job::Concurrency;
+use cronclave_core::jobs::workflow_run::walk::blocked_by;
 use cronclave_core::schedule::{Zone, format_go_duration};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
@@ -108,6 +109,9 @@ pub(super) struct ChangeView {
     /// Id, time and author of the last change, in a diff and an undo.
     #[serde(skip_serializing_if = "Option::is_none")]
     last: Option<String>,
+    /// For each step of a workflow, the steps that its failure blocks, if there are any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    blocks: BTreeMap<String, Vec<String>>,
 }
 
 impl ChangeView {
@@ -122,8 +126,21 @@ impl ChangeView {
         let job = edit.before.job().or(edit.after.job()).and_then(|spec| state.job(&spec.name));
         let (revision, last) = (job.map(|job| job.revision.0), last.map(AuditEntry::describe));
         let renamed_from = edit.renames().map(|(from, _)| from.to_string());
-        Self { kind: kind.as_str(), name, action, renamed_from, before, after, revision, last }
+        let (kind, blocks) = (kind.as_str(), blocks(edit));
+        Self { kind, name, action, renamed_from, before, after, revision, last, blocks }
     }
+}
+
+/// Returns what the failure of each step blocks, if an edit changes that.
+fn blocks(edit: &Edit) -> BTreeMap<String, Vec<String>> {
+    let [before, after] = [&edit.before, &edit.after].map(|definition| {
+        let steps = definition.job().map(|spec| spec.rules().steps.all()).unwrap_or_default();
+        let all = steps.iter().enumerate().map(|(at, step)| {
+            (step.name.clone(), Vec::from_iter(blocked_by(steps, at).into_iter().map(String::from)))
+        });
+        all.filter(|(_, blocked)| !blocked.is_empty()).collect::<BTreeMap<_, _>>()
+    });
+    if before == after { BTreeMap::new() } else { after }
 }
 
 /// The runs that appear, vanish or move.

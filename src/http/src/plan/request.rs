@@ -425,6 +425,12 @@ fn warnings(context: &Context, after: &State, item: &Item) -> Vec<String> {
     let Some(spec) = item.job().filter(|spec| !spec.disabled) else { return Vec::new() };
     let mut warnings = Vec::from_iter(after.job(&spec.name).and_then(|job| never_due(job)));
     warnings.extend(after.too_many_first_jobs(spec));
+    if let Some(hook) = &spec.rules().hook {
+        let setting = BTreeMap::from([(String::new(), hook.secret_reference())]);
+        let usable = after.secrets_for(&spec.name, setting.values().map(String::as_str));
+        let missing = missing_secrets(context, &setting.into(), &usable).into_iter();
+        warnings.extend(missing.map(|text| format!("hook: {text}")));
+    }
     if !spec.is_workflow() {
         warnings.extend(of_execution(context, after, spec));
     }

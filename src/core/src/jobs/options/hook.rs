@@ -71,6 +71,11 @@ impl Hook {
         self.only.iter().all(holds).then(|| params.collect())
     }
 
+    /// Returns its secret as a setting would refer to it.
+    pub fn secret_reference(&self) -> String {
+        format!("${{secret:{}}}", self.secret)
+    }
+
     /// Checks that the hook sets parameters of its job, and all that are required.
     pub(crate) fn check(&self, params: &Params) -> Result<(), String> {
         self.params.keys().try_for_each(|name| params.get(name).map(drop))?;

@@ -1,0 +1,50 @@
+//! A job that another system starts by its webhook, in a cluster that requires tokens.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, wait};
+
+#[test]
+fn delivery_starts_one_run_with_the_listed_fields_and_nothing_else() {
+    let cluster = Cluster::start_with(1, 0, &["--encrypt", "kPpdjphiipNSsjd4QHWbkA=="]);
+    let secret = json!({ "value": "s3cret-of-the-hook" }).to_string().into_bytes();
+    assert!(cluster.call(0, Method::PUT, "/v1/secrets/deploy", secret).unwrap().status < 300);
+    cluster.put_job(
+        0,
+        &json!({
+            "name": "deploy", "schedule": "@manually", "executor": "shell",
+            "executor_config": { "command": "echo ${param:commit} ${param:force}" },
+            "params": { "commit": { "pattern": "[0-9a-f]+" }, "force": false },
+            "hook": { "token": { "header": "X-Gitlab-Token", "secret": "deploy" }, "per_minute": 2,
+                      "only": { "/ref": "main" }, "params": { "commit": "/after" } },
+        }),
+    );
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let send = |job: &str, token: &str, id: &str, body: Value| {
+        let request = reqwest::Client::builder()
+            .no_proxy()
+            .build()
+            .unwrap()
+            .post(cluster.url(0, &format!("/v1/hooks/{job}")));
+        let request = request.header("X-Gitlab-Token", token).header("Idempotency-Key", id);
+        runtime.block_on(async {
+            let answer = request.body(body.to_string()).send().await.unwrap();
+            (answer.status().as_u16(), answer.text().await.unwrap())
+        })
+    };
+    let push = |commit: &str| json!({ "ref": "main", "after": commit, "force": true });
+    let good = |id: &str, body: Value| send("deploy", "s3cret-of-the-hook", id, body);
+    let wrong = send("deploy", "guess", "1", push("abc"));
+    assert_eq!((wrong.0, &wrong), (404, &send("other", "guess", "1", push("abc"))));
+    assert_eq!(good("1", json!({ "ref": "draft" })).0, 204);
+    assert_eq!(good("1", push("abc; id")).0, 400);
+    let (status, first) = good("1", push("abc"));
+    assert_eq!((status, good("1", push("abc"))), (202, (200, first)));
+    assert_eq!([good("", push("def")).0, good("", push("def")).0], [202, 429]);
+    wait("both runs", || {
+        let all = cluster.get(0, "/v1/jobs/deploy/executions")?.json();
+        let outputs: Vec<&Value> = all.as_array()?.iter().map(|it| &it["output"]).collect();
+        (outputs == ["def false\n", "abc false\n"]).then_some(())
+    });
+}
