@@ -113,7 +113,13 @@ impl State {
                     (BackfillStatus::Paused, "paused by a client".into());
             }
             BackfillChange::Resume(position, plan) => {
-                if *position != backfill.position || plan.job != *job {
+                // Another resume begins to count anew, so the position alone can be outdated.
+                let is_past = |(first, reached): (&Wall, Wall)| match plan.options.is_newest_first {
+                    true => *first >= reached,
+                    false => *first <= reached,
+                };
+                let repeats = plan.times.first().zip(backfill.reached).is_some_and(is_past);
+                if *position != backfill.position || repeats || plan.job != *job {
                     return Err(Reject::Changed);
                 }
                 self.check_plan(plan)?;

@@ -102,6 +102,19 @@ fn regular_run_waits_for_one_run_of_a_backfill_and_is_not_missed() {
 }
 
 #[test]
+fn second_of_two_resumes_that_were_prepared_together_is_rejected() {
+    let mut cluster = Cluster::new(daily("allow"));
+    cluster.backfill("2026-12-01", "2026-12-10", BackfillOptions::default()).unwrap();
+    cluster.change(BackfillChange::Pause).unwrap();
+    cluster.succeed("job");
+    let (backfill, now) = (cluster.progress(), cluster.bench.now.wall);
+    let rest = plan_rest(&cluster.bench.state, &cluster.job(), &backfill, &[], now).unwrap();
+    let resume = BackfillChange::Resume(backfill.position, rest.runs);
+    cluster.change(resume.clone()).unwrap();
+    assert_eq!(cluster.change(resume), Err(Reject::Changed));
+}
+
+#[test]
 fn backfill_pauses_after_three_failures_and_after_a_change_of_its_job() {
     let mut cluster = Cluster::new(daily("allow"));
     let options = BackfillOptions { is_newest_first: true, ..Default::default() };
