@@ -1,7 +1,7 @@
 //! Random jobs with steps, and the results of their processes.
 //!
 //! Each command has the id of the write that saved it, and the result `id` names the execution that
-//! gave it. So the checker `steps` can see which version a process runs, and whose results it reads.
+//! gave it. So the checker `steps` sees which version a process runs, and whose results it reads.
 
 use std::collections::BTreeSet;
 

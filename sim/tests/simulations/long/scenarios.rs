@@ -115,6 +115,7 @@ scenarios! {
     spare_takes_the_place_of_a_server_cut_off,
     stand_of_a_lone_server,
     steps_of_all_kinds,
+    steps_of_many_clients,
     steps_on_lost_agents,
     steps_through_outages,
     steps_through_snapshots,
