@@ -36,7 +36,9 @@ pub(crate) fn measure() {
         "  from the end of a step to the next start"
     );
     let all: Vec<usize> = (0..ELEMENTS).collect();
-    let wide = json!([{ "name": "each", "for_each": all, "at_once": AT_ONCE, "executor_config": command }]);
+    let wide = json!([{
+        "name": "each", "for_each": all, "at_once": AT_ONCE, "executor_config": command,
+    }]);
     let (took, _) = run(&cluster, "wide", wide);
     let what = format!("{ELEMENTS} elements, {AT_ONCE} at once");
     println!("{what:<46} {took:<20.2?} {:.2?}", alone(ELEMENTS, AT_ONCE));

@@ -160,7 +160,8 @@ impl Message {
             if notice.occasion == Occasion::Approval {
                 let (job, id) = (&notice.job, notice.execution);
                 return format!(
-                    "{job}{why}\nto decide, see: cronclave run show {id} --job {job}\n"
+                    "{job} waits for an approval{why}\n\
+                     to decide, see: cronclave run show {id} --job {job}\n"
                 );
             }
             format!("{} {}{node}, due {}{why}\n", notice.job, notice.occasion.about(), notice.due)

@@ -102,7 +102,7 @@ fn each_service_gets_its_own_words() {
 
 #[test]
 fn approval_neither_resolves_nor_hides_the_alert_of_its_job() {
-    let asks = notice("a", Occasion::Approval, "step confirm waits for an approval: Go?");
+    let asks = notice("a", Occasion::Approval, "step confirm: Go?");
     let (message, of) =
         (said(&[Arc::clone(&asks)]), settings(&[("url", "http://a"), ("key", "k")]));
     let call = |channel| channel::call(channel, &of, &message).unwrap();

@@ -368,8 +368,8 @@ fn executions(text: &[u8]) -> impl Iterator<Item = Value> {
     lines.filter(|line| line.starts_with(EXECUTION)).filter_map(read)
 }
 
-/// Returns for each job and step whether most of its newest executions failed, and the median duration of
-/// those with the usual result.
+/// Returns for each job and step whether most of its newest executions failed, and the median
+/// duration of those with the usual result.
 fn usual_runs(text: &[u8]) -> BTreeMap<String, (Duration, bool)> {
     let read = |row: Value| {
         let row = &row;

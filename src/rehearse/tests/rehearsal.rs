@@ -284,7 +284,8 @@ fn workflow_ends_later_if_the_node_of_a_step_is_down() {
         { "name": "load", "parents": ["ask"], "for_each": { "result": "extract.files" },
           "executor_config": { "command": "load ${run:item}" } },
     ]);
-    let more = json!({ "executor": "steps", "executor_config": {}, "steps": steps, "misfire_grace": "3h" });
+    let more = json!({ "executor": "steps", "executor_config": {}, "steps": steps,
+                       "misfire_grace": "3h" });
     let durations = ["nightly.extract=10m", "nightly.load=40m"];
     let options = json!({ "hours": 6, "duration": durations, "down": ["db@02:05..03:30"] });
     let report = run(&[job("nightly", "0 2 * * *", more)], options);

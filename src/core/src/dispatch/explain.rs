@@ -89,6 +89,9 @@ pub fn activity(
             parts.push("its node does not answer".to_owned());
         }
         if let Some(started) = row.started_at {
+            // A step has its own timeout, and the usual duration is that of the whole run.
+            let step = row.course.step.as_ref().and_then(|_| state.job_of(row));
+            let (job, usual) = step.as_deref().map_or((job, usual), |step| (step, None));
             parts.extend(running_for(job, row, now.saturating_since(started), usual));
         }
         lines.push(format!("now: {}", parts.join("; ")));
@@ -157,19 +160,21 @@ fn running_for(
 fn row_text(state: &State, job: &Job, row: &Execution) -> String {
     let (id, reason) = (row.id, &row.reason);
     let node = row.node.as_ref().map_or("no node", |node| node.name.as_str());
+    let on =
+        if row.course.workflow.is_some() { "its steps".to_owned() } else { format!("on {node}") };
     let late = row.lateness().filter(|late| *late > LATENESS_SHOWN);
     let late = late.map_or_else(String::new, |late| format!(", {} s late", late.as_secs()));
     let late = if row.trigger == Trigger::Manual { format!(" by hand{late}") } else { late };
     match row.outcome {
-        Outcome::Succeeded => format!("it ran on {node}{late}, and succeeded (execution {id})"),
-        Outcome::Running => format!("it runs on {node}{late} (execution {id})"),
+        Outcome::Succeeded => format!("it ran {on}{late}, and succeeded (execution {id})"),
+        Outcome::Running => format!("it runs {on}{late} (execution {id})"),
         Outcome::Claimed => format!("it is about to start on {node} (execution {id})"),
         Outcome::Waiting => {
             let kept =
                 state.kept_back(job, row).unwrap_or_else(|| "no node is available".to_owned());
             format!("it waits: {kept} (execution {id})")
         }
-        Outcome::Failed => format!("it ran on {node}{late}, and failed: {reason} (execution {id})"),
+        Outcome::Failed => format!("it ran {on}{late}, and failed: {reason} (execution {id})"),
         Outcome::Lost => {
             let is_final = job.spec.retries > 0 && job.spec.rules().retry.never_lost;
             let why = if is_final { "; retry_lost is false, so it is not tried again" } else { "" };

@@ -57,7 +57,7 @@ pub struct RunContext {
     /// reference. With `|json` the text is JSON already.
     pub values: BTreeMap<String, String>,
     /// The results that the execution has to give, each with its JSON pointer or an empty text.
-    /// `None` if nothing reads its results. It is empty for a job with children, which can give any.
+    /// `None` if nothing reads its results. Empty for a job with children, which may give any.
     pub results: Option<BTreeMap<String, String>>,
     /// Whether the execution belongs to a step, of which only the declared results are kept.
     pub is_step: bool,

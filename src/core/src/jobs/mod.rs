@@ -6,6 +6,7 @@
 //! | [`execution`], [`run_status`] | one attempt on one node; the result of a run |
 //! | [`run_details`], [`run_values`] | the time, parameters and results of a run |
 //! | [`workflow_run`], [`backfill`] | the progress of a run with steps; runs for a past period |
+//! | [`workflow_walk`] | tries the rules for steps with invented outcomes |
 //! | [`lineage`] | what the run of a child job inherits from its parents |
 //! | [`exit_status`] | the line with the exit code in a failed command's stored output |
 //! | [`late_times`], [`served_times`], [`execution_totals`] | what a job remembers of its runs |
@@ -44,3 +45,4 @@ pub mod valid;
 pub mod view;
 pub mod wildcard;
 pub mod workflow_run;
+pub mod workflow_walk;

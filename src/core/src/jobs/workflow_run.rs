@@ -5,10 +5,8 @@
 //! [`Part`], or one for each element of its `for_each`. A part runs like a small job: it gets its
 //! nodes, is retried, and ends.
 //!
-//! `decisions` has the rules for steps, `repeat` begins another round, and [`walk`] tries the rules
-//! with invented outcomes.
+//! `decisions` has the rules for steps, and `repeat` begins another round.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -24,7 +22,6 @@ mod decisions;
 mod repeat;
 #[cfg(test)]
 mod tests;
-pub mod walk;
 
 pub(crate) use decisions::Event;
 pub use repeat::{ROUNDS_MAX, RepeatFrom};
@@ -133,13 +130,14 @@ pub struct Part {
     pub reason: String,
     /// Its first execution, which is the `group` of all its attempts.
     pub execution: Option<ExecutionId>,
-    /// The nodes on which it has succeeded, each with its results.
-    pub results: BTreeMap<NodeName, Arc<Values>>,
+    /// The nodes on which it has succeeded, each with its results, in the order of their names. A
+    /// node comes twice if a retry has moved to it from another one.
+    pub results: Vec<(NodeName, Arc<Values>)>,
 }
 
 impl Part {
     fn len(&self) -> usize {
-        let results = self.results.values().map(|results| run_values::len_of(results));
+        let results = self.results.iter().map(|(_, results)| run_values::len_of(results));
         results.sum::<usize>() + self.item.as_ref().map_or(0, |item| item.json().len())
     }
 }
@@ -182,8 +180,8 @@ impl WorkflowRun {
     fn result(&self, at: usize, name: &str) -> Option<Datum> {
         let (step, progress) =
             self.step(at).filter(|(_, it)| it.status == StepStatus::Succeeded)?;
-        let all = progress.parts.iter().flat_map(|part| part.results.values());
-        let all: Vec<&Datum> = all.map(|results| results.get(name)).collect::<Option<_>>()?;
+        let all = progress.parts.iter().flat_map(|part| &part.results);
+        let all: Vec<&Datum> = all.map(|(_, results)| results.get(name)).collect::<Option<_>>()?;
         match step.for_each.is_some() || self.definition.has_many_nodes(at, &self.inherited) {
             true => Some(Datum::list(all.into_iter())),
             false => all.first().copied().cloned(),
@@ -287,7 +285,8 @@ impl WorkflowRun {
     /// Stores the results with which a part has succeeded on one node.
     pub(crate) fn on_success(&mut self, part: (usize, usize), node: &NodeName, results: &Values) {
         if let Some(part) = self.part_mut(part) {
-            part.results.insert(node.clone(), Arc::new(results.clone()));
+            let at = part.results.partition_point(|(other, _)| other <= node);
+            part.results.insert(at, (node.clone(), Arc::new(results.clone())));
             self.results_len = self.results_len.saturating_add(run_values::len_of(results));
         }
     }

@@ -109,7 +109,7 @@ pub struct State {
     /// The jobs with a backfill that the entry that is being applied has touched.
     pub(super) stirred: OrdSet<JobName>,
     pub(super) request_ids: RequestIds,
-    /// For each job with a hook, the start of a minute and the runs that the hook has started in it.
+    /// For each job with a hook, the start of a minute and the runs that it has started since.
     pub(super) deliveries: OrdMap<JobName, (Wall, u32)>,
     /// The last entry that has ended a repeat of a run.
     pub(super) repeat_ended: LogIndex,

@@ -20,6 +20,9 @@ use crate::planted::{Fault, is_planted};
 /// have ended.
 pub const OPEN_PER_JOB_MAX: usize = 10_000;
 
+/// The bytes of results in all active runs from which on new runs of workflows wait.
+pub const ALL_RESULTS_LEN_MAX: usize = 256 << 20;
+
 /// The most limits in a cluster.
 pub const LIMITS_MAX: usize = 1_024;
 

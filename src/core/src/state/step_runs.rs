@@ -29,9 +29,6 @@ use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::run_command::Repeat;
 use crate::state::waiting_runs::Verdict;
 
-/// The bytes of results in all active runs from which on new runs of workflows wait.
-pub const ALL_RESULTS_LEN_MAX: usize = 256 << 20;
-
 /// Queries.
 impl State {
     /// Returns the progress of the run with this id, if it is an open run of a workflow.
@@ -234,11 +231,14 @@ impl State {
         if let Some(approval) = step.approval() {
             // The leader gives it up at this time.
             record.not_before = turn.stamp + approval.timeout;
-            record.reason =
-                format!("step {} waits for an approval: {}", step.name, approval.question);
-            record.reason.truncate(record.reason.trim_end_matches([':', ' ']).len());
+            let (name, question) = (&step.name, &approval.question);
+            let question =
+                if question.is_empty() { String::new() } else { format!(": {question}") };
+            // The headline of a notification already says that the job waits for an approval.
+            record.reason = format!("step {name}{question}");
             let job = Arc::clone(self.jobs.get(&record.job)?);
             self.notice(turn.stamp, &job.spec, &record, &[Occasion::Approval]);
+            record.reason = format!("step {name} waits for an approval{question}");
         }
         drop(run);
         let first = record.id;

@@ -26,8 +26,7 @@ use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::execution_results::count;
 use crate::state::joins::Ending;
 use crate::state::level::Level;
-use crate::state::limits::OPEN_PER_JOB_MAX;
-use crate::state::step_runs::ALL_RESULTS_LEN_MAX;
+use crate::state::limits::{ALL_RESULTS_LEN_MAX, OPEN_PER_JOB_MAX};
 use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
 

@@ -74,7 +74,7 @@ impl Row {
         let last = last.map(|row| Self::of_execution(row, now));
         let earlier = earlier.iter().rev().take(EARLIER_MAX).rev();
         let earlier = earlier.map(|row| Self::of_execution(row, now));
-        let results = part.results.values().flat_map(|it| assignments(it, VALUE_LEN));
+        let results = part.results.iter().flat_map(|(_, it)| assignments(it, VALUE_LEN));
         let item = part.item.as_ref().map(Datum::text).filter(|text| !text.trim().is_empty());
         Self {
             title: clipped(item.as_deref().unwrap_or("(empty)"), VALUE_LEN),

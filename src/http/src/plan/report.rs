@@ -11,7 +11,7 @@ use cronclave_core::history::audit_entry::AuditEntry;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::definitions::{Edit, Key};
 use cronclave_core::jobs::job::Concurrency;
-use cronclave_core::jobs::workflow_run::walk::blocked_by;
+use cronclave_core::jobs::workflow_walk::blocked_by;
 use cronclave_core::schedule::{Zone, format_go_duration};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;

@@ -145,7 +145,10 @@ pub(super) fn is_result(got: &str, records: &StepRecords) -> bool {
     match records.has_succeeded() {
         true if records.has_exact_results() => all == ids,
         true if got == NONE => records.is_of_other_version,
-        true => all.iter().all(|it| ids.contains(it)),
+        true => {
+            (records.is_of_other_version || all.len() == ids.len())
+                && all.iter().all(|it| ids.contains(it))
+        }
         false => got == NONE,
     }
 }

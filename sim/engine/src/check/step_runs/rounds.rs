@@ -151,8 +151,8 @@ impl StepRecords {
         all.flat_map(|datum| texts(&datum.text())).collect()
     }
 
-    /// Returns whether the results are known exactly. A retry may have moved to a node on which the
-    /// step has succeeded already, and a list has one result of each node.
+    /// Returns whether the order of the results is known. It is not if a retry has moved to a node
+    /// on which the step has succeeded too.
     pub(super) fn has_exact_results(&self) -> bool {
         let is_spread = |part: &PartRecords| {
             let nodes = part.successes.values().map(|it| it.node.as_ref().map(|node| &node.name));

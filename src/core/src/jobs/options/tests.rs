@@ -39,7 +39,10 @@ fn example(option: &JobOption) -> (Value, Value) {
             (json!({ "Days": 3 }), json!({ "days": { "type": "integer", "default": 3 } }))
         }
         OptionKind::Objects => {
-            let step = |name, retries| json!([{ "name": name, "retries": retries, "executor_config": { "command": "a" } }]);
+            let step = |name, count| {
+                json!([{ "name": name, "retries": count,
+                         "executor_config": { "command": "a" } }])
+            };
             (step("Load", json!("0")), step("load", json!(0)))
         }
     }

@@ -154,7 +154,9 @@ impl WorkflowRun {
     pub(crate) fn nodes_for(&self, step: &Step) -> Vec<NodeName> {
         let other = step.same_node_as.and_then(|at| self.steps.get(at));
         let parts = other.into_iter().flat_map(|progress| &progress.parts);
-        parts.flat_map(|part| part.results.keys().cloned()).collect()
+        let mut nodes = Vec::from_iter(parts.flat_map(|part| &part.results).map(|it| it.0.clone()));
+        nodes.dedup();
+        nodes
     }
 
     /// Returns the parts of a step that runs. Those that a repeat has kept stay.
@@ -229,12 +231,17 @@ impl StepProgress {
 }
 
 /// Returns the values that the settings of a step refer to without a default.
-pub(super) fn needs(step: &Step) -> impl Iterator<Item = Source> {
+fn needs(step: &Step) -> impl Iterator<Item = Source> {
+    reads(step).filter(|(_, has_default)| !has_default).map(|(source, _)| source)
+}
+
+/// Returns the values that the settings of a step refer to, and whether each has a default.
+pub(super) fn reads(step: &Step) -> impl Iterator<Item = (Source, bool)> {
     let texts = step.executor_config.iter().map(|(_, text)| text);
     let references = texts.flat_map(|text| references::valid(text, Kinds::ALL));
-    references.filter(|it| it.default.is_none()).filter_map(|it| match it.subject {
+    references.filter_map(|it| match it.subject {
         Subject::Run(_) => None,
-        Subject::Param(name) => Some(Source::Param(name)),
-        Subject::Result { step, name } => Some(Source::Result(step, name)),
+        Subject::Param(name) => Some((Source::Param(name), it.default.is_some())),
+        Subject::Result { step, name } => Some((Source::Result(step, name), it.default.is_some())),
     })
 }

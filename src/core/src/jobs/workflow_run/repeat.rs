@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::decisions::needs;
+use super::decisions::reads;
 use super::{Part, StepProgress, StepStatus, WorkflowRun};
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 
@@ -94,21 +94,23 @@ impl WorkflowRun {
         next.check_kept(self).map(|()| next)
     }
 
-    /// Checks that the steps that have succeeded in `earlier` have given what the pending ones need.
+    /// Checks that the kept steps have given in `earlier` what the pending ones read.
     fn check_kept(&self, earlier: &Self) -> Result<(), String> {
         for (step, _) in self.iter().filter(|(_, it)| it.status == StepStatus::Pending) {
-            let compared = step.conditions.iter().filter(|it| it.or.is_none()).map(|it| &it.source);
+            let compared = step.conditions.iter().map(|it| (it.source.clone(), it.or.is_some()));
             let list = match &step.for_each {
-                Some(Elements::Of(source)) => Some(source),
+                Some(Elements::Of(source)) => Some((source.clone(), false)),
                 Some(Elements::Written(_)) | None => None,
             };
-            for source in compared.chain(list).cloned().chain(needs(step)) {
+            for (source, has_default) in compared.chain(list).chain(reads(step)) {
                 let Source::Result(giver, _) = &source else { continue };
                 let kept = self.definition.find(giver).ok().and_then(|at| self.step(at));
                 let is_kept = kept.is_some_and(|(_, it)| it.status == StepStatus::Succeeded);
                 // The same result has another shape if its step has got or lost a `for_each`.
-                let is_same =
-                    || self.value(&source).is_ok_and(|it| earlier.value(&source) == Ok(it));
+                let is_same = || match self.value(&source) {
+                    Ok(value) => earlier.value(&source) == Ok(value),
+                    Err(_) => has_default,
+                };
                 if is_kept && !is_same() {
                     let name = &step.name;
                     return Err(format!(

@@ -1,12 +1,14 @@
 //! Tests of definitions of steps and parameters, and of all small graphs.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
-use super::walk::{Script, blocked_by, walk};
 use super::*;
 use crate::jobs::job::JobSpec;
 use crate::jobs::json::parse_job;
 use crate::jobs::view::JobView;
+use crate::jobs::workflow_walk::{Script, blocked_by, walk};
 
 fn read(mut job: Value) -> Result<JobSpec, String> {
     job["name"] = json!("job");
@@ -79,8 +81,10 @@ fn workflow_is_read_as_people_write_it_and_shown_so_that_it_reads_back() {
         "params": { "Regions": ["eu", "us"], "day": { "Type": "Date", "default": "2026-12-24" } },
         "steps": [
             { "Name": "Extract", "results": ["Rows"], "retries": "0", "retry_jitter": "no" },
-            { "name": "each", "parents": "EXTRACT", "for_each": { "param": "regions" }, "at_once": "2",
-              "if": [{ "result": "extract.rows", "above": 0, "below": 9 }, { "param": "day", "not": "2026-12-25" }],
+            { "name": "each", "parents": "EXTRACT", "for_each": { "param": "regions" },
+              "at_once": "2",
+              "if": [{ "result": "extract.rows", "above": 0, "below": 9 },
+                     { "param": "day", "not": "2026-12-25" }],
               "may_fail": "yes", "node_wait": "5min", "tags": { "dc": 1 }, "output": "keep" },
             { "name": "ask", "executor": "approval" },
             { "name": "here", "parents": ["extract"], "same_node_as": "extract" },
@@ -220,7 +224,8 @@ fn all_graphs_of_four_steps_keep_the_rules_with_every_outcome_and_order() {
                 true => ["success", "always", "failure"],
                 false => ["success", "completion", "failure"],
             };
-            json!({ "name": format!("s{at}"), "parents": parents, "run_on": words[kinds / 3_usize.pow(at as u32) % 3] })
+            json!({ "name": format!("s{at}"), "parents": parents,
+                    "run_on": words[kinds / 3_usize.pow(at as u32) % 3] })
         };
         let Ok(spec) = read(json!({ "steps": ([0, 1, 2, 3].map(step)) })) else { continue };
         let definition = (spec.rules().steps.clone(), spec.inherited(), Revision(1));

@@ -73,7 +73,7 @@ impl Cluster {
         cluster
     }
 
-    /// Saves a job. It is called `job` and runs by hand, and its steps run `true`, unless it says more.
+    /// Saves a job. By default it is called `job` and runs by hand, and its steps run `true`.
     fn put(&mut self, mut job: Value) {
         let fields = job.as_object_mut().unwrap();
         fields.entry("name").or_insert(json!("job"));
@@ -274,15 +274,18 @@ impl Cluster {
 fn nightly() -> Value {
     json!({
         "schedule": "30 2 * * *", "timezone": "Europe/Vienna", "concurrency": "queue",
-        "params": { "regions": ["eu", "us", "asia"], "mode": { "of": ["changes", "full"], "default": "changes" } },
+        "params": { "regions": ["eu", "us", "asia"],
+                    "mode": { "of": ["changes", "full"], "default": "changes" } },
         "steps": [
             { "name": "start-db" },
             { "name": "extract", "results": ["rows", "url"] },
-            { "name": "transform", "parents": ["extract"], "if": { "result": "extract.rows", "above": 0 },
+            { "name": "transform", "parents": ["extract"],
+              "if": { "result": "extract.rows", "above": 0 },
               "for_each": { "param": "regions" }, "at_once": 2, "results": ["file"],
               "executor_config": { "command": "transform ${run:item} ${result:extract.url}" } },
             { "name": "confirm", "parents": ["transform"], "if": { "param": "mode", "is": "full" },
-              "executor": "approval", "executor_config": { "timeout": "8h", "question": "Replace?" } },
+              "executor": "approval",
+              "executor_config": { "timeout": "8h", "question": "Replace?" } },
             { "name": "load", "parents": ["start-db", "transform", "confirm"],
               "if": { "result": "extract.rows", "above": 0 },
               "executor_config": { "command": "load ${run:date} ${result:transform.file}" } },

@@ -19,10 +19,10 @@ use crate::jobs::run_values::{self, Datum, RESULTS_MAX};
 use crate::schedule::format_go_duration;
 
 /// The fields of a step, for an error.
-const FIELDS: &str = "name, parents, run_on, if, may_fail, for_each, at_once, same_node_as, undoes, \
-                      results, executor, executor_config, tags, metadata, retries, retry_backoff, \
-                      retry_max_interval, retry_jitter, retry_on, retry_lost, node_wait, \
-                      max_runtime, output, processors";
+const FIELDS: &str = "name, parents, run_on, if, may_fail, for_each, at_once, same_node_as, \
+                      undoes, results, executor, executor_config, tags, metadata, retries, \
+                      retry_backoff, retry_max_interval, retry_jitter, retry_on, retry_lost, \
+                      node_wait, max_runtime, output, processors";
 
 impl OptionValue for Steps {
     type Shown<'a> = Option<Value>;

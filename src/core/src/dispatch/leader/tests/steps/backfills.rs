@@ -1,3 +1,5 @@
+//! Tests of backfills.
+
 use super::*;
 use crate::dispatch::backfills::{BackfillPlan, plan, plan_rest};
 use crate::dispatch::run_times::period;
@@ -6,7 +8,8 @@ use crate::jobs::backfill::{Backfill, BackfillOptions, BackfillStatus, Redo};
 use crate::state::run_command::BackfillChange;
 
 fn daily(policy: &str) -> Value {
-    json!({ "schedule": "30 2 * * *", "timezone": "Europe/Vienna", "concurrency": policy, "tags": { "dc": "1:1" } })
+    json!({ "schedule": "30 2 * * *", "timezone": "Europe/Vienna",
+            "concurrency": policy, "tags": { "dc": "1:1" } })
 }
 
 impl Cluster {

@@ -1,3 +1,5 @@
+//! Tests of further rounds of a run that has ended.
+
 use super::*;
 use crate::dispatch::repeats::{RepeatError, Version, plan};
 use crate::jobs::workflow_run::RepeatFrom;
@@ -102,6 +104,21 @@ fn repeat_after_a_change_needs_a_version_and_the_results_that_it_reads() {
     cluster.give("transform[us]", json!({ "file": "" }));
     cluster.succeed("start-db load");
     assert_eq!(cluster.order("report").0.config["command"], "true");
+}
+
+#[test]
+fn repeat_does_not_pass_one_element_of_a_kept_list_for_the_whole_result() {
+    let config = json!({ "command": "echo ${result:a.n|or=0}" });
+    let b = json!({ "name": "b", "parents": "a", "executor_config": config });
+    let a = json!({ "name": "a", "results": "n", "for_each": ["eu", "us"] });
+    let mut cluster = Cluster::new(json!({ "steps": [a, b] }));
+    let run = cluster.run();
+    cluster.give("a[eu]", json!({ "n": 1 }));
+    cluster.give("a[us]", json!({ "n": 2 }));
+    cluster.fail("b");
+    cluster.put(json!({ "steps": [{ "name": "a", "results": "n" }, b] }));
+    let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
+    assert!(error.to_string().ends_with("repeat from a"), "{error}");
 }
 
 #[test]

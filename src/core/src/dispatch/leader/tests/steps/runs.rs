@@ -1,3 +1,5 @@
+//! Tests of single runs of workflows.
+
 use super::*;
 use crate::jobs::pause_scope::Scope;
 use crate::state::command_result::Fate;
@@ -53,7 +55,10 @@ fn cleanup_does_not_hide_a_failure_and_a_missing_result_is_one() {
 
 #[test]
 fn reader_of_a_step_that_was_left_out_fails_unless_it_has_a_default() {
-    let reader = |name: &str, reference: &str| json!({ "name": name, "parents": "a", "run_on": "completion", "executor_config": { "command": reference } });
+    let reader = |name: &str, reference: &str| {
+        json!({ "name": name, "parents": "a", "run_on": "completion",
+                "executor_config": { "command": reference } })
+    };
     let a = json!({ "name": "a", "results": ["n"], "if": { "param": "on", "is": true } });
     let steps = [a, reader("b", "x ${result:a.n}"), reader("c", "x ${result:a.n|json|or=0}")];
     let mut cluster = Cluster::new(json!({ "params": { "on": false }, "steps": steps }));
@@ -95,10 +100,7 @@ fn approval_waits_for_a_decision_and_fails_at_its_timeout() {
         let run = cluster.ask(&json!({ "params": { "mode": "full" } })).first;
         cluster.transform("");
         cluster.pass(HOUR * 7);
-        assert_eq!(
-            cluster.notices(),
-            [(Occasion::Approval, "step confirm waits for an approval: Replace?".into())]
-        );
+        assert_eq!(cluster.notices(), [(Occasion::Approval, "step confirm: Replace?".into())]);
         let execution = cluster.bench.state.waiting().find(|it| it.is_approval()).unwrap().id;
         let decide = |is_approved| RunCommand::Approve {
             job: job_name("job"),
@@ -118,7 +120,12 @@ fn approval_waits_for_a_decision_and_fails_at_its_timeout() {
 
 #[test]
 fn concurrency_pause_and_change_apply_to_whole_runs() {
-    let job = |policy: &str, second: &str| json!({ "concurrency": policy, "steps": [{ "name": "a" }, { "name": second, "parents": "a" }, { "name": "z", "run_on": "always" }] });
+    let job = |policy: &str, second: &str| {
+        json!({ "concurrency": policy, "steps": [
+            { "name": "a" }, { "name": second, "parents": "a" },
+            { "name": "z", "run_on": "always" },
+        ] })
+    };
     let mut cluster = Cluster::new(job("queue", "b"));
     let [_, second] = [cluster.run(), cluster.run()];
     cluster.put(job("queue", "new"));
@@ -156,7 +163,10 @@ fn label_of_a_step_takes_a_place_for_each_element() {
 
 #[test]
 fn late_success_of_a_lost_attempt_gives_the_results() {
-    let steps = json!([{ "name": "a", "results": ["n"], "retries": 1 }, { "name": "b", "parents": "a", "same_node_as": "a" }]);
+    let steps = json!([
+        { "name": "a", "results": ["n"], "retries": 1 },
+        { "name": "b", "parents": "a", "same_node_as": "a" },
+    ]);
     let mut cluster = Cluster::new(json!({ "steps": steps }));
     cluster.run();
     let node = cluster.order("a").1.clone();
@@ -173,7 +183,9 @@ fn late_success_of_a_lost_attempt_gives_the_results() {
 
 #[test]
 fn job_and_step_go_through_their_nodes_in_turns() {
-    let of_step = json!({ "retries": 1, "steps": [{ "name": "job", "tags": { "dc": "1" }, "at_once": 1, "results": ["n"] }] });
+    let of_step = json!({ "retries": 1, "steps": [
+        { "name": "job", "tags": { "dc": "1" }, "at_once": 1, "results": ["n"] },
+    ] });
     for job in [json!({ "at_once": 1, "retries": 1 }), of_step] {
         let mut cluster = Cluster::new(job);
         let run = cluster.run();
@@ -192,13 +204,35 @@ fn job_and_step_go_through_their_nodes_in_turns() {
 }
 
 #[test]
+fn retry_on_a_node_that_has_succeeded_adds_its_result_to_the_list() {
+    let mut cluster = Cluster::new(json!({ "steps": [
+        { "name": "a", "tags": { "dc": "1:2" }, "retries": 1, "retry_on": "other", "results": "n" },
+        { "name": "b", "parents": "a", "same_node_as": "a" },
+    ] }));
+    cluster.bench.nodes.truncate(2);
+    let run = cluster.run();
+    let first = cluster.order("a").1.clone();
+    cluster.give("a", json!({ "n": 1 }));
+    cluster.fail("a");
+    cluster.pass(MINUTE * 2);
+    assert_eq!(cluster.order("a").1, first);
+    cluster.give("a", json!({ "n": 2 }));
+    assert_eq!(cluster.active(), "b");
+    let progress = cluster.row(run).course.workflow.clone().unwrap();
+    assert_eq!(progress.results_of(0)["n"].value(), json!([1, 2]));
+}
+
+#[test]
 fn elements_of_a_result_are_checked_before_any_starts() {
     for (list, outcome) in [
         (json!([]), "succeeded: succeeded succeeded"),
         (json!("a,b"), "failed: succeeded failed"),
         (json!(vec![0; 1_001]), "failed: succeeded failed"),
     ] {
-        let steps = json!([{ "name": "a", "results": ["all"] }, { "name": "b", "parents": "a", "for_each": { "result": "a.all" } }]);
+        let steps = json!([
+            { "name": "a", "results": ["all"] },
+            { "name": "b", "parents": "a", "for_each": { "result": "a.all" } },
+        ]);
         let mut cluster = Cluster::new(json!({ "steps": steps }));
         let run = cluster.run();
         cluster.give("a", json!({ "all": list }));

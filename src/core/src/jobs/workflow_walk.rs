@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Event, WorkflowRun};
 use crate::id::{NodeName, Revision};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 use crate::jobs::run_details::RunTimes;
 use crate::jobs::run_values::{Datum, Values};
+use crate::jobs::workflow_run::{Event, WorkflowRun};
 use crate::time::Wall;
 
 /// What happens in a walk. Everything else succeeds.
