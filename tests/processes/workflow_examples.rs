@@ -26,8 +26,9 @@ fn cronclave(url: &str, args: &[&str]) -> (Option<i32>, String) {
 
 fn apply(cluster: &Cluster, text: &str) {
     let file = cluster.path("job.yml");
-    fs::write(&file, text).unwrap();
-    let (code, said) = cronclave(&cluster.url(0, ""), &["job", "apply", file.to_str().unwrap()]);
+    fs::write(&file, text).expect("the file is written");
+    let (code, said) =
+        cronclave(&cluster.url(0, ""), &["job", "apply", file.to_str().expect("it is text")]);
     assert_eq!(code, Some(0), "{said}");
 }
 
@@ -48,7 +49,8 @@ fn ended(cluster: &Cluster, job: &str, run: &str) -> Vec<Value> {
         let all: Vec<Value> =
             all.as_array()?.iter().filter(|it| it["run"] == run).cloned().collect();
         let has_ended = |it: &Value| {
-            it["id"] == run && ["succeeded", "failed"].contains(&it["outcome"].as_str().unwrap())
+            it["id"] == run
+                && ["succeeded", "failed"].contains(&it["outcome"].as_str().unwrap_or_default())
         };
         all.iter().any(has_ended).then_some(all)
     })
@@ -115,8 +117,8 @@ fn write_programs(folder: &Path) {
     ] {
         let (file, folder) = (folder.join(name), folder.display());
         let text = format!("#!/bin/sh\ncd '{folder}'\necho \"{name} $*\" >> calls\n{body}\n");
-        fs::write(&file, text).unwrap();
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(&file, text).expect("the file is written");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).expect("it is ours");
     }
 }
 
