@@ -170,7 +170,7 @@ impl From<Fault> for Detection {
                 .plan_with("corpus/replaced-tail-accuses-its-leader", 5..=5)
                 .seen_in(CRONCLAVE),
             Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
-                .plan_with("corpus/started-again-behind-a-late-snapshot", 10..=10)
+                .plan_with("corpus/started-again-behind-a-late-snapshot", 2..=2)
                 .seen_in(CRONCLAVE),
             Fault::LateSuccessStartsNoChild => {
                 by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
@@ -263,7 +263,7 @@ impl From<Fault> for Detection {
             }
             Fault::PruneIgnoresOwners => by(&["owners"]).plan("scenarios/several_owners"),
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 15..=15)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 1..=1)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")

@@ -22,7 +22,7 @@ pub enum Earlier {
     Unknown,
     /// It has not run: it was missed or skipped, or has no record.
     NotRun,
-    /// It has run, and not succeeded.
+    /// The job has run for this time, and not succeeded.
     Failed,
     /// A run for it has succeeded.
     Succeeded,

@@ -92,7 +92,7 @@ pub struct BackfillTimes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum BackfillStatus {
-    /// It creates runs.
+    /// The backfill creates runs.
     Running,
     /// It creates no runs until it is resumed. Active ones continue.
     Paused,

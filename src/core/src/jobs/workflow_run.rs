@@ -62,18 +62,18 @@ pub struct WorkflowRun {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StepStatus {
-    /// It has not begun.
+    /// The step has not begun.
     #[default]
     Pending,
-    /// It runs, or waits for a node or an approval.
+    /// The step runs, or waits for a node or an approval.
     Active,
-    /// It has succeeded.
+    /// The step has succeeded.
     Succeeded,
-    /// It has failed, or was lost, missed or cancelled.
+    /// The step has failed, or was lost, missed or cancelled.
     Failed,
-    /// It was not meant to run.
+    /// The step was not meant to run.
     LeftOut,
-    /// It did not run because of a failure or a cancel.
+    /// The step did not run because of a failure or a cancel.
     Blocked,
 }
 

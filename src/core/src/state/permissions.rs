@@ -27,7 +27,7 @@ pub(crate) enum Action<'a> {
     OnJob(Rank, &'a JobName),
     /// It cancels this execution.
     Cancel(ExecutionId),
-    /// It decides this approval of this job.
+    /// The client decides this approval of this job.
     Approve(&'a JobName, ExecutionId),
     /// It can affect any job, and needs this rank.
     OnAll(Rank),

@@ -52,11 +52,11 @@ pub struct Repeat {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum BackfillChange {
-    /// It creates no more runs for now.
+    /// The backfill creates no more runs for now.
     Pause,
     /// It continues with these times, which were calculated when it had reached this position.
     Resume(usize, BackfillTimes),
-    /// It ends, and its active runs are cancelled.
+    /// The backfill ends, and its active runs are cancelled.
     Cancel,
 }
 

@@ -275,7 +275,7 @@ impl Model {
     fn skip_after_unbegun(&mut self, context: &mut EntryContext<'_>) {
         for id in std::mem::take(&mut self.executions.unbegun) {
             let Some(row) = self.executions.get(id) else { continue };
-            let time = row.span.map_or(row.due, |span| span.last);
+            let time = row.span.map_or(self.workflows.time_of(row), |span| span.last);
             for job in self.jobs_after(&row.job) {
                 let record = self.pass_child(context, &job, id, "its first job");
                 self.workflows.inherited.insert(record, (time, Runs::new()));

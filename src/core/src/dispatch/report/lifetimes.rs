@@ -26,9 +26,9 @@ pub(super) const LATEST: Wall = Wall::from_micros(i64::MAX);
 /// A definition of a job, from one change of its scheduled times to the next.
 #[derive(Debug)]
 pub(super) struct Version {
-    /// It applies to the scheduled times after this time.
+    /// The version applies to the scheduled times after this time.
     pub(super) since: Wall,
-    /// It applies to the scheduled times up to and including this time.
+    /// The version applies to the scheduled times up to and including this time.
     pub(super) until: Wall,
     pub(super) spec: Arc<JobSpec>,
     /// The time from which `@every` counted; `None` if the schedule needs it and it is not known.
@@ -152,7 +152,7 @@ pub(super) struct Lifetimes {
     /// The time of the oldest entry of the audit log, if that is after the start of the period.
     pub(super) log_start: Option<Wall>,
     /// Number of jobs that were created since the start of the period and have deleted themselves.
-    /// It is too high if the state lacks jobs.
+    /// The number is too high if the state lacks jobs.
     pub(super) ephemeral: u64,
     /// A state with the time zone and the calendars before the entries that were read.
     earlier: State,

@@ -288,7 +288,7 @@ fn an_execution_shows_in_dkrons_shape_and_with_our_fields() {
             "finished_at": "1970-01-01T00:00:14Z", "success": false, "output": "out",
             "output_truncated": false, "node_name": "n1", "group": 12_000_000_000_i64,
             "attempt": 1, "due": "1970-01-01T00:00:10Z", "outcome": "failed", "reason": "exit 1",
-            "exit_code": 1, "trigger": "schedule", "lateness": 2.5,
+            "exit_code": 1, "trigger": "schedule", "lateness": 2.5, "run": "2-0",
             "due_count": 1, "due_last": "1970-01-01T00:00:10Z", "after": null,
             "late": false, "overdue": false, "cancelled": false, "time": "1970-01-01T00:00:10Z",
         })
