@@ -35,7 +35,6 @@ use super::launch::LaunchSpec;
 use super::message::{Order, Progress, Report};
 use super::run_context;
 use super::timing::Schedules;
-use super::turns::Turns;
 use crate::collections::string_map::StringMap;
 use crate::dispatch::agent::lost;
 use crate::dispatch::trace::TraceId;
@@ -49,6 +48,7 @@ use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Placement};
 use crate::state::level::Level;
+use crate::state::node_turns::Turns;
 use crate::time::{Mono, Now, Wall};
 
 /// Maximum number of claims in one log entry.

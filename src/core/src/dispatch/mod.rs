@@ -25,4 +25,3 @@ mod run_context;
 pub mod run_times;
 pub mod timing;
 pub mod trace;
-pub(crate) mod turns;

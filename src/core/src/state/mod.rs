@@ -10,7 +10,7 @@
 //! | [`transactions`], `edits`, `renames` | changes of many jobs and settings, all or none |
 //! | [`parts`], `staged_parts` | how a large one goes through the log |
 //! | [`permissions`] | who may read and change what |
-//! | `new_runs`, `waiting_runs`, [`placement_order`] | how a run gets its nodes |
+//! | `new_runs`, `waiting_runs`, `node_turns`, [`placement_order`] | how a run gets its nodes |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
 //! | [`step_runs`], `backfills`, [`run_command`] | runs with steps, and runs for a past period |
 //! | `child_runs`, `joins`, `first_jobs` | which runs of its parents a child job follows |
@@ -51,6 +51,7 @@ pub mod level;
 pub mod limits;
 pub mod moved_runs;
 mod new_runs;
+pub(crate) mod node_turns;
 pub mod notifications;
 pub mod outlet;
 pub mod parts;

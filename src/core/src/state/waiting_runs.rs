@@ -27,6 +27,7 @@ use crate::state::execution_results::count;
 use crate::state::joins::Ending;
 use crate::state::level::Level;
 use crate::state::limits::{ALL_RESULTS_LEN_MAX, OPEN_PER_JOB_MAX};
+use crate::state::node_turns::Turns;
 use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
 
@@ -146,10 +147,13 @@ impl State {
         }
         if job.spec.concurrency != Concurrency::Allow {
             // Attempts of the same run do not hold each other back, and an earlier run comes before
-            // a later one.
+            // a later one. An execution that waits for its turn may wait for this very run.
+            let mut turns = Turns::default();
             let comes_first = |other: &&Arc<Execution>| {
                 other.group < record.group
-                    || (other.group > record.group && other.outcome != Outcome::Waiting)
+                    || (other.group > record.group
+                        && other.outcome != Outcome::Waiting
+                        && !turns.waits(self, other))
             };
             let name = &job.spec.name;
             let first = match self.queues.of(name) {

@@ -189,7 +189,8 @@ impl StepRuns {
         let newest = state.open().filter(|it| is_old(it.run())).last()?;
         let Execution { id, job, outcome, node, .. } = &**newest;
         let (run, outcome) = (newest.run(), outcome.as_str());
-        Some(format!("run {run} of {job} has not ended: {id} is {outcome} on {node:?}"))
+        let open: Vec<_> = state.open().filter(|it| it.job == *job).take(8).collect();
+        Some(format!("run {run} of {job} has not ended: {id} is {outcome} on {node:?}: {open:?}"))
     }
 
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {

@@ -204,6 +204,26 @@ fn job_and_step_go_through_their_nodes_in_turns() {
 }
 
 #[test]
+fn overlapping_runs_in_turns_do_not_wait_for_each_other_when_their_job_gets_a_queue() {
+    let job = |how| json!({ "at_once": 1, "retries": 1, "retry_on": "other", "concurrency": how });
+    let mut cluster = Cluster::new(job("allow"));
+    let runs = [cluster.run(), cluster.run()];
+    cluster.fail("job");
+    cluster.fail("job");
+    cluster.put(job("queue"));
+    cluster.pass(Duration::from_secs(5));
+    for run in runs {
+        for attempt in [2, 1, 1] {
+            assert_eq!(cluster.active(), "job");
+            let row = cluster.row(cluster.order("job").0.execution);
+            assert_eq!((row.group, row.attempt), (run, attempt));
+            cluster.succeed("job");
+        }
+    }
+    assert_eq!(cluster.bench.state.open_count(), 0);
+}
+
+#[test]
 fn retry_on_a_node_that_has_succeeded_adds_its_result_to_the_list() {
     let mut cluster = Cluster::new(json!({ "steps": [
         { "name": "a", "tags": { "dc": "1:2" }, "retries": 1, "retry_on": "other", "results": "n" },
