@@ -56,7 +56,7 @@ impl State {
             let job = self.job_of(record).filter(|_| !self.limits.is_empty());
             let rule = Rule::new(job.as_ref(), &self.limits);
             self.queues.insert_apart(record, rule);
-        } else if record.course.is_forced {
+        } else if record.course.is_forced || record.course.in_turn.is_some() {
             self.queues.insert_apart(record, Rule::default());
         } else {
             let job = self.jobs.get(&record.job);

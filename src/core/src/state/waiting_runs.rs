@@ -147,13 +147,18 @@ impl State {
         }
         if job.spec.concurrency != Concurrency::Allow {
             // Attempts of the same run do not hold each other back, and an earlier run comes before
-            // a later one. An execution that waits for its turn may wait for this very run.
+            // a later one. The nodes of a run in turns wait for its retries, so these retries wait
+            // neither for such nodes of a later run, nor for an earlier run that has not begun.
             let mut turns = Turns::default();
             let comes_first = |other: &&Arc<Execution>| {
-                other.group < record.group
-                    || (other.group > record.group
-                        && other.outcome != Outcome::Waiting
-                        && !turns.waits(self, other))
+                let is_waiting = other.outcome == Outcome::Waiting;
+                if other.group < record.group {
+                    !(is_waiting && other.attempt < 2 && record.course.in_turn.is_some())
+                } else {
+                    other.group > record.group
+                        && !is_waiting
+                        && (record.attempt < 2 || !turns.waits(self, other))
+                }
             };
             let name = &job.spec.name;
             let first = match self.queues.of(name) {

@@ -97,6 +97,16 @@ impl WorkflowRun {
     /// Checks that the kept steps have given in `earlier` what the pending ones read.
     fn check_kept(&self, earlier: &Self) -> Result<(), String> {
         for (step, _) in self.iter().filter(|(_, it)| it.status == StepStatus::Pending) {
+            let is_single = |at: &usize| !self.definition.has_many_nodes(*at, &self.inherited);
+            if let Some((other, _)) =
+                step.same_node_as.filter(is_single).and_then(|at| self.step(at))
+                && self.nodes_for(step).len() > 1
+            {
+                let (name, other) = (&step.name, &other.name);
+                return Err(format!(
+                    "step {name} needs one node, but {other} ran on several: repeat from {other}"
+                ));
+            }
             let compared = step.conditions.iter().map(|it| (it.source.clone(), it.or.is_some()));
             let list = match &step.for_each {
                 Some(Elements::Of(source)) => Some((source.clone(), false)),

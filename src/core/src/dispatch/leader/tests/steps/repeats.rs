@@ -122,6 +122,21 @@ fn repeat_does_not_pass_one_element_of_a_kept_list_for_the_whole_result() {
 }
 
 #[test]
+fn repeat_does_not_run_a_step_for_one_node_on_all_nodes_of_a_kept_step() {
+    let job = |tags: &str| {
+        let b = json!({ "name": "b", "parents": "a", "same_node_as": "a" });
+        json!({ "steps": [{ "name": "a", "tags": { "dc": tags } }, b] })
+    };
+    let mut cluster = Cluster::new(job("1:2"));
+    let run = cluster.run();
+    cluster.succeed("a a b");
+    cluster.fail("b");
+    cluster.put(job("1:1"));
+    let error = cluster.plan(run, RepeatFrom::Failures, Some(Version::Current)).unwrap_err();
+    assert!(error.to_string().ends_with("repeat from a"), "{error}");
+}
+
+#[test]
 fn failed_step_that_got_a_list_while_it_was_kept_runs_for_that_list() {
     let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a" }, { "name": "b" }] }));
     let run = cluster.run();

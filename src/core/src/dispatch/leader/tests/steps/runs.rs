@@ -224,6 +224,23 @@ fn overlapping_runs_in_turns_do_not_wait_for_each_other_when_their_job_gets_a_qu
 }
 
 #[test]
+fn forced_run_in_turns_ends_before_an_earlier_run_that_has_not_begun() {
+    let job = json!({ "at_once": 1, "retries": 1, "retry_on": "other", "concurrency": "queue" });
+    let mut cluster = Cluster::new(job);
+    cluster.run();
+    let (queued, forced) = (cluster.run(), cluster.ask(&json!({ "force": true })).first);
+    cluster.running.swap(0, 1);
+    cluster.fail("job");
+    (0..3).for_each(|_| cluster.succeed("job"));
+    cluster.pass(Duration::from_secs(5));
+    for run in [forced, forced, forced, queued] {
+        assert_eq!(cluster.active(), "job");
+        assert_eq!(cluster.row(cluster.order("job").0.execution).group, run);
+        cluster.succeed("job");
+    }
+}
+
+#[test]
 fn retry_on_a_node_that_has_succeeded_adds_its_result_to_the_list() {
     let mut cluster = Cluster::new(json!({ "steps": [
         { "name": "a", "tags": { "dc": "1:2" }, "retries": 1, "retry_on": "other", "results": "n" },
