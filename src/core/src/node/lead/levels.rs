@@ -27,6 +27,15 @@ impl Lead {
     }
 }
 
+/// Returns whether `command` needs a level that the cluster is about to get, as in the moment after
+/// its founding or after the upgrade of its last server.
+pub(super) fn awaits_level(context: &Context<'_>, command: &Command) -> bool {
+    let level = context.state.level();
+    level < Level::KNOWN
+        && command.level() > level
+        && common_level(context).is_some_and(|common| common >= command.level())
+}
+
 /// Returns the newest level that all members of the Raft configuration support. `None` if one of
 /// them has `upgrade-hold` set, or has not reported its level yet.
 fn common_level(context: &Context<'_>) -> Option<Level> {

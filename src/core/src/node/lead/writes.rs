@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::levels::check_level;
+use super::levels::{awaits_level, check_level};
 use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading};
 use crate::codec::encode;
@@ -119,6 +119,9 @@ impl Lead {
         }
         let stamp = now.max(state.last_stamp());
         let command = self.prepare(context, stamp, write).map_err(RequestError::Invalid)?;
+        if awaits_level(context, &command) {
+            return Err(Refusal::NotYet);
+        }
         check_level(state, &command)?;
         self.claim_overdue(context, stamp, id, write)?;
         if let Some(leading) = &mut self.leading {
