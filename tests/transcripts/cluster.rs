@@ -219,6 +219,7 @@ impl Cluster {
             disk_full: false,
             stopping: false,
             level: Level::KNOWN,
+            audience: Default::default(),
         };
         let mut views: Vec<NodeView> = self.nodes.iter().map(view).collect();
         views.sort_by_key(|view| view.id);

@@ -99,6 +99,16 @@ impl From<Fault> for Detection {
     #[expect(clippy::too_many_lines, reason = "it is a table")]
     fn from(fault: Fault) -> Self {
         match fault {
+            Fault::CalendarsOfAllTeamsListed
+            | Fault::EventsOfAllTeamsSent
+            | Fault::RunsOfAllTeamsCounted
+            | Fault::TakenNameTold => by(&["comparison of teams"]),
+            Fault::JobOnAnotherTeamsNode
+            | Fault::QuotaOffByOne
+            | Fault::RuleHearsOfAllTeams
+            | Fault::SecretOfAnotherTeam
+            | Fault::TeamJobUnconfined
+            | Fault::TeamsTakeNoTurns => by(&["teams"]).plan_with("scenarios/teams_at_work", 1..=3),
             Fault::AbsentServerNotAsked => {
                 by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
             }

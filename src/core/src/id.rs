@@ -215,7 +215,12 @@ impl JobName {
     /// Returns the empty name, which sorts before every valid one: the lower bound for ranges of
     /// names.
     pub fn least() -> Self {
-        Self("".into())
+        Self::bound("")
+    }
+
+    /// Returns any text as the bound of a range of names.
+    pub(crate) fn bound(text: &str) -> Self {
+        Self(text.into())
     }
 
     /// The name as text.

@@ -59,6 +59,26 @@ faults! {
     pub enum Fault {
         /// The level is raised without a server that is down, whose version is unknown.
         AbsentServerNotAsked = "absent-server-not-asked",
+        /// The members of a team see the calendars of all teams.
+        CalendarsOfAllTeamsListed = "calendars-of-all-teams-listed",
+        /// The members of a team get the events of all teams.
+        EventsOfAllTeamsSent = "events-of-all-teams-sent",
+        /// A node of one team runs the jobs of all teams.
+        JobOnAnotherTeamsNode = "job-on-another-teams-node",
+        /// A team can start one run more than its quota allows.
+        QuotaOffByOne = "quota-off-by-one",
+        /// A notification rule of a team hears of the jobs of all teams.
+        RuleHearsOfAllTeams = "rule-hears-of-all-teams",
+        /// The numbers of runs that a team sees are those of the whole cluster.
+        RunsOfAllTeamsCounted = "runs-of-all-teams-counted",
+        /// A job gets a secret of another team.
+        SecretOfAnotherTeam = "secret-of-another-team",
+        /// The error for saving a job of another team shows whether it exists.
+        TakenNameTold = "taken-name-told",
+        /// The job of a team runs with the rights of its node.
+        TeamJobUnconfined = "team-job-unconfined",
+        /// Waiting runs of the team whose name sorts first always come first.
+        TeamsTakeNoTurns = "teams-take-no-turns",
         /// The steps of an active run get the settings that their job has now.
         ActiveRunTakesNewSteps = "active-run-takes-new-steps",
         /// An agent reports a server as in doubt long after that votes again.

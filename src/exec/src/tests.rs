@@ -425,6 +425,7 @@ fn launch(config: &[(&str, &str)]) -> LaunchSpec {
         trace: TraceId::default(),
         time: String::new(),
         run: Default::default(),
+        confinement: None,
     }
 }
 

@@ -190,7 +190,7 @@ impl Known {
         let before = std::mem::replace(&mut self.access, access.clone());
         // A role that was just created or deleted has no tokens.
         let is_other = |change: DiffItem<'_, '_, _, _>| matches!(change, DiffItem::Update { .. });
-        if before.roles.diff(&access.roles).any(is_other) {
+        if before.roles.diff(&access.roles).any(is_other) || before.teams != access.teams {
             *self = Self::new(access);
             return;
         }

@@ -235,6 +235,8 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         | Reject::JobIsPaused
         | Reject::BackfillIsActive
         | Reject::BackfillHasEnded
+        | Reject::BadTeam
+        | Reject::QuotaOfJobs(_)
         | Reject::TooManyBackfills
         | Reject::TooManyRules(_)
         | Reject::AlreadyApplied(_) => ApiError::Conflict(reject.to_string()),

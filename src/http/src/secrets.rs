@@ -88,7 +88,8 @@ pub(super) async fn put(
     let with_stored_jobs = |state: &State| {
         let stored = || state.secret(&name).map(|stored| stored.jobs.clone());
         let jobs = jobs.clone().or_else(stored).unwrap_or_default();
-        let secret = Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now() });
+        let secret =
+            Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now(), users: None });
         Ok((vec![Definition::Secret(name.clone(), Some(Arc::clone(&secret)))], secret))
     };
     let secret = asked.update(with_stored_jobs).await?;

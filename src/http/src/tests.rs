@@ -134,6 +134,7 @@ fn member() -> Member {
         status: MemberStatus::Alive,
         raft: RaftRole::Leader,
         disk_full: false,
+        audience: Default::default(),
     }
 }
 

@@ -161,7 +161,7 @@ pub(super) struct RoleView {
 
 impl RoleView {
     pub(super) fn new(name: &str, role: Role) -> Self {
-        let Role { rank, jobs, labels } = role;
+        let Role { rank, jobs, labels, .. } = role;
         let (name, rank) = (name.to_owned(), rank.as_str());
         Self { name, rank, jobs, labels, warning: None }
     }
@@ -296,7 +296,12 @@ pub(super) fn role(rank: &str, jobs: Vec<String>, labels: Vec<String>) -> Result
             "rank {rank:?} is not valid: expected viewer, operator, editor or admin"
         ))
     })?;
-    Ok(Role { rank, jobs: all_checked("jobs", jobs)?, labels: all_checked("labels", labels)? })
+    Ok(Role {
+        rank,
+        jobs: all_checked("jobs", jobs)?,
+        labels: all_checked("labels", labels)?,
+        teams: Vec::new(),
+    })
 }
 
 /// `DELETE /v1/roles/:name`: deletes a role.
@@ -318,6 +323,7 @@ async fn change(asked: &ApiCall, change: AccessChange) -> Result<(), ApiError> {
         AccessChange::SetRole { name, .. } | AccessChange::DropRole { name } => {
             format!("role {name:?} does not exist")
         }
+        AccessChange::SetTeam { name, .. } => format!("team {name:?} does not exist"),
         AccessChange::Expel { node, .. } => format!("node {node} does not exist"),
     };
     let applied = asked.write(ApiCall::deadline(), Write::Access(change)).await?;

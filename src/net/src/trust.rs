@@ -519,7 +519,7 @@ fn identity_of(cert: &CertificateDer<'_>, names: Names) -> Option<Identity> {
             (issued <= now() + VALID_FOR).then_some(issued)
         }
     };
-    Some(Identity { name, is_server, issued })
+    Some(Identity { name, is_server, issued, team: None })
 }
 
 #[cfg(test)]

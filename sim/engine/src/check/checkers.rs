@@ -63,6 +63,7 @@ use crate::check::runs::reasons::Reasons;
 use crate::check::runs::service::Service;
 use crate::check::runs::started_commands::StartedCommands;
 use crate::check::runs::targets::Targets;
+use crate::check::teams::TeamRules;
 use crate::words;
 
 /// All checkers. They are shown every event of a simulation, in order.
@@ -92,6 +93,7 @@ pub struct Checkers {
     job_rules: JobRules,
     service: Service,
     step_runs: StepRuns,
+    teams: TeamRules,
     next_run_times: NextRunTimes,
     planned_runs: PlannedRuns,
     transactions: Transactions,
@@ -140,6 +142,7 @@ impl Checkers {
             job_rules: JobRules::new(),
             service: Service::new(),
             step_runs: StepRuns::new(),
+            teams: TeamRules::new(setup.teams),
             next_run_times: NextRunTimes::new(),
             planned_runs: PlannedRuns::new(),
             transactions: Transactions::new(),
@@ -410,6 +413,7 @@ impl Checkers {
         }
         if self.has_steps() {
             verdicts.extend([self.ledger.verdict(judge), self.step_runs.verdict(judge)]);
+            verdicts.extend(self.has_teams().then(|| self.teams.verdict(judge)));
         }
         verdicts
     }

@@ -17,6 +17,7 @@
 //! | `chains` | a run of a child job that is lost, repeated or not allowed |
 //! | `workflows` | a job that mixes runs of its workflow, or has no record of one |
 //! | `steps` | a step, repeat or backfill that runs too early, twice, or with wrong values |
+//! | `teams` | a team that reaches another one, exceeds its quota, or does not get its turn |
 //! | `queues`, `limits`, `pauses` | a run that starts in spite of them, or waits without need |
 //! | `paused never runs`, `retry follows` | the same for pauses and retries, without the model |
 //! | `cancelled runs`, `lost runs` | a cancelled run that starts or is retried; wrong retries |
@@ -38,7 +39,7 @@
 //! | `model` | the reference model: what the committed log says about jobs and runs |
 //! | `raft` | checkers of Raft's rules, and copies of all logs that were ever written |
 //! | `runs` | checkers of runs |
-//! | `step_runs` | the checker of jobs with steps |
+//! | `step_runs`, `teams` | the checkers of jobs with steps, and of teams |
 //! | `clients` | checkers of the answers that clients get |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
 //! | [`coverage`] | situations that a campaign must have met |
@@ -58,6 +59,7 @@ mod raft;
 pub(crate) mod runs;
 mod setup;
 mod step_runs;
+pub(crate) mod teams;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]

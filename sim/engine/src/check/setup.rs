@@ -38,6 +38,8 @@ pub struct Setup {
     /// Whether jobs have steps. The reference model knows none, so the checker `steps` runs in the
     /// place of those that need the model.
     pub has_steps: bool,
+    /// The number of servers, and of teams. The jobs of teams have steps.
+    pub teams: (usize, u8),
 }
 
 impl Default for Setup {
@@ -61,6 +63,7 @@ impl Default for Setup {
             may_lose: false,
             forbids_rejections: false,
             has_steps: false,
+            teams: (1, 0),
         }
     }
 }

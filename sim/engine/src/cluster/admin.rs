@@ -63,7 +63,7 @@ impl Sim {
                 let jobs = vec![format!("job-{}*", draws.index(10))];
                 AccessChange::SetRole {
                     name: own_role,
-                    role: Role { rank, jobs, labels: Vec::new() },
+                    role: Role { rank, jobs, labels: Vec::new(), teams: Vec::new() },
                 }
             }
         }

@@ -317,6 +317,9 @@ impl Sim {
         let is_read = self.draws.load.number(0..=99) < u64::from(self.options.reads);
         match is_read {
             true => self.ask(requester, via, |sim, _| sim.some_read()),
+            false if self.options.teams > 0 => {
+                self.ask(requester, via, |sim, op| sim.some_team_request(op, via));
+            }
             false if self.options.steps > 0 => {
                 self.ask(requester, via, |sim, op| sim.some_step_request(op, via));
             }

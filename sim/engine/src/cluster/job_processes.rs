@@ -57,7 +57,7 @@ impl Sim {
         self.starts += 1;
         self.check_start(spec);
         self.see(&Observation::Started(&start));
-        self.checkers.on_launch(spec);
+        self.checkers.on_launch(spec, host);
         self.tell(host, || What::Process(format!("{} of {} starts", spec.execution, spec.job)));
         self.serial += 1;
         let life = self.machines[host].life;

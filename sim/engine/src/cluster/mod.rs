@@ -16,6 +16,7 @@
 //! | `receiver` | the webhook or mail server that gets the notifications |
 //! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
 //! | `step_clients`, `random_steps` | the same about jobs with steps |
+//! | `team_clients` | the same by the members of teams |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
@@ -69,6 +70,7 @@ pub(crate) mod sessions;
 mod situations;
 mod snapshots;
 mod step_clients;
+mod team_clients;
 mod transactions;
 mod zone_rules;
 

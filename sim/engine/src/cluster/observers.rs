@@ -100,7 +100,8 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
         may_lose: may_lose(plan),
         history: options.history,
-        has_steps: options.steps > 0,
+        has_steps: options.steps > 0 || options.teams > 0,
+        teams: (options.servers, options.teams),
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()

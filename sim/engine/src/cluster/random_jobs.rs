@@ -57,6 +57,7 @@ fn secret(op: OpId) -> Write {
         sealed: op.0.to_le_bytes().to_vec(),
         jobs: if op.0.is_multiple_of(2) { vec!["*1*".to_owned()] } else { Vec::new() },
         set: Wall::EPOCH,
+        users: None,
     };
     let secret = Some(Arc::new(secret)).filter(|_| !op.0.is_multiple_of(5));
     Write::Rule(ClusterRule::Secret { name: format!("s-{}", op.0 % SECRETS), secret })

@@ -476,7 +476,7 @@ impl Sim {
                 let peer = &self.machines[from];
                 let (name, is_server) = (peer.config.name.clone(), peer.config.is_server());
                 let issued = (!is_server).then_some(peer.certified);
-                *identity = Some(Identity { name, is_server, issued });
+                *identity = Some(Identity { name, is_server, issued, team: None });
             }
         }
         self.give_all(to, inputs);

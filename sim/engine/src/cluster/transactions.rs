@@ -159,7 +159,10 @@ impl Sim {
             _ => {
                 let jobs = [vec![], vec![], vec![format!("{TEAM}-a*")]][draws.index(3)].clone();
                 let rank = Rank::ALL[draws.index(Rank::ALL.len())];
-                AccessChange::SetRole { name, role: Role { rank, jobs, labels: Vec::new() } }
+                AccessChange::SetRole {
+                    name,
+                    role: Role { rank, jobs, labels: Vec::new(), teams: Vec::new() },
+                }
             }
         };
         let via = self.some_server();
@@ -171,7 +174,12 @@ impl Sim {
         let mut sealed = || self.draws.admin.any().to_le_bytes().to_vec();
         let (new, rekeyed) = (sealed(), sealed());
         if state.secret(TEAM).is_none() || self.draws.admin.chance(600_000) {
-            let secret = Some(Arc::new(Secret { sealed: new, jobs: Vec::new(), set: self.wall() }));
+            let secret = Some(Arc::new(Secret {
+                sealed: new,
+                jobs: Vec::new(),
+                set: self.wall(),
+                users: None,
+            }));
             let (via, rule) =
                 (self.some_server(), ClusterRule::Secret { name: TEAM.to_owned(), secret });
             self.ask(Requester::Nobody, via, |_, _| Request::Write(Write::Rule(rule)));

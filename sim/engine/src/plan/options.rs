@@ -120,6 +120,9 @@ pub struct Options {
     /// Number of jobs with steps. Clients write only about these, and about one job that goes
     /// through its nodes in turns. The checkers that need the reference model do not run.
     pub steps: u8,
+    /// Number of teams, of which every other one needs an agent. Clients write only as their members
+    /// and as the cluster's admin, and the same checkers run as with steps.
+    pub teams: u8,
     /// Number of jobs in a hundred that use secrets. Clients also set and delete secrets and
     /// restrict their use, and notifications are sent.
     pub secrets: u32,
@@ -185,6 +188,7 @@ impl Default for Options {
             timed_pauses: 0,
             workflows: 0,
             steps: 0,
+            teams: 0,
             secrets: 0,
             deferrals: 0,
             alerts: 0,

@@ -20,6 +20,14 @@ use cronclave_core::planted::Planted;
 #[cfg(feature = "planted-faults")]
 use crate::plan::Plan;
 
+/// The faults that show only in the API. The comparison of two runs finds them, and no checker.
+pub const LEAKS: [Fault; 4] = [
+    Fault::CalendarsOfAllTeamsListed,
+    Fault::EventsOfAllTeamsSent,
+    Fault::RunsOfAllTeamsCounted,
+    Fault::TakenNameTold,
+];
+
 mod layer;
 
 pub use self::layer::{Layer, WorldFault};
@@ -100,7 +108,7 @@ impl Mutant {
     /// Returns all of them, those around the node first.
     pub fn all() -> impl Iterator<Item = Self> {
         let around = WorldFault::ALL.iter().copied().map(Self::World);
-        around.chain(Fault::ALL.iter().copied().map(Self::Node))
+        around.chain(Fault::ALL.iter().copied().filter(|it| !LEAKS.contains(it)).map(Self::Node))
     }
 
     /// Returns the name on the command line and in plans.

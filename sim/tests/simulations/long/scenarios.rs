@@ -119,6 +119,8 @@ scenarios! {
     steps_on_lost_agents,
     steps_through_outages,
     steps_through_snapshots,
+    teams_at_work,
+    teams_through_outages,
     thousands_of_jobs,
     transactions_through_outages,
     two_leaders_die_at_once,

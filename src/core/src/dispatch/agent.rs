@@ -481,6 +481,7 @@ mod tests {
             trace: TraceId::default(),
             time: String::new(),
             run: Default::default(),
+            confinement: None,
         };
         Order { term: Term(term), spec }
     }

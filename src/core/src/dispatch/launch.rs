@@ -45,6 +45,24 @@ pub struct LaunchSpec {
     /// The values of its run.
     #[serde(default, rename = "run@2")]
     pub run: Box<RunContext>,
+    /// How it is kept from the rights of its node; `None` if it is not.
+    #[serde(default, rename = "confinement@2")]
+    pub confinement: Option<Box<Confinement>>,
+}
+
+/// What a node has to know to run an execution without its own rights: without access to its data
+/// directory, its settings, its keys and its local callers' privileges.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Confinement {
+    /// The team of the job; empty for a job of a restricted role.
+    pub team: String,
+    /// The account for an execution that names none; empty if the node chooses one without rights.
+    pub account: String,
+    /// Whether other teams use the node. Then the execution runs under `account` or not at all.
+    pub is_shared: bool,
+    /// The accounts of teams, which an execution without a team must not name.
+    pub reserved: Vec<String>,
 }
 
 /// The values of a run, as one of its executions gets them.

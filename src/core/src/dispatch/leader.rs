@@ -12,6 +12,7 @@
 //!   recorded as missed. None is dropped. See [`due`].
 //! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
 
+mod confinement;
 mod due;
 mod each;
 mod entry_size;
@@ -42,6 +43,8 @@ use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
 use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::options::Keeps;
+use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, Rare, is_provoked, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
@@ -115,6 +118,8 @@ pub struct NodeView {
     pub stopping: bool,
     /// The newest level that it supports.
     pub level: Level,
+    /// Whose jobs it runs.
+    pub audience: Audience,
 }
 
 /// The actions that the leader requests after a look at the state.
@@ -264,15 +269,15 @@ impl Leader {
         if spec.is_workflow() {
             return Some(Vec::new());
         }
-        let able = able(&spec.tags, || spec.uses_run_values(), nodes);
-        Some(self.choose(&spec.tags, &able)).filter(|targets| !targets.is_empty())
+        let able = able(&spec.tags, || needs_new_node(spec), nodes);
+        Some(self.choose(spec, &able)).filter(|targets| !targets.is_empty())
     }
 
     /// Chooses the nodes for a run by Dkron's rule (see its `tags.go`). All tags have to match. If
     /// tags contain a count, the smallest one applies: that many of the matching nodes are chosen,
     /// or all if there are fewer. Without a count, all matching nodes are chosen.
-    fn choose(&mut self, tags: &StringMap, nodes: &[NodeView]) -> Vec<Target> {
-        let (mut found, count) = matching(tags, nodes);
+    fn choose(&mut self, spec: &JobSpec, nodes: &[NodeView]) -> Vec<Target> {
+        let (mut found, count) = matching(spec, nodes);
         if let Some(count) = count {
             found.shuffle(&mut self.rng);
             found.truncate(count + usize::from(is_planted(Fault::OneNodeTooMany)));
@@ -283,8 +288,8 @@ impl Leader {
     }
 
     fn order_open(&mut self, now: Now, state: &State, nodes: &[NodeView], step: &mut Step) {
-        let sessions: BTreeMap<NodeId, (SessionId, Level)> =
-            nodes.iter().filter_map(|node| Some((node.id, (node.session?, node.level)))).collect();
+        let sessions: BTreeMap<NodeId, (SessionId, &NodeView)> =
+            nodes.iter().filter_map(|node| Some((node.id, (node.session?, node)))).collect();
         self.silent_since.retain(|node, _| !sessions.contains_key(node));
         self.sent.retain(|id, _| state.open_execution(*id).is_some());
         self.cancelled.retain(|id, _| state.open_execution(*id).is_some());
@@ -302,12 +307,12 @@ impl Leader {
                 // An agent of an older version cannot end an execution. One that may not have
                 // started there is ordered although it was cancelled, because it would stay open
                 // for ever otherwise.
-                Some((_, level))
-                    if *level >= Level::RULES && execution.course.cancelled.is_some() =>
+                Some((_, node))
+                    if node.level >= Level::RULES && execution.course.cancelled.is_some() =>
                 {
                     self.end_cancelled(now, execution, target, step);
                 }
-                Some(&session) => self.order(now, state, execution, target, session, step),
+                Some(&session) => self.order(now, state, execution, session, step),
                 None => self.consider_lost(now, execution, target, nodes, step),
             }
         }
@@ -318,8 +323,7 @@ impl Leader {
         now: Now,
         state: &State,
         execution: &Execution,
-        target: &Target,
-        (session, level): (SessionId, Level),
+        (session, node): (SessionId, &NodeView),
         step: &mut Step,
     ) {
         if execution.outcome != Outcome::Claimed {
@@ -342,23 +346,24 @@ impl Leader {
             self.give_up(execution.id, "its job was deleted before it started", step);
             return;
         };
-        match self.launch_spec(state, &job, execution, (&target.name, level)) {
+        match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {
                 self.sent.insert(execution.id, (session, now.mono));
-                step.orders.push((target.id, Order { term: self.term, spec }));
+                step.orders.push((node.id, Order { term: self.term, spec }));
             }
             Err(reason) => self.fail(execution.id, reason, step),
         }
     }
 
-    /// Returns what a node with this name and level needs to run an execution, or why it cannot.
+    /// Returns what a node needs to run an execution, or why it cannot.
     fn launch_spec(
         &mut self,
         state: &State,
         job: &Job,
         execution: &Execution,
-        (node, level): (&NodeName, Level),
+        view: &NodeView,
     ) -> Result<LaunchSpec, String> {
+        let (node, level) = (&view.name, view.level);
         if job.spec.is_workflow() {
             return Err("its job was changed into a workflow before it started".to_owned());
         }
@@ -383,7 +388,10 @@ impl Leader {
         let processors = job.spec.rules().processors.clone();
         let also = processors.iter().flat_map(|it| it.config.iter().map(|(_, text)| text));
         let texts = config.values().map(String::as_str).chain(also);
-        let secrets = state.secrets_for(&execution.job, texts);
+        let secrets = state.secrets_for(&execution.job, texts.clone());
+        let confinement = confinement::of(state, (&job.spec, execution), view, &config)?;
+        confinement::check_secrets(state, &execution.job, view, texts, &secrets)?;
+        let keeps = Some(job.spec.rules().keeps).filter(|_| !state.has_used_output(&execution.job));
         if secrets.values().map(Vec::len).sum::<usize>() > SECRETS_LEN_MAX {
             return Err(format!(
                 "its secrets have more than {} MiB together",
@@ -398,12 +406,13 @@ impl Leader {
             attempt: execution.attempt,
             executor: job.spec.executor.clone(),
             config,
-            keeps: job.spec.rules().keeps,
+            keeps: keeps.unwrap_or(Keeps::Tail),
             secrets,
             processors,
             trace: trace.unwrap_or_default(),
             time: times.time,
             run: Box::new(run),
+            confinement,
         })
     }
 
@@ -464,9 +473,16 @@ impl Leader {
     }
 }
 
-/// Returns the nodes that can run a job with these tags, and how many to choose: all if there is no
-/// count.
-fn matching<'a>(tags: &StringMap, nodes: &'a [NodeView]) -> (Vec<&'a NodeView>, Option<usize>) {
+/// Returns the nodes that can run a job, and how many to choose: all if there is no count.
+fn matching<'a>(spec: &JobSpec, nodes: &'a [NodeView]) -> (Vec<&'a NodeView>, Option<usize>) {
+    with_tags(&spec.tags, nodes.iter().filter(|node| node.audience.takes(&spec.name)))
+}
+
+/// Returns those of `nodes` that are there and have these tags, and how many to choose.
+fn with_tags<'a>(
+    tags: &StringMap,
+    nodes: impl Iterator<Item = &'a NodeView>,
+) -> (Vec<&'a NodeView>, Option<usize>) {
     let wanted: Vec<(&str, &str, Option<usize>)> =
         tags.iter().map(|(key, value)| split_count(key, value)).collect();
     // A run that is assigned to a stopping node would be lost if the node stays away for a while.
@@ -475,7 +491,7 @@ fn matching<'a>(tags: &StringMap, nodes: &'a [NodeView]) -> (Vec<&'a NodeView>, 
         let is_there = is_connected && !node.stopping;
         is_there && wanted.iter().all(|(key, value, _)| has(&node.tags, key, value))
     };
-    let mut found: Vec<&NodeView> = nodes.iter().filter(matches).collect();
+    let mut found: Vec<&NodeView> = nodes.filter(matches).collect();
     // If all matching disks are full, the order waits until there is room.
     let has_space = |node: &&NodeView| !node.disk_full;
     if found.iter().any(has_space) {
@@ -498,11 +514,17 @@ fn able<'a>(
     nodes.iter().filter(|node| is_new(node)).cloned().collect()
 }
 
+/// Returns whether a job runs only on nodes of the present version.
+fn needs_new_node(spec: &JobSpec) -> bool {
+    spec.uses_run_values() || spec.rules().confined
+}
+
 /// Returns why none of `nodes` can run a job.
 fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
-    match matching(&spec.tags, nodes).0.iter().find(|node| node.level < Level::STEPS) {
+    match matching(spec, nodes).0.iter().find(|node| node.level < Level::STEPS) {
+        Some(node) if spec.rules().confined => confinement::too_old(&node.name),
         Some(node) => format!("{} has an older version, without steps and parameters", node.name),
-        None => no_match(&spec.tags, nodes),
+        None => no_match(spec, nodes),
     }
 }
 
@@ -526,7 +548,7 @@ pub fn fits(of_job: &StringMap, of_node: &BTreeMap<String, String>) -> bool {
 
 /// Returns on how many nodes a job with these tags runs; `None` for all that match.
 pub(super) fn node_count(tags: &StringMap) -> Option<usize> {
-    matching(tags, &[]).1
+    with_tags(tags, std::iter::empty()).1
 }
 
 /// Returns whether a node has a tag that a job requires. In Dkron every node has the role `dkron`.
@@ -543,10 +565,22 @@ fn split_count<'a>(key: &'a str, value: &'a str) -> (&'a str, &'a str, Option<us
     }
 }
 
-/// Returns why none of `nodes` can run a job with these tags.
-fn no_match(tags: &StringMap, nodes: &[NodeView]) -> String {
+/// Returns why none of `nodes` matches a job. It says nothing about the nodes of other teams.
+fn no_match(spec: &JobSpec, nodes: &[NodeView]) -> String {
+    let (tags, all) = (&spec.tags, nodes);
+    let nodes: Vec<&NodeView> = all.iter().filter(|node| node.audience.takes(&spec.name)).collect();
+    if let Some(node) = all.first().filter(|_| nodes.iter().all(|node| node.session.is_none())) {
+        if let Some(team) = node.audience.team_of(&spec.name) {
+            return format!(
+                "no node of the team {team} answers: it needs one of its own, or an account for \
+                 shared nodes"
+            );
+        } else if all.iter().any(|node| node.session.is_some()) {
+            return "the nodes that answer have run-jobs off or belong to teams".to_owned();
+        }
+    }
     let stops =
-        |node: &&NodeView| node.session.is_some() && node.stopping && fits(tags, &node.tags);
+        |node: &&&NodeView| node.session.is_some() && node.stopping && fits(tags, &node.tags);
     if let Some(node) = nodes.iter().find(stops) {
         return format!("no node can start it: {} is stopping", node.name);
     }

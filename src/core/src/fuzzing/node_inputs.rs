@@ -317,6 +317,7 @@ impl Run {
                     trace: TraceId::default(),
                     time: String::new(),
                     run: Default::default(),
+                    confinement: None,
                 };
                 Dispatch::Order(Order { term: orders.term(self.term), spec })
             }

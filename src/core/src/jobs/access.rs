@@ -12,6 +12,7 @@
 //! open again.
 
 use std::fmt;
+use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::collections::persistent_map;
 use crate::id::NodeName;
 use crate::jobs::job::JobSpec;
+use crate::jobs::teams::{Team, Teams};
 use crate::jobs::wildcard::matches;
 use crate::time::Wall;
 
@@ -41,6 +43,9 @@ pub struct Access {
     /// The agents that were expelled. Certificates that an agent got up to this time are rejected.
     #[serde(default, rename = "expelled@2", with = "persistent_map")]
     pub expelled: OrdMap<NodeName, Wall>,
+    /// The teams.
+    #[serde(default, rename = "teams@2")]
+    pub teams: Teams,
 }
 
 /// A token, as the cluster stores it.
@@ -97,6 +102,21 @@ pub enum Denial {
     /// The approval names another role.
     #[error("this approval needs the role that its step names")]
     NotApprover,
+    /// The name of a setting or token is not one of the client's teams.
+    #[error("the name does not belong to a team of the caller")]
+    NotOfTheTeam,
+    /// A parent does not exist, or the client may not use it.
+    #[error("a parent job does not exist, or is not shared with the team of this job")]
+    ParentNotShared,
+    /// A calendar does not exist, or belongs to another team.
+    #[error("a calendar of the job does not exist, or belongs to another team")]
+    NoCalendar,
+    /// A job or notification rule refers to a secret that is not the client's.
+    #[error("it refers to a secret that is meant for others")]
+    SecretOfOthers,
+    /// The team has as many settings or tokens of a kind as it can.
+    #[error("the team has {0} of this kind, which is the maximum")]
+    TeamIsFull(u32),
 }
 
 /// The rights of the holders of a token.
@@ -109,6 +129,22 @@ pub struct Role {
     pub jobs: Vec<String>,
     /// [Labels](JobSpec::has_label) of the jobs that the role applies to. Empty for all jobs.
     pub labels: Vec<String>,
+    /// The teams of a role such as `web:editor`. It applies to their jobs and settings only, and
+    /// `rank` is its highest rank among them. Such a role is not stored: its name says everything.
+    #[serde(skip)]
+    pub teams: Vec<Membership>,
+}
+
+/// The rights of a role in one team.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Membership {
+    /// The team's name.
+    pub team: String,
+    /// The actions that are allowed in the team.
+    pub rank: Rank,
+    /// The team's prefixes.
+    pub prefixes: Vec<String>,
 }
 
 /// The actions that a role allows. Each rank includes those before it.
@@ -160,16 +196,43 @@ impl Rank {
 impl Role {
     /// Returns the built-in role with the name of this rank, which applies to all jobs.
     pub fn whole(rank: Rank) -> Self {
-        Self { rank, jobs: Vec::new(), labels: Vec::new() }
+        Self { rank, jobs: Vec::new(), labels: Vec::new(), teams: Vec::new() }
     }
 
     /// Returns whether the role applies to some jobs only.
     pub fn is_narrow(&self) -> bool {
-        !(self.jobs.is_empty() && self.labels.is_empty())
+        !(self.jobs.is_empty() && self.labels.is_empty() && self.teams.is_empty())
+    }
+
+    /// Returns whether this is a role in teams.
+    pub fn is_of_teams(&self) -> bool {
+        !self.teams.is_empty()
+    }
+
+    /// Returns the rank of the role in a team, if it is a member.
+    pub fn rank_in(&self, team: &str) -> Option<Rank> {
+        self.teams.iter().find(|it| it.team == team).map(|it| it.rank)
+    }
+
+    /// Returns the rank of the role in the team that owns a name, if it is a member.
+    pub fn rank_for_name(&self, name: &str) -> Option<Rank> {
+        let owns = |it: &&Membership| it.prefixes.iter().any(|it| name.starts_with(it.as_str()));
+        self.teams.iter().find(owns).map(|it| it.rank)
+    }
+
+    /// Returns the rank of the role for a job, if it applies to that.
+    pub fn rank_for(&self, spec: &JobSpec) -> Option<Rank> {
+        match self.is_of_teams() {
+            true => self.rank_for_name(spec.name.as_str()),
+            false => self.covers(spec).then_some(self.rank),
+        }
     }
 
     /// Returns whether the role applies to this job.
     pub fn covers(&self, spec: &JobSpec) -> bool {
+        if self.is_of_teams() {
+            return self.rank_for_name(spec.name.as_str()).is_some();
+        }
         let is_named = |pattern: &String| matches(pattern, spec.name.as_str());
         (self.jobs.is_empty() || self.jobs.iter().any(is_named))
             && (self.labels.is_empty() || self.labels.iter().any(|label| spec.has_label(label)))
@@ -178,6 +241,10 @@ impl Role {
 
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_of_teams() {
+            let each = self.teams.iter().map(|it| format!("{}:{}", it.team, it.rank.as_str()));
+            return f.write_str(&each.collect::<Vec<_>>().join(","));
+        }
         f.write_str(self.rank.as_str())?;
         if !self.jobs.is_empty() {
             write!(f, " of jobs {}", self.jobs.join(", "))?;
@@ -195,13 +262,42 @@ impl Access {
         self.expelled.get(node).is_some_and(|until| issued <= *until)
     }
 
-    /// Returns the role with this name, built in or defined by users.
+    /// Returns the role with this name: built in, defined by users, or in teams, such as
+    /// `web:editor,data:viewer`.
     pub fn role(&self, name: &str) -> Option<Role> {
-        Rank::of(name).map(Role::whole).or_else(|| self.roles.get(name).cloned())
+        let named = Rank::of(name).map(Role::whole).or_else(|| self.roles.get(name).cloned());
+        named.or_else(|| self.role_in_teams(name))
+    }
+
+    fn role_in_teams(&self, name: &str) -> Option<Role> {
+        let mut teams = Vec::new();
+        for (team, rank) in
+            name.split(',').map(|it| it.split_once(':')).collect::<Option<Vec<_>>>()?
+        {
+            let (rank, prefixes) = (Rank::of(rank)?, self.teams.get(team)?.prefixes.clone());
+            teams.push(Membership { team: team.to_owned(), rank, prefixes });
+        }
+        teams.sort_by(|a, b| a.team.cmp(&b.team).then(b.rank.cmp(&a.rank)));
+        teams.dedup_by(|later, first| later.team == first.team);
+        let rank = teams.iter().map(|it| it.rank).max()?;
+        Some(Role { teams, ..Role::whole(rank) })
+    }
+
+    /// Returns the team whose admins manage a token: its name is `TEAM/NAME`, and it has a role in
+    /// this team and in no other.
+    pub fn team_of_token<'a>(&self, name: &'a str, token: &Token) -> Option<&'a str> {
+        let (team, _) = name.split_once('/')?;
+        matches!(&self.role(&token.role)?.teams[..], [only] if only.team == team).then_some(team)
+    }
+
+    /// Returns the tokens that the admins of a team manage.
+    pub fn tokens_of<'a>(&'a self, team: &'a str) -> impl Iterator<Item = (&'a String, &'a Token)> {
+        let named = self.tokens.range(format!("{team}/")..format!("{team}0"));
+        named.filter(|(name, token)| self.team_of_token(name, token).is_some())
     }
 }
 
-/// A change of tokens, roles or expelled agents.
+/// A change of tokens, roles, teams or expelled agents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
     /// Creates a token, or replaces the one with its name.
@@ -243,6 +339,13 @@ pub enum AccessChange {
         /// The current time.
         at: Wall,
     },
+    /// Saves or deletes a team.
+    SetTeam {
+        /// The team's name.
+        name: String,
+        /// The team as [`Team::checked`] returns it, or `None` to delete it.
+        team: Option<Arc<Team>>,
+    },
 }
 
 impl fmt::Display for AccessChange {
@@ -254,6 +357,8 @@ impl fmt::Display for AccessChange {
             Self::DropRole { name } => write!(f, "role {name} removed"),
             Self::Used { name, .. } => write!(f, "token {name} used"),
             Self::Expel { node, .. } => write!(f, "the certificate of {node} refused"),
+            Self::SetTeam { name, team: Some(team) } => write!(f, "team {name}: {team}"),
+            Self::SetTeam { name, team: None } => write!(f, "team {name} removed"),
         }
     }
 }

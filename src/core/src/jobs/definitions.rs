@@ -15,6 +15,7 @@ use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::Counts;
 use crate::jobs::secrets::Secret;
+use crate::jobs::teams::Team;
 use crate::time::Wall;
 
 /// A job or a setting, with its name. The value `None` means that it does not exist.
@@ -42,6 +43,8 @@ pub enum Definition {
     Token(String, Option<Token>),
     /// The time up to which the certificates of an agent are rejected. It never goes back.
     Expelled(NodeName, Option<Wall>),
+    /// A team.
+    Team(String, Option<Arc<Team>>),
 }
 
 /// The parts of a pause that a client chooses.
@@ -70,6 +73,7 @@ pub enum DefinitionKind {
     Secret,
     Token,
     Expelled,
+    Team,
 }
 
 impl DefinitionKind {
@@ -81,6 +85,12 @@ impl DefinitionKind {
     /// audit log does not keep their values.
     pub fn is_credential(self) -> bool {
         matches!(self, Self::Secret | Self::Token | Self::Expelled)
+    }
+
+    /// Returns whether items of this kind can have an owner: the [listed](Self::LISTED) ones, and
+    /// teams.
+    pub fn has_owners(self) -> bool {
+        Self::LISTED.contains(&self) || self == Self::Team
     }
 
     /// Returns the name in the API.
@@ -102,6 +112,7 @@ impl DefinitionKind {
             Self::Secret => "secrets",
             Self::Token => "tokens",
             Self::Expelled => "expelled agents",
+            Self::Team => "teams",
         }
     }
 }
@@ -141,6 +152,7 @@ impl Definition {
             Self::Secret(name, _) => (DefinitionKind::Secret, name.clone()),
             Self::Token(name, _) => (DefinitionKind::Token, name.clone()),
             Self::Expelled(node, _) => (DefinitionKind::Expelled, node.to_string()),
+            Self::Team(name, _) => (DefinitionKind::Team, name.clone()),
         };
         Key { kind, name }
     }
@@ -158,6 +170,7 @@ impl Definition {
             Self::Secret(_, secret) => secret.is_some(),
             Self::Token(_, token) => token.is_some(),
             Self::Expelled(_, until) => until.is_some(),
+            Self::Team(_, team) => team.is_some(),
         }
     }
 
@@ -176,6 +189,7 @@ impl Definition {
             Self::Secret(name, _) => Self::Secret(name, None),
             Self::Token(name, _) => Self::Token(name, None),
             Self::Expelled(node, _) => Self::Expelled(node, None),
+            Self::Team(name, _) => Self::Team(name, None),
         }
     }
 }
@@ -228,7 +242,7 @@ impl Item {
             let mut rules = spec.rules().clone();
             owner.clone_into(&mut rules.managed_by);
             Arc::make_mut(spec).set_rules(rules);
-        } else if self.definition.exists() && DefinitionKind::LISTED.contains(&self.key().kind) {
+        } else if self.definition.exists() && self.key().kind.has_owners() {
             owner.clone_into(&mut self.owner);
         }
         self

@@ -141,6 +141,10 @@ pub struct ExecutionDetails {
     /// Its place, if its run goes through its nodes in turns.
     #[serde(default, rename = "in_turn@2")]
     pub in_turn: Option<InTurn>,
+    /// Whether it runs without the rights of its node although its job does not, because a
+    /// restricted role has given it settings.
+    #[serde(default, rename = "is_confined@2")]
+    pub is_confined: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because

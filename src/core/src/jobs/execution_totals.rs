@@ -66,6 +66,17 @@ impl Totals {
         }
     }
 
+    /// Adds the numbers of `other`.
+    pub(crate) fn add(&mut self, other: &Self) {
+        let Self { succeeded, failed, lost, cancelled, skipped, missed, millis, .. } = self;
+        let more = other.by_outcome().map(|(_, count)| count).into_iter().chain([other.millis]);
+        for (own, more) in
+            [succeeded, failed, lost, cancelled, skipped, missed, millis].into_iter().zip(more)
+        {
+            *own = own.saturating_add(more);
+        }
+    }
+
     /// Returns each outcome with its number.
     pub fn by_outcome(&self) -> [(Outcome, u64); 6] {
         [

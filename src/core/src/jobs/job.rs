@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::collections::boxed_default::BoxedDefault;
 use crate::collections::string_map::StringMap;
 use crate::executors::references::{self, Kinds};
-use crate::executors::secret_refs::are_in;
+use crate::executors::secret_refs::{are_in, names};
 use crate::executors::{Executor, kill_grace};
 use crate::id::{JobName, LogIndex, Revision};
 use crate::jobs::execution_totals::Totals;
@@ -118,6 +118,16 @@ impl JobSpec {
         are_in(&self.executor_config)
     }
 
+    /// Returns the names of the secrets to which the job, its steps and their processors refer.
+    pub(crate) fn secret_names(&self) -> impl Iterator<Item = &str> {
+        let rules = self.rules();
+        let steps = rules.steps.all().iter();
+        let processors = steps.clone().flat_map(Step::own_processors).chain(&rules.processors);
+        let settings = steps.map(|step| &step.executor_config).chain([&self.executor_config]);
+        let settings = settings.chain(processors.map(|processor| &processor.config));
+        settings.flat_map(StringMap::iter).flat_map(|(_, text)| names(text))
+    }
+
     /// Returns whether the job has steps.
     pub fn is_workflow(&self) -> bool {
         !self.rules().steps.is_empty()
@@ -160,6 +170,7 @@ impl JobSpec {
             step.options(inherited);
         let rules = Rules {
             misfire: self.rules().misfire,
+            confined: self.rules().confined,
             expect: Expect { max_runtime: step.max_runtime, ..Expect::default() },
             at_once: step.at_once.filter(|_| step.for_each.is_none()),
             retry,
@@ -259,6 +270,27 @@ pub struct Job {
 }
 
 impl Job {
+    /// Returns a job that is created by the entry `created` at `now`, and has no scheduled time yet.
+    pub(crate) fn new(spec: Arc<JobSpec>, created: LogIndex, now: Wall) -> Self {
+        Self {
+            spec,
+            created,
+            revision: Revision(created.0),
+            anchor: now,
+            cursor: now,
+            served: Served::nothing(now),
+            next: None,
+            success_count: 0,
+            error_count: 0,
+            last_success: None,
+            last_error: None,
+            status: JobStatus::Untriggered,
+            last_group: None,
+            late: BoxedDefault::default(),
+            totals: BoxedDefault::default(),
+        }
+    }
+
     /// Returns what a run of the job keeps of its definition.
     pub(crate) fn steps(&self) -> (Steps, Inherited, Revision) {
         (self.spec.rules().steps.clone(), self.spec.inherited(), self.revision)

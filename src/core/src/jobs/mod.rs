@@ -12,6 +12,7 @@
 //! | [`late_times`], [`served_times`], [`execution_totals`] | what a job remembers of its runs |
 //! | [`calendars`], [`secrets`], [`notifications`] | settings of the cluster that jobs use |
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |
+//! | [`teams`] | the names, nodes and quotas of a team |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`], [`view`] | reads jobs from JSON, checks them, and writes them as JSON |
 //! | `json_fields` | typed values from a JSON object, for [`json`] and [`options`] |
@@ -40,6 +41,7 @@ pub mod run_status;
 pub mod run_values;
 pub mod secrets;
 pub mod served_times;
+pub mod teams;
 pub(crate) mod text_ends;
 pub mod valid;
 pub mod view;

@@ -18,4 +18,31 @@ pub struct Secret {
     pub jobs: Vec<String>,
     /// When the secret was last set.
     pub set: Wall,
+    /// What may use the secret. With `None`, jobs may, and notification rules if `jobs` is empty.
+    #[serde(default, rename = "users@2")]
+    pub users: Option<SecretUsers>,
+}
+
+/// What may use a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SecretUsers {
+    /// Only jobs.
+    Jobs,
+    /// Only notification rules.
+    Rules,
+    /// Jobs and notification rules.
+    Both,
+}
+
+impl Secret {
+    /// Returns whether jobs may use the secret, as far as they match its patterns.
+    pub fn is_for_jobs(&self) -> bool {
+        self.users != Some(SecretUsers::Rules)
+    }
+
+    /// Returns whether notification rules may use the secret.
+    pub fn is_for_rules(&self) -> bool {
+        self.users.map_or(self.jobs.is_empty(), |users| users != SecretUsers::Jobs)
+    }
 }

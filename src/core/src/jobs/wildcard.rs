@@ -12,6 +12,20 @@ pub fn matches(pattern: &str, text: &str) -> bool {
     rest.ends_with(last)
 }
 
+/// Returns whether some text matches both patterns.
+pub(crate) fn overlap(one: &str, two: &str) -> bool {
+    fn ends(pattern: &str) -> Option<(&str, &str)> {
+        Some((pattern.split_once('*')?.0, pattern.rsplit_once('*')?.1))
+    }
+    match (ends(one), ends(two)) {
+        (Some((a, y)), Some((b, z))) => {
+            (a.starts_with(b) || b.starts_with(a)) && (y.ends_with(z) || z.ends_with(y))
+        }
+        (Some(_), None) => matches(one, two),
+        (None, _) => matches(two, one),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -62,6 +62,8 @@ pub struct Identity {
     /// When the certificate was issued. `None` for a node that has the key of the cluster's
     /// authority and issues its own.
     pub issued: Option<Wall>,
+    /// The team for which the certificate was issued, if any.
+    pub team: Option<String>,
 }
 
 /// An event from outside.

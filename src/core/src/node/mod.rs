@@ -191,6 +191,7 @@ impl Node {
         self.peers.update_me(|me| {
             me.level = policy.level;
             me.holds_level = policy.holds_level;
+            me.refuses_jobs = !policy.runs_jobs;
         });
         self.lifecycle.set_leave_drain(policy.leave_drain);
         self.lead.set_policy(policy);

@@ -27,6 +27,8 @@ pub struct Policy {
     pub notify: Vec<(String, Arc<Notify>)>,
     /// Time zone rules that this node proposes as the leader, if those of the cluster are older.
     pub zone_rules: Option<Arc<ZoneUpdate>>,
+    /// Whether this node runs jobs: the setting `run-jobs`.
+    pub runs_jobs: bool,
 }
 
 /// The origin of the time zone that a cluster gets when a node founds it.
@@ -50,6 +52,7 @@ impl Default for Policy {
             zone: ZoneOrigin::default(),
             notify: Vec::new(),
             zone_rules: None,
+            runs_jobs: true,
         }
     }
 }

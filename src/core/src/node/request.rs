@@ -19,6 +19,7 @@ use crate::jobs::access::{AccessChange, Denial, Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::job::JobSpec;
 use crate::jobs::run_values::Values;
+use crate::jobs::teams::Audience;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::command::{ClusterRule, Counts};
@@ -251,25 +252,21 @@ impl Write {
     fn action(&self) -> Action<'_> {
         match self {
             Self::PutJob(spec) => Action::Save(spec),
-            Self::DeleteJob(name)
-            | Self::ForgetRuns(name)
-            | Self::Count(name, _)
-            | Self::RunWith { name, .. } => Action::OnJob(Rank::Editor, name),
-            Self::RunAs(name, options) if options.settings.is_some() => {
+            Self::DeleteJob(name) | Self::ForgetRuns(name) | Self::Count(name, _) => {
                 Action::OnJob(Rank::Editor, name)
             }
+            Self::RunWith { name, settings, .. } => Action::RunWith(name, settings),
+            Self::RunAs(name, options) => Action::of_manual_run(name, options.settings.as_deref()),
             Self::Run(command) => Action::of_run(command),
-            Self::ToggleJob(name)
-            | Self::RunJob(name)
-            | Self::ForceJob(name)
-            | Self::RunAs(name, _) => Action::OnJob(Rank::Operator, name),
+            Self::ToggleJob(name) | Self::RunJob(name) | Self::ForceJob(name) => {
+                Action::OnJob(Rank::Operator, name)
+            }
             Self::Cancel { execution, .. } => Action::Cancel(*execution),
-            Self::DeleteTree(_) => Action::OnAll(Rank::Editor),
+            Self::DeleteTree(name) => Action::DeleteTree(name),
+            Self::Access(change) => Action::of_access(change),
             Self::Rule(rule) => Action::of_rule(rule),
             Self::Batch(_) | Self::Part(_) => Action::Edits,
-            Self::SetTimezone(_) | Self::Access(_) | Self::ZoneRules(_) => {
-                Action::OnAll(Rank::Admin)
-            }
+            Self::SetTimezone(_) | Self::ZoneRules(_) => Action::OnAll(Rank::Admin),
         }
     }
 
@@ -282,6 +279,31 @@ impl Write {
         checked.map(drop).map_err(|denial| self.denied(denial))
     }
 
+    /// Returns the write with its jobs [as they are saved](State::as_saved_by) for a restricted
+    /// role; `None` if it saves none.
+    pub(super) fn as_saved_by(&self, state: &State, role: &Role) -> Option<Self> {
+        let confined = |edits: &[Edit]| {
+            let edits = edits.iter().map(|edit| {
+                let Some(spec) = edit.after.job().filter(|_| edit.renames().is_none()) else {
+                    return edit.clone();
+                };
+                let after = state.as_saved_by(role, spec, edit.before.job()).into();
+                Edit { after, ..edit.clone() }
+            });
+            edits.collect::<Vec<Edit>>()
+        };
+        if let Self::PutJob(spec) = self {
+            let stored = state.job(&spec.name).map(|job| &job.spec);
+            Some(Self::PutJob(state.as_saved_by(role, spec, stored)))
+        } else if let Self::Batch(edits) = self {
+            Some(Self::Batch(confined(edits).into()))
+        } else if let Self::Part(part) = self {
+            Some(Self::Part(part.with(confined(&part.edits))))
+        } else {
+            None
+        }
+    }
+
     /// Returns the error for a client that may not make this write.
     pub(super) fn denied(&self, denial: Denial) -> RequestError {
         match (denial, self.action()) {
@@ -289,6 +311,8 @@ impl Write {
                 Denial::Hidden,
                 Action::Save(JobSpec { name, .. })
                 | Action::OnJob(_, name)
+                | Action::RunWith(name, _)
+                | Action::DeleteTree(name)
                 | Action::Approve(name, _),
             ) => RequestError::JobNotFound(name.clone()),
             (Denial::NotCovered, Action::Save(spec)) => {
@@ -466,6 +490,8 @@ pub struct Member {
     pub raft: RaftRole,
     /// Whether it reports that its disk is full.
     pub disk_full: bool,
+    /// Whose jobs it runs.
+    pub audience: Audience,
 }
 
 /// Status of a member, in the terms of Serf.

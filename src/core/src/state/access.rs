@@ -20,6 +20,7 @@ impl State {
             false => Ok(()),
         };
         match change {
+            AccessChange::SetTeam { name, team } => self.set_team(name, team.as_ref())?,
             AccessChange::Grant { name, token } => {
                 is_full(access.tokens.len(), !access.tokens.contains_key(name))?;
                 access.role(&token.role).ok_or(Reject::RuleNotFound)?;
@@ -44,6 +45,7 @@ impl State {
         }
         let access = Arc::make_mut(&mut self.access);
         match change {
+            AccessChange::SetTeam { .. } => {}
             AccessChange::Grant { name, token } => {
                 access.tokens.insert(name.clone(), token.clone());
                 access.is_closed = true;

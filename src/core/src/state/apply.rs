@@ -68,6 +68,9 @@ impl State {
             }
             self.note_round(index, record);
             self.totals.count(record);
+            if let Some(spent) = self.spent_of(&record.job) {
+                spent.totals.count(record);
+            }
             let job = self.jobs.get_mut(&record.job);
             if let Some(job) = job.filter(|job| job.created == record.job_created) {
                 Arc::make_mut(job).totals.edit(|totals| {
@@ -93,7 +96,7 @@ impl State {
             }
         }
         turn.by = by.cloned();
-        let audited = by.map(|by| (by, self.before(&entry.command)));
+        let audited = by.map(|by| (by, self.before(turn, &entry.command)));
         let applied = self.carry_out(turn, &entry.command);
         self.follow_all(turn);
         if let Some((by, before)) = audited {

@@ -7,7 +7,6 @@
 //! - Writes that changed nothing: a job that was saved without a change, or a write that was
 //!   rejected.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::command_properties::{AuditedAs, ChangedJobs};
@@ -28,7 +27,7 @@ pub(super) struct Before(Vec<Arc<JobSpec>>, Option<Item>);
 
 impl State {
     /// Returns the jobs and the setting that `command` changes.
-    pub(super) fn before(&self, command: &Command) -> Before {
+    pub(super) fn before(&self, turn: &Turn, command: &Command) -> Before {
         let spec = |name: &JobName| self.jobs.get(name).map(|job| Arc::clone(&job.spec));
         let jobs = match command.changed_jobs() {
             None => Vec::new(),
@@ -36,14 +35,7 @@ impl State {
                 spec(name).into_iter().collect()
             }
             Some(ChangedJobs::DeletedWithChildren(name)) => {
-                let (mut open, mut seen, mut found) = (vec![name], BTreeSet::new(), Vec::new());
-                while let Some(name) = open.pop() {
-                    if seen.insert(name) {
-                        open.extend(self.children_of(name));
-                        found.extend(spec(name));
-                    }
-                }
-                found
+                self.own_tree(turn.restricted_role(), name).iter().filter_map(spec).collect()
             }
         };
         let is_kept = |setting: &Definition| match setting.key().kind.is_credential() {

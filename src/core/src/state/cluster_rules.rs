@@ -99,8 +99,10 @@ impl State {
         if max.is_some() && self.limits.len() >= LIMITS_MAX && !is_change {
             return Err(Reject::TooManyRules(self.limits.len() as u64));
         }
-        let has_label =
-            |job: &JobName| self.jobs.get(job).is_some_and(|it| it.spec.has_label(label));
+        let has_label = |job: &JobName| {
+            self.jobs.get(job).is_some_and(|it| it.spec.has_label(label))
+                && !self.teams().is_foreign(label, job.as_str())
+        };
         let has_node = self.open.values().filter(|record| record.outcome != Outcome::Waiting);
         let mut runs: Vec<ExecutionId> =
             has_node.filter(|record| has_label(&record.job)).map(|record| record.group).collect();

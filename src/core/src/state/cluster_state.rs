@@ -44,6 +44,7 @@ use crate::state::level::Level;
 use crate::state::limits::Limits;
 use crate::state::outlet::NotificationQueue;
 use crate::state::pauses::Pauses;
+use crate::state::quotas::{Accounts, Spent};
 use crate::state::request_ids::RequestIds;
 use crate::state::run_counts::{DailyCounts, Day};
 use crate::state::run_problems::JobProblem;
@@ -115,6 +116,7 @@ pub struct State {
     pub(super) repeat_ended: LogIndex,
     /// The number of bytes of the results in all open runs of workflows.
     pub(super) results_len: usize,
+    pub(super) accounts: Accounts,
 }
 
 /// A node that the cluster has admitted.
@@ -186,6 +188,8 @@ struct Image {
     repeat_ended: LogIndex,
     #[serde(default, rename = "deliveries@2")]
     deliveries: Vec<(JobName, (Wall, u32))>,
+    #[serde(default, rename = "spent@2")]
+    spent: Vec<(String, Spent)>,
 }
 
 impl State {
@@ -378,6 +382,7 @@ impl From<State> for Image {
             request_ids: state.request_ids,
             repeat_ended: state.repeat_ended,
             deliveries: state.deliveries.into_iter().collect(),
+            spent: state.accounts.spent.into_iter().collect(),
         }
     }
 }
@@ -412,6 +417,8 @@ impl From<Image> for State {
             deliveries: image.deliveries.into_iter().collect(),
             ..Self::default()
         };
+        state.limits.teams = state.teams().clone();
+        state.accounts.spent = image.spent.into_iter().collect();
         for job in image.jobs {
             state.store_job(job);
         }
@@ -450,6 +457,9 @@ impl State {
         self.stir(&name);
         let (spec, old) = (Arc::clone(&job.spec), self.jobs.insert(name.clone(), job));
         let before = old.as_ref().and_then(|old| self.listed_at(old));
+        if old.is_none() {
+            self.hold_job(&name, 1);
+        }
         if old.as_ref().is_none_or(|old| !Arc::ptr_eq(&old.spec, &spec)) {
             self.relate(old.as_ref().map(|old| &*old.spec), Some(&spec));
             self.queues.set_rule(&name, || Rule::new(self.jobs.get(&name), &self.limits));
@@ -468,6 +478,7 @@ impl State {
     /// Removes a job, and its entries in the indexes.
     pub(super) fn remove_job(&mut self, name: &JobName) -> Option<Arc<Job>> {
         let job = self.jobs.remove(name)?;
+        self.hold_job(name, -1);
         self.late.remove(name);
         if let Some(next) = job.next {
             self.due.remove(&(next, name.clone()));
@@ -487,6 +498,7 @@ impl State {
     /// Saves an open execution, and replaces the one with its id.
     pub(super) fn store_open(&mut self, record: Arc<Execution>) {
         self.open_by_job.insert(&record.job, record.id);
+        self.hold_execution(&record, true);
         if record.outcome == Outcome::Waiting {
             self.waiting.insert(record.id);
             self.enqueue(&record);
@@ -518,6 +530,7 @@ impl State {
     pub(super) fn remove_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
         let record = self.open.remove(&id)?;
         self.open_by_job.remove(&record.job, id);
+        self.hold_execution(&record, false);
         self.results_len = self.results_len.saturating_sub(results_len(&record));
         self.stir(&record.job);
         if record.outcome == Outcome::Waiting {

@@ -231,6 +231,7 @@ impl Command {
                 Self::Access(AccessChange::Grant { name, token })
             }
             Definition::Token(name, None) => Self::Access(AccessChange::Revoke { name }),
+            Definition::Team(name, team) => Self::Access(AccessChange::SetTeam { name, team }),
             Definition::Expelled(node, at) => {
                 Self::Access(AccessChange::Expel { node, at: at.unwrap_or_default() })
             }

@@ -86,6 +86,10 @@ impl Command {
             Self::PutJob { spec, .. } => Level::of_job(spec),
             Self::Run(_) => Level::STEPS,
             Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
+            Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
+                Level::TEAMS
+            }
+            Self::Access(AccessChange::SetTeam { .. }) => Level::TEAMS,
             Self::Rule(ClusterRule::Secret { .. } | ClusterRule::Notify { .. })
             | Self::Told { .. } => Level::EXECUTORS,
             Self::Rule(ClusterRule::PauseUntil { .. } | ClusterRule::EndPauses { .. }) => {
@@ -133,6 +137,7 @@ impl Command {
             AccessChange::Grant { name, .. } | AccessChange::Revoke { name } => {
                 Some(Definition::Token(name.clone(), None))
             }
+            AccessChange::SetTeam { name, .. } => Some(Definition::Team(name.clone(), None)),
             AccessChange::Used { .. } | AccessChange::Expel { .. } => None,
         }
     }
@@ -217,9 +222,11 @@ fn act_of(command: &RunCommand) -> Act {
 /// Returns the level that the jobs in `edits` need, but not less than `least`.
 fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
     let jobs = edits.iter().filter_map(|(edit, _)| edit.after.job());
-    let rules = edits.iter().filter_map(|(edit, _)| {
-        let Definition::Notification(_, rule) = &edit.after.definition else { return None };
-        rule.as_deref().map(level_of_rule)
+    let rules = edits.iter().filter_map(|(edit, timing)| {
+        let it = &edit.after.definition;
+        let may_be_new = matches!(it, Definition::Notification(_, Some(_)) | Definition::Team(..))
+            || matches!(it, Definition::Secret(_, Some(_)));
+        may_be_new.then(|| Command::defining(it, *timing).level())
     });
     jobs.map(|spec| Level::of_job(spec)).chain(rules).fold(least, Level::max)
 }
@@ -266,6 +273,9 @@ fn audited_rule(rule: &ClusterRule) -> AuditedAs<'_> {
         ClusterRule::Misfire(misfire) => {
             let policy = misfire.policy.map_or("all", |policy| policy.as_str());
             (Act::Misfire, None, policy.to_owned())
+        }
+        ClusterRule::Secret { name, secret: Some(secret) } if !secret.is_for_jobs() => {
+            (Act::Secret, None, format!("{name} for notification rules"))
         }
         ClusterRule::Secret { name, secret: Some(secret) } if secret.jobs.is_empty() => {
             (Act::Secret, None, name.clone())

@@ -213,4 +213,10 @@ pub enum Reject {
     /// The hook of the job has started as many runs in this minute as it may.
     #[error("the hook has started {0} runs within a minute: try again, or raise its per_minute")]
     TooManyDeliveries(u32),
+    /// The team is not valid, or has something that another team has.
+    #[error("the team is not valid, or shares a prefix, a node or its account with another one")]
+    BadTeam,
+    /// The team of a new job has as many jobs as it may.
+    #[error("the team has reached its quota of {0} jobs")]
+    QuotaOfJobs(u32),
 }

@@ -6,7 +6,7 @@ use super::command::{Command, Timing};
 use super::command_result::{Applied, Reject};
 use super::turn::Turn;
 use crate::id::LogIndex;
-use crate::jobs::access::Token;
+use crate::jobs::access::{Role, Token};
 use crate::jobs::definitions::{Definition, Edit, Item, PauseOptions};
 use crate::jobs::pause_scope::Scope;
 use crate::planted::{Fault, is_planted};
@@ -56,6 +56,10 @@ impl State {
                 let token = self.access.tokens.get(&name);
                 Definition::Token(name, token.map(|it| Token { used: None, ..it.clone() }))
             }
+            Definition::Team(name, _) => {
+                let team = self.teams().get(&name).cloned();
+                Definition::Team(name, team)
+            }
             Definition::Expelled(node, _) => {
                 let until = self.access.expelled.get(&node).copied();
                 Definition::Expelled(node, until)
@@ -69,6 +73,7 @@ impl State {
     pub fn items(&self) -> impl Iterator<Item = Item> {
         [Definition::Timezone(String::new()), Definition::Misfire(self.misfire)]
             .into_iter()
+            .chain(self.teams().iter().map(|(name, _)| Definition::Team(name.to_owned(), None)))
             .chain(self.calendars.keys().map(|name| Definition::Calendar(name.clone(), None)))
             .chain(self.limits.iter().map(|(label, ..)| Definition::Limit(label.to_owned(), None)))
             .chain(self.outlets.keys().map(|name| Definition::Notification(name.clone(), None)))
@@ -116,12 +121,13 @@ impl State {
     /// from renames, and the positions of the rejected ones.
     pub(crate) fn try_edits(
         &mut self,
-        stamp: Wall,
+        (stamp, role): (Wall, &Role),
         edits: &[(Edit, Timing)],
     ) -> (Vec<Edit>, Vec<(usize, Reject)>) {
         let index = LogIndex(self.applied.map_or(0, |index| index.0).saturating_add(1));
         let mut turn = Turn::new(index, stamp, self.level);
-        let results = edits.iter().map(|(edit, timing)| self.edit(&mut turn, edit, *timing));
+        turn.role = Some(role.clone()).filter(Role::is_narrow);
+        let results = edits.iter().map(|(edit, timing)| self.make_edit(&mut turn, edit, *timing));
         let rejected = results.enumerate().filter_map(|(at, result)| Some((at, result.err()?)));
         let rejected = rejected.collect();
         self.update_firsts();
@@ -145,6 +151,10 @@ impl State {
         if let Some(role) = &turn.role {
             self.check_edit(role, edit).map_err(Reject::Denied)?;
         }
+        self.make_edit(turn, edit, timing)
+    }
+
+    fn make_edit(&mut self, turn: &mut Turn, edit: &Edit, timing: Timing) -> Result<(), Reject> {
         if let Some((from, to)) = edit.renames() {
             return self.rename_job(turn, from, to);
         }

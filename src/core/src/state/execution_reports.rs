@@ -98,7 +98,8 @@ impl State {
         result: &RunResult,
     ) -> Option<ExecutionId> {
         let marks = record.course.marks;
-        let record = book(record, result, turn.stamp);
+        let mut record = book(record, result, turn.stamp);
+        self.spend_output(&mut record, turn.stamp);
         self.notice_marks(turn.stamp, marks, &record);
         let Some(job) = self.job_of(&record) else {
             self.leave_group(&record);
@@ -108,7 +109,7 @@ impl State {
         count(&mut job, record.outcome, turn.stamp);
         // Servers of older versions, which apply the same log, do not count.
         if self.level >= Level::RULES && record.course.step.is_none() {
-            self.tally.count(record.outcome, turn.stamp);
+            self.change_tally(&record.job, |tally| tally.count(record.outcome, turn.stamp));
         }
         let retries = job.spec.retries.saturating_sub(is_planted(Fault::LastRetryLeftOut).into());
         let again = record.attempt <= retries && self.may_try_again(&job, &record);

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::late_runs::CHANGED;
 use super::turn::Turn;
 use super::workflows::ParentError;
-use crate::collections::boxed_default::BoxedDefault;
 use crate::history::change::Change;
 use crate::id::{JobName, Revision};
 use crate::jobs::definitions::{Definition, Edit};
@@ -42,27 +41,44 @@ impl State {
             return Err(Reject::RuleNotFound);
         }
         let Some(old) = self.jobs.get(&spec.name).cloned() else {
-            let job = Arc::new(new_job(turn, spec, timing));
+            self.check_job_quota(&spec.name)?;
+            let mut job = Job::new(Arc::clone(spec), turn.index, turn.stamp);
+            job.anchor = timing.anchor;
+            retime(&mut job, turn, timing);
+            let job = Arc::new(job);
             self.store_job(Arc::clone(&job));
             return Ok(Applied::Put { job, created: true });
         };
         if old.spec == *spec {
             return Ok(Applied::Put { job: old, created: false });
         }
+        let job = self.replace_job(turn, &old, spec, timing);
+        self.unshare(turn, &old.spec, spec);
+        Ok(Applied::Put { job, created: false })
+    }
+
+    /// Gives a job another definition.
+    pub(super) fn replace_job(
+        &mut self,
+        turn: &mut Turn,
+        old: &Job,
+        spec: &Arc<JobSpec>,
+        timing: Timing,
+    ) -> Arc<Job> {
         let same_schedule = old.spec.has_schedule_of(spec);
         let keeps_next = old.spec.has_times_of(spec) && !old.spec.disabled && !spec.disabled;
-        let mut job = Job { spec: Arc::clone(spec), revision: turn.revision(), ..(*old).clone() };
+        let mut job = Job { spec: Arc::clone(spec), revision: turn.revision(), ..old.clone() };
         if !same_schedule {
             job.anchor = timing.anchor;
             job.served = Served::nothing(job.cursor);
         }
         if !keeps_next {
-            miss_overdue(turn, &old);
+            miss_overdue(turn, old);
             retime(&mut job, turn, timing);
         }
         let job = Arc::new(job);
         self.store_job(Arc::clone(&job));
-        Ok(Applied::Put { job, created: false })
+        job
     }
 
     pub(super) fn delete_job(
@@ -70,10 +86,11 @@ impl State {
         turn: &mut Turn,
         name: &JobName,
     ) -> Result<Applied, Reject> {
-        if self.children_of(name).next().is_some() {
+        if self.own_children(turn.restricted_role(), name).next().is_some() {
             return Err(Reject::HasChildren);
         }
         self.check_idle(name)?;
+        self.detach(turn, name, self.children_of(name).cloned().collect(), "was deleted");
         self.forget_job(turn, name).map(Applied::Deleted).ok_or(Reject::JobNotFound)
     }
 
@@ -165,28 +182,6 @@ impl State {
         self.store_job(Arc::clone(&job));
         Ok(Applied::Put { job, created: false })
     }
-}
-
-fn new_job(turn: &Turn, spec: &Arc<JobSpec>, timing: Timing) -> Job {
-    let mut job = Job {
-        spec: Arc::clone(spec),
-        created: turn.index,
-        revision: turn.revision(),
-        anchor: timing.anchor,
-        cursor: turn.stamp,
-        served: Served::nothing(turn.stamp),
-        next: None,
-        success_count: 0,
-        error_count: 0,
-        last_success: None,
-        last_error: None,
-        status: JobStatus::Untriggered,
-        last_group: None,
-        late: BoxedDefault::default(),
-        totals: BoxedDefault::default(),
-    };
-    retime(&mut job, turn, timing);
-    job
 }
 
 /// Sets a job's next scheduled time after its schedule changed. Scheduled times up to now do not

@@ -10,7 +10,7 @@
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
-//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`, `Transaction`, `Run`; steps, parameters, joins by run |
+//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`, `Transaction`, `Run`; steps, joins by run, teams |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -128,6 +128,10 @@ impl Level {
 
     /// The first level with steps, parameters, results, runs for a chosen time, and backfills.
     pub const STEPS: Self = Self(9);
+
+    /// The first level with [teams](crate::jobs::teams), confined jobs, and secrets that are only
+    /// for jobs or only for notification rules.
+    pub const TEAMS: Self = Self(9);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(9);

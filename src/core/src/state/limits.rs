@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::ExecutionId;
 use crate::jobs::job::JobSpec;
+use crate::jobs::teams::Teams;
 use crate::planted::{Fault, is_planted};
 
 /// The most open executions of one job. When it is reached, scheduled times are skipped until some
@@ -37,6 +38,8 @@ pub struct Limits {
     /// The limited labels of each run. The key is the first execution of the run.
     held: OrdMap<ExecutionId, Arc<[String]>>,
     count: OrdMap<String, u32>,
+    /// The teams of the cluster. A limit that belongs to one counts only its jobs.
+    pub(super) teams: Teams,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -117,7 +120,21 @@ impl Limits {
             return BTreeMap::new();
         }
         let found = spec.labels().filter_map(|label| self.max.get_key_value(&label));
+        let found = found.filter(|(label, _)| !self.teams.is_foreign(label, spec.name.as_str()));
         found.map(|(label, max)| (label.as_str(), *max)).collect()
+    }
+
+    /// Returns the limits whose labels `shows` accepts, in which only some runs count.
+    pub(super) fn only(
+        &self,
+        shows: impl Fn(&str) -> bool,
+        counts: impl Fn(ExecutionId) -> bool,
+    ) -> Self {
+        let Image { mut max, mut held } = self.clone().into();
+        max.retain(|(label, _)| shows(label));
+        held.retain(|(run, _)| counts(*run));
+        held.iter_mut().for_each(|(_, labels)| labels.retain(|label| shows(label)));
+        Self { teams: self.teams.clone(), ..Image { max, held }.into() }
     }
 
     /// Returns how many more runs with this label may start now.

@@ -103,6 +103,7 @@ impl State {
             if let Some(record) = self.open.get_mut(&id) {
                 let course = &mut Arc::make_mut(record).course;
                 course.with = settings.cloned();
+                course.is_confined = settings.is_some() && turn.restricted_role().is_some();
                 course.request = request.cloned().or(course.request.take());
             }
         }
@@ -159,8 +160,11 @@ impl State {
         Ok(rows)
     }
 
-    /// Creates a run in spite of pauses, limits and the concurrency policy.
+    /// Creates a run in spite of pauses, limits and the concurrency policy, but not of quotas.
     fn force(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
+        if let Some(reason) = self.quota_reached(&job.spec, turn.stamp) {
+            return not_run(turn, job, claim, Outcome::Skipped, &reason);
+        }
         let rows = match job.spec.is_workflow() {
             true => self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default()),
             false => self.open_all(turn, job, claim, targets),
@@ -200,6 +204,7 @@ impl State {
         }
         self.groups.insert(first, Group { id: first, open: count, succeeded: 0, failed: 0 });
         self.limits.take(&job.spec, first);
+        self.spend_start(&job.spec, turn.stamp, first);
         Rows { first, count, fate: Fate::Starts }
     }
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use crate::history::change::Change;
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Marks, Outcome};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::notifications::{Notice, Notify, Occasion};
@@ -87,6 +87,11 @@ impl State {
         Ok(Applied::SettingsChanged)
     }
 
+    /// Returns whether a rule may hear of a job. That of a team hears only of the team's jobs.
+    pub fn may_tell(&self, rule: &str, job: &JobName) -> bool {
+        !self.teams().is_foreign(rule, job.as_str()) || is_planted(Fault::RuleHearsOfAllTeams)
+    }
+
     /// Adds a notification to each matching rule. `occasions` describe one event, and a rule gets
     /// only the first of them that it asks for.
     pub(super) fn notice(
@@ -120,7 +125,8 @@ impl State {
             let occasion = occasions.iter().copied().find(|occasion| rule.on.contains(occasion))?;
             rule.covers(spec).then_some(occasion)
         };
-        let found = self.outlets.iter().filter_map(|(name, it)| Some((name.clone(), wanted(it)?)));
+        let found = self.outlets.iter().filter(|(name, _)| self.may_tell(name, &spec.name));
+        let found = found.filter_map(|(name, it)| Some((name.clone(), wanted(it)?)));
         let found: Vec<(String, Occasion)> = found.collect();
         for (name, occasion) in found {
             let notice = Notice {

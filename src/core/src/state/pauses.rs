@@ -195,6 +195,14 @@ impl Pauses {
         all.filter(|pause| pause.scope.covers(spec)).chain(self.older.of(spec))
     }
 
+    /// Returns the pauses whose scopes `keeps` accepts.
+    pub(super) fn only(&self, keeps: impl Fn(&Scope) -> bool) -> Self {
+        let keeps = |pause: &Pause| keeps(&pause.scope);
+        let open = self.open().filter(|it| keeps(it)).cloned().collect();
+        let past = self.past.iter().filter(|it| keeps(it)).cloned().collect();
+        Image { open, past, older: self.older.filtered(keeps) }.into()
+    }
+
     fn labels(&self) -> impl Iterator<Item = &Pause> {
         let is_label = |pause: &&Pause| matches!(pause.scope, Scope::Label(_));
         // `Scope` sorts labels before jobs.

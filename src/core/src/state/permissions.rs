@@ -9,11 +9,14 @@
 use super::claim::{Claim, Plan};
 use super::command::{ClusterRule, Command};
 use super::run_command::RunCommand;
+use crate::collections::string_map::StringMap;
+use crate::executors::secret_refs::names;
 use crate::history::audit_entry::Author;
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::access::{Credential, Denial, Rank, Role};
-use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item};
+use crate::jobs::access::{AccessChange, Credential, Denial, Rank, Role, Token};
+use crate::jobs::definitions::{Definition, DefinitionKind, Edit};
 use crate::jobs::job::JobSpec;
+use crate::jobs::notifications::Notify;
 use crate::jobs::pause_scope::Scope;
 use crate::state::State;
 use crate::time::Wall;
@@ -25,6 +28,14 @@ pub(crate) enum Action<'a> {
     Save(&'a JobSpec),
     /// It affects one job, and needs this rank.
     OnJob(Rank, &'a JobName),
+    /// It runs this job with these settings.
+    RunWith(&'a JobName, &'a StringMap),
+    /// It deletes this job and those after it.
+    DeleteTree(&'a JobName),
+    /// It saves or deletes this secret, notification rule, calendar or limit.
+    OnSetting(DefinitionKind, &'a str, Option<&'a Notify>),
+    /// It saves or revokes this token.
+    OnToken(&'a str, Option<&'a Token>),
     /// It cancels this execution.
     Cancel(ExecutionId),
     /// The client decides this approval of this job.
@@ -45,15 +56,18 @@ impl Command {
             }
             Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
             Self::Claim(claims) => match &claims[..] {
-                [Claim { job, plan: Plan::With { .. }, .. }] => Action::OnJob(Rank::Editor, job),
-                [Claim { job, plan: Plan::Asked(asked), .. }] if asked.settings.is_some() => {
-                    Action::OnJob(Rank::Editor, job)
+                [Claim { job, plan: Plan::With { settings, .. }, .. }] => {
+                    Action::RunWith(job, settings)
+                }
+                [Claim { job, plan: Plan::Asked(asked), .. }] => {
+                    Action::of_manual_run(job, asked.settings.as_deref())
                 }
                 [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
                 _ => Action::OnAll(Rank::Admin),
             },
             Self::Cancel { execution, .. } => Action::Cancel(*execution),
-            Self::DeleteTree { .. } => Action::OnAll(Rank::Editor),
+            Self::DeleteTree { name } => Action::DeleteTree(name),
+            Self::Access(change) => Action::of_access(change),
             Self::Rule(rule) => Action::of_rule(rule),
             Self::Run(command) => Action::of_run(command),
             Self::Batch(_) | Self::Transaction(_) => Action::Edits,
@@ -67,7 +81,6 @@ impl Command {
             | Self::SetClock { .. }
             | Self::Place(_)
             | Self::Mark(_)
-            | Self::Access(_)
             | Self::Told { .. }
             | Self::Delivery(_)
             | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
@@ -81,13 +94,32 @@ impl<'a> Action<'a> {
             ClusterRule::Pause { scope, .. }
             | ClusterRule::PauseUntil { scope, .. }
             | ClusterRule::Resume { scope } => Self::of_pause(scope),
-            ClusterRule::Limit { .. }
-            | ClusterRule::Calendar { .. }
-            | ClusterRule::Misfire(_)
-            | ClusterRule::Secret { .. }
-            | ClusterRule::Notify { .. }
-            | ClusterRule::EndPauses { .. } => Self::OnAll(Rank::Admin),
+            ClusterRule::Limit { label, .. } => Self::OnSetting(DefinitionKind::Limit, label, None),
+            ClusterRule::Calendar { name, .. } => {
+                Self::OnSetting(DefinitionKind::Calendar, name, None)
+            }
+            ClusterRule::Secret { name, .. } => Self::OnSetting(DefinitionKind::Secret, name, None),
+            ClusterRule::Notify { name, rule } => {
+                Self::OnSetting(DefinitionKind::Notification, name, rule.as_deref())
+            }
+            ClusterRule::Misfire(_) | ClusterRule::EndPauses { .. } => Self::OnAll(Rank::Admin),
         }
+    }
+
+    pub(crate) fn of_access(change: &'a AccessChange) -> Self {
+        match change {
+            AccessChange::Grant { name, token } => Self::OnToken(name, Some(token)),
+            AccessChange::Revoke { name } => Self::OnToken(name, None),
+            AccessChange::SetRole { .. }
+            | AccessChange::DropRole { .. }
+            | AccessChange::Used { .. }
+            | AccessChange::Expel { .. }
+            | AccessChange::SetTeam { .. } => Self::OnAll(Rank::Admin),
+        }
+    }
+
+    pub(crate) fn of_manual_run(job: &'a JobName, settings: Option<&'a StringMap>) -> Self {
+        settings.map_or(Self::OnJob(Rank::Operator, job), |settings| Self::RunWith(job, settings))
     }
 
     pub(crate) fn of_run(command: &'a RunCommand) -> Self {
@@ -116,43 +148,28 @@ impl<'a> Action<'a> {
             Definition::Job(_, Some(spec)) => Self::Save(spec),
             Definition::Job(job, None) => Self::OnJob(Rank::Editor, job),
             Definition::Pause(scope, _) => Self::of_pause(scope),
+            Definition::Calendar(name, _)
+            | Definition::Limit(name, _)
+            | Definition::Secret(name, _) => Self::OnSetting(after.key().kind, name, None),
+            Definition::Notification(name, rule) => {
+                Self::OnSetting(DefinitionKind::Notification, name, rule.as_deref())
+            }
+            Definition::Token(name, token) => Self::OnToken(name, token.as_ref()),
             Definition::Timezone(_)
             | Definition::Misfire(_)
-            | Definition::Calendar(..)
-            | Definition::Limit(..)
-            | Definition::Notification(..)
             | Definition::Role(..)
-            | Definition::Secret(..)
-            | Definition::Token(..)
+            | Definition::Team(..)
             | Definition::Expelled(..) => Self::OnAll(Rank::Admin),
         }
     }
 
     fn rank(self) -> Rank {
         match self {
-            Self::Save(_) => Rank::Editor,
+            Self::Save(_) | Self::RunWith(..) | Self::DeleteTree(_) => Rank::Editor,
+            Self::OnSetting(..) | Self::OnToken(..) => Rank::Admin,
             Self::Approve(..) => Rank::Viewer,
             Self::OnJob(rank, _) | Self::OnAll(rank) => rank,
             Self::Cancel(_) | Self::Edits => Rank::Operator,
-        }
-    }
-}
-
-impl Role {
-    /// Returns whether this role may read settings of a kind.
-    pub fn reads(&self, kind: DefinitionKind) -> bool {
-        match kind {
-            DefinitionKind::Notification
-            | DefinitionKind::Role
-            | DefinitionKind::Token
-            | DefinitionKind::Expelled => self.rank == Rank::Admin,
-            DefinitionKind::Secret => self.rank >= Rank::Editor,
-            DefinitionKind::Timezone
-            | DefinitionKind::Misfire
-            | DefinitionKind::Calendar
-            | DefinitionKind::Limit
-            | DefinitionKind::Job
-            | DefinitionKind::Pause => true,
         }
     }
 }
@@ -203,13 +220,17 @@ impl State {
         let step = step.and_then(|step| self.workflow_run(step.run)?.step(step.position));
         // The command is rejected if there is no such approval.
         let Some(approval) = step.and_then(|(step, _)| step.approval()) else { return Ok(()) };
+        let job = self.open.get(&id).map_or("", |record| record.job.as_str());
+        let own = role.rank_for_name(job).unwrap_or(role.rank);
+        let in_team =
+            |(team, rank)| Rank::of(rank).is_some_and(|it| role.rank_in(team) >= Some(it));
+        let is_named =
+            names.contains(&approval.role) || approval.role.split_once(':').is_some_and(in_team);
         let rank =
             if approval.role.is_empty() { Some(Rank::Operator) } else { Rank::of(approval.role) };
         match rank {
-            Some(rank) if role.rank < rank => Err(Denial::Rank(rank)),
-            None if role.rank < Rank::Admin && !names.contains(&approval.role) => {
-                Err(Denial::NotApprover)
-            }
+            Some(rank) if own < rank => Err(Denial::Rank(rank)),
+            None if own < Rank::Admin && !is_named => Err(Denial::NotApprover),
             Some(_) | None => Ok(()),
         }
     }
@@ -218,16 +239,23 @@ impl State {
         if role.rank < action.rank() {
             return Err(Denial::Rank(action.rank()));
         }
-        let job = match action {
-            _ if !role.is_narrow() => None,
-            Action::Save(spec) if !role.covers(spec) => return Err(Denial::NotCovered),
-            Action::Save(spec) => Some(&spec.name),
-            Action::OnJob(_, job) | Action::Approve(job, _) => Some(job),
-            Action::Cancel(id) => self.open.get(&id).map(|execution| &execution.job),
-            Action::OnAll(_) => return Err(Denial::OnlySomeJobs),
-            Action::Edits => None,
-        };
-        if job.is_some_and(|job| self.hides(role, job)) { Err(Denial::Hidden) } else { Ok(()) }
+        match action {
+            _ if !role.is_narrow() => Ok(()),
+            Action::Save(spec) => self.check_save(role, spec),
+            Action::RunWith(job, settings) => {
+                self.check_commands(role, job, settings.iter().flat_map(|(_, text)| names(text)))
+            }
+            Action::DeleteTree(_) if !role.is_of_teams() => Err(Denial::OnlySomeJobs),
+            Action::OnJob(_, job) | Action::Approve(job, _) | Action::DeleteTree(job) => {
+                self.check_on_job(role, action.rank(), job)
+            }
+            Action::Cancel(id) => (self.open.get(&id))
+                .map_or(Ok(()), |it| self.check_on_job(role, action.rank(), &it.job)),
+            Action::OnSetting(kind, name, rule) => self.check_setting(role, (kind, name), rule),
+            Action::OnToken(name, token) => self.check_token(role, name, token),
+            Action::OnAll(_) => Err(Denial::OnlySomeJobs),
+            Action::Edits => Ok(()),
+        }
     }
 
     /// Checks whether a role may make an edit now.
@@ -235,40 +263,9 @@ impl State {
     /// # Errors
     /// If it may not.
     pub fn check_edit(&self, role: &Role, edit: &Edit) -> Result<(), Denial> {
-        if edit.renames().is_some_and(|(from, _)| self.hides(role, from)) {
-            return Err(Denial::Hidden);
+        if let Some((from, _)) = edit.renames() {
+            self.check_on_job(role, Rank::Editor, from)?;
         }
         self.check(role, Action::of_edit(edit))
-    }
-
-    /// Returns whether a job exists and is outside of a role.
-    pub fn hides(&self, role: &Role, job: &JobName) -> bool {
-        self.job(job).is_some_and(|job| !role.covers(&job.spec))
-    }
-
-    /// Returns whether a role may read an item, and the present one of the same name.
-    pub fn shows(&self, role: &Role, item: &Item) -> bool {
-        let (Definition::Job(job, _) | Definition::Pause(Scope::Job(job), _)) = &item.definition
-        else {
-            return role.reads(item.key().kind);
-        };
-        !self.hides(role, job) && item.job().is_none_or(|spec| role.covers(spec))
-    }
-
-    /// Returns the state as the holder of `role` may see it: without the jobs that the role does
-    /// not apply to, and without their executions.
-    #[must_use]
-    pub fn seen_by(&self, role: &Role) -> Self {
-        let mut state = self.clone();
-        let hidden: Vec<_> = self.jobs().filter(|job| !role.covers(&job.spec)).cloned().collect();
-        for job in hidden {
-            let name = &job.spec.name;
-            let open: Vec<_> = self.open_by_job.of(name).collect();
-            for id in open {
-                state.remove_open(id);
-            }
-            state.remove_job(name);
-        }
-        state
     }
 }

@@ -41,6 +41,9 @@ impl State {
         if self.jobs.contains_key(to) || self.open_by_job.len_of(to) > 0 {
             return Err(Reject::NameTaken);
         }
+        if self.teams().is_foreign(to.as_str(), from.as_str()) {
+            self.check_job_quota(to)?;
+        }
         let rename = Rename { from, to };
         let pause = |job: &JobName| Definition::Pause(Scope::Job(job.clone()), None);
         let children: Vec<Arc<Job>> =

@@ -70,6 +70,7 @@ impl State {
         record.finished_at = None;
         record.course.after = Some(before.id);
         record.course.with.clone_from(&before.course.with);
+        record.course.is_confined = before.course.is_confined;
         record.course.lineage.clone_from(&before.course.lineage);
         record.course.request.clone_from(&before.course.request);
         (record.course.step, record.course.in_turn) =
@@ -141,7 +142,8 @@ impl State {
         if record.course.step.is_some() {
             return self.correct_step(turn, record, result);
         }
-        let record = book(record, result, turn.stamp);
+        let mut record = book(record, result, turn.stamp);
+        self.spend_output(&mut record, turn.stamp);
         let Some(job) = self.jobs.get(&record.job).cloned() else { return };
         let mut job = (*job).clone();
         if !is_planted(Fault::FoundAgainStaysAnError) {
@@ -149,7 +151,7 @@ impl State {
         }
         count(&mut job, record.outcome, turn.stamp);
         if self.level >= Level::RULES {
-            self.tally.correct(lost_at, record.outcome, turn.stamp);
+            self.change_tally(&record.job, |it| it.correct(lost_at, record.outcome, turn.stamp));
         }
         if is_planted(Fault::TotalThatFalls) {
             self.totals.lost = self.totals.lost.saturating_sub(1);

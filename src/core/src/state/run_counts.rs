@@ -70,6 +70,15 @@ impl DailyCounts {
         self.count(outcome, at);
     }
 
+    /// Adds the numbers of these days.
+    pub(super) fn add(&mut self, days: &[Day]) {
+        for more in days {
+            let day = self.day(more.start());
+            (day.succeeded, day.failed) =
+                (day.succeeded + more.succeeded, day.failed + more.failed);
+        }
+    }
+
     fn day(&mut self, at: Wall) -> &mut Day {
         let number = number(at);
         self.0.entry(number).or_insert(Day { number, ..Day::default() })

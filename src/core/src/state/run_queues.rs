@@ -23,10 +23,21 @@ use crate::state::limits::Limits;
 /// Sorted labels.
 type Labels = Arc<[String]>;
 
+/// What the executions of one queue have in common.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Lane {
+    /// The team of their jobs; empty for none.
+    pub(super) team: String,
+    /// The limited labels of their jobs.
+    pub(super) labels: Labels,
+    /// Whether they count for the quotas of their team when they start.
+    pub(super) uses_quota: bool,
+}
+
 /// The waiting executions, by job and by set of limited labels.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Queues {
-    pub(super) queues: OrdMap<Labels, OrdSet<ExecutionId>>,
+    pub(super) queues: OrdMap<Lane, OrdSet<ExecutionId>>,
     pub(super) jobs: OrdMap<JobName, Waiting>,
     pub(super) apart: OrdMap<ExecutionId, Rule>,
 }
@@ -41,8 +52,8 @@ pub(super) struct Waiting {
 /// Properties of a job that decide in which queue its runs wait.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Rule {
-    /// The limited labels of the job.
-    labels: Labels,
+    /// The queue of the job's first attempts.
+    pub(super) lane: Lane,
     /// Whether only one run of the job can be in progress.
     is_alone: bool,
 }
@@ -61,7 +72,12 @@ impl Rule {
     pub(super) fn new(job: Option<&Arc<Job>>, limits: &Limits) -> Self {
         let Some(job) = job else { return Self::default() };
         let labels = limits.of(&job.spec).into_keys().map(str::to_owned).collect();
-        Self { labels, is_alone: job.spec.concurrency != Concurrency::Allow }
+        let team = limits.teams.owner_of(job.spec.name.as_str()).unwrap_or_default().to_owned();
+        let uses_quota = !team.is_empty() && !job.spec.is_workflow();
+        Self {
+            lane: Lane { team, labels, uses_quota },
+            is_alone: job.spec.concurrency != Concurrency::Allow,
+        }
     }
 }
 
@@ -151,15 +167,18 @@ impl Queues {
     }
 
     fn dequeue(&mut self, rule: &Rule, place: Place) {
-        let labels = queue_of(rule, place);
-        let Some(queue) = self.queues.get_mut(&labels) else { return };
+        let lane = queue_of(rule, place);
+        let Some(queue) = self.queues.get_mut(&lane) else { return };
         queue.remove(&place.id);
         if queue.is_empty() {
-            self.queues.remove(&labels);
+            self.queues.remove(&lane);
         }
     }
 }
 
-fn queue_of(rule: &Rule, place: Place) -> Labels {
-    if place.is_retry { Labels::default() } else { Arc::clone(&rule.labels) }
+fn queue_of(rule: &Rule, place: Place) -> Lane {
+    match place.is_retry {
+        true => Lane { team: rule.lane.team.clone(), ..Lane::default() },
+        false => rule.lane.clone(),
+    }
 }

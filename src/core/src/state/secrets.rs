@@ -39,17 +39,26 @@ impl State {
                 || (secret.jobs.len() == 1 && is_planted(Fault::SecretForEveryJob))
         };
         let found = texts.flat_map(names).filter_map(|name| {
-            let secret = self.secrets.get(name).filter(may_use)?;
+            let is_foreign = self.teams().is_foreign(name, job.as_str());
+            let secret = self.secrets.get(name).filter(may_use).filter(|it| it.is_for_jobs());
+            let secret =
+                secret.filter(|_| !is_foreign || is_planted(Fault::SecretOfAnotherTeam))?;
             Some((name.to_owned(), secret.sealed.clone()))
         });
         found.collect()
     }
 
-    /// Returns the secrets that `settings` refer to and that all jobs may use, encrypted, by name.
+    /// As [`Self::secrets_for_rule`], for a rule that belongs to no team.
     pub fn secrets_for_all(&self, settings: &StringMap) -> BTreeMap<String, Vec<u8>> {
+        self.secrets_for_rule("", settings)
+    }
+
+    /// Returns the secrets that `settings` refer to and that the notification rule `rule` may use,
+    /// encrypted, by name.
+    pub fn secrets_for_rule(&self, rule: &str, settings: &StringMap) -> BTreeMap<String, Vec<u8>> {
         let found = settings.iter().flat_map(|(_, text)| names(text)).filter_map(|name| {
-            let secret = self.secrets.get(name).filter(|secret| secret.jobs.is_empty())?;
-            Some((name.to_owned(), secret.sealed.clone()))
+            let secret = self.secrets.get(name).filter(|secret| secret.is_for_rules())?;
+            (!self.teams().is_foreign(name, rule)).then(|| (name.to_owned(), secret.sealed.clone()))
         });
         found.collect()
     }

@@ -35,7 +35,7 @@ pub(super) struct Turn {
     pub(super) ends: VecDeque<(JobName, End)>,
     /// Runs by hand of jobs without parents that have ended before they got a node.
     pub(super) unstarted: BTreeSet<ExecutionId>,
-    /// The role of the client, if its edits have to be checked.
+    /// The role of the client, unless it allows everything.
     pub(super) role: Option<Role>,
     /// The edits that a transaction has made, and those that follow from a rename or a deletion.
     pub(super) edits: Vec<Edit>,
@@ -58,6 +58,11 @@ pub(super) struct Cause {
 }
 
 impl Turn {
+    /// Returns the role of the client, if it is for some jobs only.
+    pub(super) fn restricted_role(&self) -> Option<&Role> {
+        self.role.as_ref().filter(|role| role.is_narrow())
+    }
+
     /// Begins the entry at `index`, at which the cluster's clock shows `stamp`.
     pub(super) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
         let (ends, unstarted) = (VecDeque::new(), BTreeSet::new());

@@ -87,11 +87,14 @@ impl State {
                 }
             }
         }
-        // Runs that already wait for a limit come first.
-        let is_limited = self.limits.concerns(&job.spec);
-        let has_to_wait = !self.waiting.is_empty()
-            || self.limits.reached(&job.spec, ExecutionId::default()).is_some();
-        if is_limited && has_to_wait { Verdict::Waits } else { Verdict::Starts }
+        // Runs that already wait for a limit or a quota come first.
+        let is_limited = self.limits.concerns(&job.spec)
+            && (self.others_wait_for_limits(&job.spec)
+                || self.limits.reached(&job.spec, ExecutionId::default()).is_some());
+        let has_to_wait = is_limited
+            || self.waiting_for_quota(&job.spec.name) > 0
+            || self.quota_reached(&job.spec, turn.stamp).is_some();
+        if has_to_wait { Verdict::Waits } else { Verdict::Starts }
     }
 
     /// Creates an execution without a node. If the job already has [`OPEN_PER_JOB_MAX`] open ones,
@@ -109,9 +112,10 @@ impl State {
         (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
         record.course.request = cause.request.or(record.course.request);
         let open = self.open_by_job.len_of(&job.spec.name);
-        if open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX) {
-            record.outcome = Outcome::Skipped;
-            record.reason = format!("{open} executions of the job are still open");
+        let is_full = open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
+        let too_many = is_full.then(|| format!("{open} executions of the job are still open"));
+        if let Some(reason) = too_many.or_else(|| self.too_many_wait(&job.spec.name)) {
+            (record.outcome, record.reason) = (Outcome::Skipped, reason);
             turn.put_row(record);
             return Rows { first: id, count: 1, fate: Fate::Ends };
         }
@@ -125,6 +129,11 @@ impl State {
     /// Returns why an execution without a node may not start yet, or `None` if it may. `job` is its
     /// [job](Self::job_of).
     pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
+        self.kept_back_at(job, record, self.last_stamp)
+    }
+
+    /// As [`Self::kept_back`], when the cluster's clock shows `now`.
+    pub fn kept_back_at(&self, job: &Job, record: &Execution, now: Wall) -> Option<String> {
         if record.course.is_forced {
             return None;
         }
@@ -173,7 +182,10 @@ impl State {
                 return Some(format!("concurrency {how}: execution {first} is still open"));
             }
         }
-        let reached = self.limits.reached(&job.spec, record.group)?;
+        let Some(reached) = self.limits.reached(&job.spec, record.group) else {
+            let is_new = record.attempt < 2 && !record.is_approval();
+            return self.quota_reached(&job.spec, now).filter(|_| is_new);
+        };
         let (label, max) = (reached.label, reached.max);
         let runs = if max == 1 { "run" } else { "runs" };
         Some(format!("the limit of {max} {runs} with the label {label} is reached"))
@@ -181,15 +193,15 @@ impl State {
 
     /// Assigns the nodes that the leader has found to waiting executions.
     pub(super) fn place_all(&mut self, turn: &mut Turn, placements: &[Placement]) -> Applied {
-        for placement in placements {
-            self.place(turn, placement);
+        for (at, placement) in (0..).zip(placements) {
+            self.place(turn, placement, at);
         }
         Applied::Placed
     }
 
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
-    /// changes.
-    fn place(&mut self, turn: &mut Turn, placement: &Placement) {
+    /// changes. `at` is the number of the placement in its entry.
+    fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
         let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
         let Some(record) = self.open.get(&placement.execution).filter(waits).cloned() else {
             return;
@@ -202,6 +214,9 @@ impl State {
         let is_outdated = placement.begins.is_some() != begins_workflow(&job, &record);
         if is_outdated || record.is_approval() || self.kept_back(&job, &record).is_some() {
             return;
+        }
+        if record.attempt < 2 {
+            self.spend_start(&job.spec, turn.stamp, ExecutionId { claim: turn.index, slot: at });
         }
         if let Some(times) = &placement.begins {
             return self.begin_run(turn, &job, record.id, times);
@@ -293,7 +308,7 @@ impl State {
                 && let Some(job) = self.jobs.get_mut(&record.job)
             {
                 count(Arc::make_mut(job), Outcome::Cancelled, turn.stamp);
-                self.tally.count(Outcome::Cancelled, turn.stamp);
+                self.change_tally(&record.job, |it| it.count(Outcome::Cancelled, turn.stamp));
             }
             return;
         }

@@ -21,6 +21,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{ExecutionId, JobName};
+use crate::jobs::access::Role;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::RunOn;
@@ -199,6 +200,18 @@ impl State {
         }
     }
 
+    /// Returns a job and all jobs that depend on it, without those that `role` may not delete.
+    pub(super) fn own_tree(&self, role: Option<&Role>, job: &JobName) -> Vec<JobName> {
+        let (mut open, mut seen, mut found) = (vec![job], BTreeSet::new(), Vec::new());
+        while let Some(name) = open.pop() {
+            if seen.insert(name) {
+                open.extend(self.own_children(role, name));
+                found.push(name.clone());
+            }
+        }
+        found
+    }
+
     /// Deletes a job and all jobs that depend on it.
     pub(super) fn delete_tree(
         &mut self,
@@ -206,11 +219,13 @@ impl State {
         name: &JobName,
     ) -> Result<Applied, Reject> {
         let root = self.jobs.get(name).cloned().ok_or(Reject::JobNotFound)?;
-        self.parents_first(std::iter::once(name)).iter().try_for_each(|it| self.check_idle(it))?;
-        let mut open = vec![name.clone()];
-        while let Some(name) = open.pop() {
-            open.extend(self.children_of(&name).cloned());
-            self.forget_job(turn, &name);
+        let tree = self.own_tree(turn.restricted_role(), name);
+        tree.iter().try_for_each(|it| self.check_idle(it))?;
+        let own: BTreeSet<&JobName> = tree.iter().collect();
+        for name in &tree {
+            let others = self.children_of(name).filter(|it| !own.contains(it)).cloned().collect();
+            self.detach(turn, name, others, "was deleted");
+            self.forget_job(turn, name);
         }
         Ok(Applied::Deleted(root))
     }

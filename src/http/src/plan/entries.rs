@@ -113,7 +113,10 @@ impl Reader<'_> {
             }
             DefinitionKind::Notification => self.notification(typed(entry)?)?,
             DefinitionKind::Pause => self.pause(typed(entry)?)?,
-            DefinitionKind::Secret | DefinitionKind::Token | DefinitionKind::Expelled => {
+            DefinitionKind::Secret
+            | DefinitionKind::Token
+            | DefinitionKind::Expelled
+            | DefinitionKind::Team => {
                 return Err(not_in_files(kind));
             }
         };
@@ -184,6 +187,7 @@ pub(super) fn deletion(kind: DefinitionKind, name: &str) -> Result<Item, ApiErro
         (DefinitionKind::Calendar, _) => Definition::Calendar(name.to_owned(), None),
         (DefinitionKind::Limit, _) => Definition::Limit(name.to_owned(), None),
         (DefinitionKind::Notification, _) => Definition::Notification(name.to_owned(), None),
+        (DefinitionKind::Team, _) => Definition::Team(name.to_owned(), None),
         (DefinitionKind::Role, _) => Definition::Role(tokens::role_name(name)?, None),
         (DefinitionKind::Pause, None) if name == "cluster" => {
             Definition::Pause(Scope::Cluster, None)
@@ -255,6 +259,9 @@ pub(super) fn entry(item: &Item) -> Option<Value> {
         Definition::Token(name, token) => {
             let it = token.as_ref()?;
             json!({ "name": name, "role": it.role, "expires": it.expires.map(|at| at.to_string()) })
+        }
+        Definition::Team(name, team) => {
+            json!({ "name": name, "prefixes": team.as_ref()?.prefixes })
         }
         Definition::Expelled(node, until) => {
             json!({ "name": node.as_str(), "until": until.as_ref()?.to_string() })

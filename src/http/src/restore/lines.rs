@@ -167,7 +167,8 @@ fn saved_job(job: &Value, plugins: &Plugins) -> Result<(SavedJob, Vec<String>), 
 
 fn secret(value: &Value) -> Option<Definition> {
     let sealed = STANDARD.decode(value["sealed"].as_str()?).ok()?;
-    let secret = Secret { sealed, jobs: texts(value, "jobs")?, set: time(value, "set")? };
+    let secret =
+        Secret { sealed, jobs: texts(value, "jobs")?, set: time(value, "set")?, users: None };
     let name = text(value, "name").filter(|name| is_name(name))?;
     Some(Definition::Secret(name, Some(Arc::new(secret))))
 }
@@ -175,7 +176,12 @@ fn secret(value: &Value) -> Option<Definition> {
 fn role(value: &Value) -> Option<Definition> {
     let name = text(value, "name").filter(|name| Rank::of(name).is_none())?;
     let rank = Rank::of(value["rank"].as_str()?)?;
-    let role = Role { rank, jobs: texts(value, "jobs")?, labels: texts(value, "labels")? };
+    let role = Role {
+        rank,
+        jobs: texts(value, "jobs")?,
+        labels: texts(value, "labels")?,
+        teams: Vec::new(),
+    };
     Some(Definition::Role(name, Some(role)))
 }
 

@@ -58,7 +58,7 @@ async fn meet(caller: &Trust, server: &Trust) -> (Met, Met) {
 }
 
 fn is(node: &str, is_server: bool) -> Identity {
-    Identity { name: name(node), is_server, issued: None }
+    Identity { name: name(node), is_server, issued: None, team: None }
 }
 
 /// Returns both results without the time when the certificates were issued.

@@ -1,4 +1,4 @@
-//! What the checker `steps` is shown. It runs in the place of the reference model.
+//! What the checkers `steps` and `teams` are shown. They run in the place of the reference model.
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::id::{LogIndex, Term};
@@ -13,6 +13,10 @@ impl Checkers {
         self.setup.has_steps && self.is_one_log && self.commits.is_whole()
     }
 
+    pub(super) fn has_teams(&self) -> bool {
+        self.setup.teams.1 > 0
+    }
+
     /// The entry at `index` has just been committed. Of the model, only its clock is kept.
     pub(super) fn replay_steps(&mut self, index: LogIndex, term: Term, entry: &Stamped) {
         self.equal_states.on_entry(&mut self.judge, (index, entry), &self.model, &[]);
@@ -21,10 +25,16 @@ impl Checkers {
         self.model.last_stamp = state.last_stamp();
         let applied = AppliedEntry { index, term, state, changes };
         self.step_runs.on_entry(&mut self.judge, (before, &applied), entry);
+        if self.setup.teams.1 > 0 {
+            self.teams.on_entry(&mut self.judge, (before, &applied), entry);
+        }
     }
 
-    /// The process whose start was just observed has got these instructions.
-    pub(crate) fn on_launch(&mut self, spec: &LaunchSpec) {
+    /// The process whose start was just observed on `host` has got these instructions.
+    pub(crate) fn on_launch(&mut self, spec: &LaunchSpec, host: usize) {
+        if self.has_teams() {
+            self.teams.on_launch(&mut self.judge, spec, host);
+        }
         if self.has_steps() {
             self.step_runs.on_launch(&mut self.judge, spec);
         }

@@ -58,6 +58,7 @@ impl AccessRules {
             AccessChange::Grant { .. }
             | AccessChange::SetRole { .. }
             | AccessChange::DropRole { .. }
+            | AccessChange::SetTeam { .. }
             | AccessChange::Used { .. } => {}
         }
     }

@@ -43,6 +43,8 @@ impl ExpectedAccess {
                 let token = self.tokens.get_mut(name);
                 token.map(|token| token.used = token.used.max(Some(*at))).is_some()
             }
+            // Plans with teams run without the model.
+            AccessChange::SetTeam { .. } => false,
             AccessChange::Expel { node, at } => {
                 self.expelled.entry(node.clone()).or_default().push((index, *at));
                 true

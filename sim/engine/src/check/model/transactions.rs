@@ -223,9 +223,10 @@ impl Model {
             Definition::Secret(name, secret) => self.rules.secrets.get(name) == secret.as_ref(),
             Definition::Role(name, role) => self.access.roles.get(name) == role.as_ref(),
             // Simulated clients change these only one by one.
-            Definition::Notification(..) | Definition::Token(..) | Definition::Expelled(..) => {
-                false
-            }
+            Definition::Notification(..)
+            | Definition::Token(..)
+            | Definition::Expelled(..)
+            | Definition::Team(..) => false,
         }
     }
 }

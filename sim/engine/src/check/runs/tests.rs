@@ -50,7 +50,12 @@ fn a_secret_that_is_not_for_the_job_or_another_one_is_found() {
         let config = BTreeMap::from([("command".to_owned(), "${secret:s}".to_owned())]);
         let names_it = JobSpec { executor_config: config.clone().into(), ..spec("a", "@manually") };
         let mut run = TestRun::new(&names_it);
-        let secret = Secret { sealed: b"x".to_vec(), jobs: vec![jobs.to_owned()], set: wall(1) };
+        let secret = Secret {
+            sealed: b"x".to_vec(),
+            jobs: vec![jobs.to_owned()],
+            set: wall(1),
+            users: None,
+        };
         let rule = ClusterRule::Secret { name: "s".to_owned(), secret: Some(Arc::new(secret)) };
         run.apply(&stamped(1, Command::Rule(rule)));
         let claim = run.claim_as(Trigger::Manual, 10, None, Plan::Run(vec![target(0)]));

@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use super::entry_size::EntrySize;
 use super::place::waited;
-use super::{Leader, NodeView, Step, matching, no_match, no_node_for, shown_at, wake_at};
+use super::{
+    CLAIMS_MAX, Leader, NodeView, Step, matching, no_match, no_node_for, shown_at, wake_at,
+};
 use crate::id::JobName;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
@@ -61,7 +63,7 @@ impl Leader {
         }
         let knows_late = state.level() >= Level::LATE;
         let (mut claims, mut size, mut catch_ups) = (Vec::new(), EntrySize::default(), 0);
-        for (_, name) in state.due_until(now.wall) {
+        for name in state.due_in_turns(now.wall, CLAIMS_MAX) {
             if size.is_full(&claims) || catch_ups >= limit(Limit::CatchUps, CATCH_UPS_MAX) {
                 break;
             }
@@ -418,9 +420,8 @@ fn too_late(now: Wall, span: Span, grace: Duration) -> Option<String> {
 
 /// Adds to the reason that no node fits, if that is so.
 fn with_absence(reason: String, job: &Job, nodes: &[NodeView]) -> String {
-    let tags = &job.spec.tags;
-    match matching(tags, nodes).0.is_empty() {
-        true => format!("{reason}: {}", no_match(tags, nodes)),
+    match matching(&job.spec, nodes).0.is_empty() {
+        true => format!("{reason}: {}", no_match(&job.spec, nodes)),
         false => reason,
     }
 }

@@ -72,7 +72,7 @@ impl Leader {
             let reason = format!("{late} s late, more than the misfire grace of {grace} s");
             return Some(Plan::Miss(reason));
         }
-        let targets = self.choose(&spec.tags, nodes);
+        let targets = self.choose(spec, nodes);
         if !targets.is_empty() {
             return Some(Plan::Run(targets));
         }
@@ -81,6 +81,6 @@ impl Leader {
             wake_at(step, now.mono + patience.saturating_since(now.wall));
             return None;
         }
-        Some(Plan::Miss(no_match(&spec.tags, nodes)))
+        Some(Plan::Miss(no_match(spec, nodes)))
     }
 }

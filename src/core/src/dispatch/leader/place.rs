@@ -10,7 +10,8 @@ use rand::seq::IndexedRandom;
 
 use super::entry_size::EntrySize;
 use super::{
-    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, able, matching, no_node_for, wake_at,
+    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, able, matching, needs_new_node, no_node_for,
+    wake_at, with_tags,
 };
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
@@ -20,6 +21,7 @@ use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::command::Placement;
 use crate::state::level::Level;
+use crate::state::quotas::until_next_minute;
 use crate::state::{State, begins_workflow};
 use crate::time::{Mono, Now};
 
@@ -72,15 +74,16 @@ impl Leader {
         if from > ExecutionId::default() {
             wake_at(step, now.mono + LOOKS_EVERY);
         }
-        let mut next = state.next_to_place(from);
+        let mut next = state.next_to_place_at(from, now.wall);
+        let looks_max = limit(Limit::Looks, LOOKS_MAX).max(next.team_count());
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let (mut looks, mut size) = (0, EntrySize::default());
         while let Some(record) = next.pop() {
             if size.is_full(&step.placements) {
                 break;
             }
-            if looks >= limit(Limit::Looks, LOOKS_MAX) {
-                self.place_next = record.id;
+            if looks >= looks_max {
+                self.place_next = next.oldest_left().map_or(record.id, |it| it.min(record.id));
                 wake_at(step, now.mono + LOOKS_EVERY);
                 break;
             }
@@ -107,6 +110,9 @@ impl Leader {
                 step.placements.push(placement);
             }
         }
+        if next.awaits_minute {
+            wake_at(step, now.mono + until_next_minute(now.wall));
+        }
         self.give_up_late(now, state, &mut size, step);
         self.is_placing = !step.placements.is_empty();
     }
@@ -131,7 +137,7 @@ impl Leader {
             } else if !size.is_full(&step.placements)
                 && !placed.contains(&record.id)
                 && !state.waits_for_backfill(job, record)
-                && let Some(kept) = state.kept_back(job, record)
+                && let Some(kept) = state.kept_back_at(job, record, now.wall)
             {
                 let reason = waited(grace, "misfire grace", &kept);
                 step.placements.push(Placement::given_up(record.id, reason));
@@ -163,7 +169,7 @@ impl Leader {
         }
         let ready = record.not_before.max(record.due);
         let is_too_late = now.wall.saturating_since(ready) > grace;
-        let kept = state.kept_back(job, record);
+        let kept = state.kept_back_at(job, record, now.wall);
         if kept.is_some() || !has_turn {
             if state.waits_for_backfill(job, record) {
                 return None;
@@ -187,7 +193,7 @@ impl Leader {
         }
         let fit = fit_for(job, record, nodes);
         let targets = match record.attempt {
-            0 | 1 => self.choose(&job.spec.tags, &fit),
+            0 | 1 => self.choose(&job.spec, &fit),
             _ => self.choose_again(now, state, job, record, &fit, step).into_iter().collect(),
         };
         if !targets.is_empty() {
@@ -270,7 +276,7 @@ impl Leader {
         let siblings = state.open_of(job).filter(|other| other.group == record.group);
         let taken: BTreeSet<NodeId> =
             siblings.filter_map(|other| other.node.as_ref()).map(|node| node.id).collect();
-        let (mut found, count) = matching(&job.spec.tags, nodes);
+        let (mut found, count) = matching(&job.spec, nodes);
         if let Some(node) = state.lost_before(record).and_then(|before| before.node.as_ref())
             && !self.is_back(now, record.id, node.id, nodes, step)
         {
@@ -392,7 +398,7 @@ fn required_nodes(record: &Execution) -> &[NodeName] {
 
 /// Returns one of the required nodes of an execution that cannot run it now.
 fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
-    let (there, _) = matching(&StringMap::default(), nodes);
+    let (there, _) = with_tags(&StringMap::default(), nodes.iter());
     required_nodes(record).iter().find(|name| there.iter().all(|node| node.name != **name))
 }
 
@@ -401,7 +407,7 @@ fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, 
     match required_nodes(record) {
         [] => able(
             &job.spec.tags,
-            || record.course.step.is_some() || job.spec.uses_run_values(),
+            || record.course.step.is_some() || needs_new_node(&job.spec),
             nodes,
         ),
         _ if record.attempt < 2 && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
@@ -414,7 +420,7 @@ fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
     if let Some(name) = absent(record, nodes) {
         return format!("it has to run on {name}, which is not available");
     }
-    match node_of_lost(record).filter(|_| !matching(&job.spec.tags, nodes).0.is_empty()) {
+    match node_of_lost(record).filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
         Some(node) => format!("only {} can run it, which is not available", node.name),
         None => no_node_for(&job.spec, nodes),
     }

@@ -47,7 +47,7 @@ impl OutgoingMessage {
             rule: Arc::clone(rule),
             notices,
             upto: 0,
-            secrets: state.secrets_for_all(&rule.settings),
+            secrets: state.secrets_for_rule(name, &rule.settings),
             recipient: None,
             remaining: Remaining::new(),
         }

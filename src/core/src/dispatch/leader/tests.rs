@@ -5,6 +5,7 @@ mod pauses;
 mod rules;
 mod sizes;
 mod steps;
+mod teams;
 mod tell;
 mod young;
 mod zone_rules;
@@ -47,6 +48,7 @@ impl Bench {
             disk_full: false,
             stopping: false,
             level: Level::KNOWN,
+            audience: Default::default(),
         };
         let mut bench = Self {
             leader: Leader::new(Term(3), at, Mono::ZERO, Patience::default(), 7),

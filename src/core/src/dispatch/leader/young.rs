@@ -34,7 +34,7 @@ impl Leader {
         if now.mono >= until || spec.is_workflow() || is_planted(Fault::YoungLeaderChoosesAtOnce) {
             return None;
         }
-        let (found, count) = matching(&spec.tags, nodes);
+        let (found, count) = matching(spec, nodes);
         if found.is_empty() || count.is_some_and(|count| count <= found.len()) {
             return None;
         }

@@ -78,7 +78,7 @@ impl Plan {
         }
         let new = Arc::new(JobSpec { name: to.clone(), ..JobSpec::clone(&old) });
         let timed = [(Edit::new(old.into(), new.into()), Timing { anchor: self.now, next: None })];
-        let (made, rejects) = self.after.try_edits(self.now, &timed);
+        let (made, rejects) = self.after.try_edits((self.now, reader), &timed);
         rejects.first().map_or(Ok(()), |(_, reject)| Err(reject.to_string()))?;
         let mut made = made.into_iter();
         self.edits.extend(made.next());
@@ -92,7 +92,12 @@ impl Plan {
     /// # Errors
     /// If a schedule or a time zone is not valid.
     pub fn save(&mut self, wanted: Vec<Item>, reader: &Role) -> Result<(), String> {
-        let edits = differences(&self.before, wanted);
+        let as_saved = |item: Item| {
+            let Some(spec) = item.job() else { return item };
+            let stored = self.before.job(&spec.name).map(|job| &job.spec);
+            self.before.as_saved_by(reader, spec, stored).into()
+        };
+        let edits = differences(&self.before, wanted.into_iter().map(as_saved).collect());
         self.make(edits, reader)
     }
 
@@ -101,7 +106,7 @@ impl Plan {
         let state = &self.before;
         let mut rejected = sort(state, &mut edits);
         let timed = with_timings(state, &edits, self.now)?;
-        for (at, reject) in self.after.try_edits(self.now, &timed).1 {
+        for (at, reject) in self.after.try_edits((self.now, reader), &timed).1 {
             let item = &edits[at].after;
             let reason = || explain(&self.after, item, reject, reader);
             rejected.entry(item.key()).or_insert_with(reason);
@@ -137,6 +142,11 @@ impl Plan {
                 Denial::OnlySomeJobs => {
                     format!("this change needs a role for all jobs, but the caller is {role}")
                 }
+                denial @ (Denial::NotOfTheTeam
+                | Denial::ParentNotShared
+                | Denial::NoCalendar
+                | Denial::SecretOfOthers
+                | Denial::TeamIsFull(_)) => denial.to_string(),
                 Denial::Credential | Denial::NotCovered | Denial::Hidden | Denial::NotApprover => {
                     format!("the role {role} of the caller does not cover it")
                 }
@@ -291,7 +301,8 @@ fn rank(
         Definition::Pause(Scope::Job(name), _) if saved.contains_key(name) => save(name, 1),
         Definition::Pause(..) if forbids_edits(after) => last,
         Definition::Pause(..) if forbids_edits(before) => first,
-        Definition::Token(_, None) => (0, 0, None, -1),
+        Definition::Token(_, None) => (0, 0, None, -2),
+        Definition::Team(..) => (0, 0, None, -1),
         Definition::Token(_, Some(_)) => (4, 0, None, 0),
         Definition::Calendar(_, None)
         | Definition::Pause(Scope::Job(_), _)
@@ -349,6 +360,12 @@ fn explain(state: &State, item: &Item, reject: Reject, reader: &Role) -> String 
                 (None, Err(error)) => error.to_string(),
                 (None, Ok(())) => reject.to_string(),
             };
+        }
+        (Definition::Team(name, Some(team)), Reject::BadTeam) => {
+            return state.teams().conflict(name, team).unwrap_or_else(|| reject.to_string());
+        }
+        (Definition::Team(..), Reject::RoleInUse) => {
+            return "it cannot be deleted, because tokens have a role in it".to_owned();
         }
         (Definition::Job(name, None), Reject::HasChildren) => {
             list(state.children_of(name).filter(is_seen))

@@ -57,6 +57,7 @@ pub fn affected(plan: &Plan) -> BTreeSet<JobName> {
             | Definition::Limit(..)
             | Definition::Notification(..)
             | Definition::Role(..)
+            | Definition::Team(..)
             | Definition::Secret(..)
             | Definition::Token(..)
             | Definition::Expelled(..) => {}

@@ -65,6 +65,7 @@ impl World {
             disk_full: false,
             stopping: false,
             level: Level::KNOWN,
+            audience: Default::default(),
         };
         let start = Now { mono: Mono::ZERO, wall: minute(0) };
         let mut world = Self {

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use super::lifetimes::{Lifetimes, Version};
-use crate::collections::boxed_default::BoxedDefault;
 use crate::dispatch::timing::Schedules;
-use crate::id::{LogIndex, Revision};
+use crate::id::LogIndex;
 use crate::jobs::job::Job;
 use crate::jobs::late_times::Span;
-use crate::jobs::run_status::JobStatus;
 use crate::jobs::served_times::Served;
 use crate::schedule::Schedule;
 use crate::state::State;
@@ -107,21 +105,6 @@ impl<'a> Timetable<'a> {
 
 /// Returns a job that has the scheduled times of a version, and no past.
 fn job_of(version: &Version, anchor: Wall) -> Job {
-    Job {
-        spec: Arc::clone(&version.spec),
-        created: LogIndex::default(),
-        revision: Revision::default(),
-        anchor,
-        cursor: anchor,
-        next: None,
-        success_count: 0,
-        error_count: 0,
-        last_success: None,
-        last_error: None,
-        status: JobStatus::Untriggered,
-        last_group: None,
-        late: BoxedDefault::default(),
-        served: Served::default(),
-        totals: BoxedDefault::default(),
-    }
+    let job = Job::new(Arc::clone(&version.spec), LogIndex::default(), anchor);
+    Job { served: Served::default(), ..job }
 }

@@ -162,6 +162,7 @@ pub(super) fn hello(place: usize) -> Hello {
         holds_level: false,
         stopping: false,
         short_of_room: false,
+        refuses_jobs: false,
     }
 }
 
@@ -409,7 +410,7 @@ impl Bench {
         let remote = SocketAddr::from(([10, 0, 0, 2], 40_000));
         // Every other peer has a certificate. It may still claim to be another node.
         let name = NodeName::new(PEERS[place]).expect("n and a digit are a valid name");
-        let identity = Identity { name, is_server: true, issued: None };
+        let identity = Identity { name, is_server: true, issued: None, team: None };
         let identity = (place % 2 == 1).then_some(identity);
         self.input(Input::Connected { session, dial, remote, identity });
         session

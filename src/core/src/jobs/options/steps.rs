@@ -207,6 +207,11 @@ fn is_one_node(tags: &StringMap) -> bool {
 }
 
 impl Step {
+    /// Returns the processors that the step has instead of those of its job.
+    pub(crate) fn own_processors(&self) -> &[Named] {
+        self.own.processors.as_deref().unwrap_or_default()
+    }
+
     /// Returns the options with which the step runs.
     ///
     /// Without tags a step runs on any one node, and so does each element of `for_each`. With

@@ -193,4 +193,15 @@ options! {
     hook: Option<Arc<Hook>> => Option<Value>,
         default "none", level 9, section "When it runs", stored "hook@2",
         see "[hooks](workflows.md#hooks)";
+
+    /// The teams, up to 64, whose jobs can have this one as a parent.
+    shared_with: Vec<String> => &'a [String],
+        default "none", level 9, section "Name and owner", stored "shared_with@2",
+        see "[teams](teams.md#jobs-after-those-of-another-team)";
+
+    /// `true`: the job runs without the rights of its node, as all jobs of teams do. It is set when
+    /// a restricted role changes a job.
+    confined: bool => Option<bool>,
+        default "`false`", level 9, section "What the job does", stored "confined@2",
+        see "[confined jobs](security.md#confined-jobs)";
 }

@@ -10,6 +10,7 @@ use super::{Context, Fresh, Lead, LeadEffect, Leading, Look};
 use crate::dispatch::leader::NodeView;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{NodeId, SessionId};
+use crate::jobs::teams::Teams;
 use crate::node::io::{Event, Output};
 use crate::node::peers::Peers;
 use crate::node::peers::message::Hello;
@@ -19,29 +20,30 @@ use crate::state::command::{Command, Placement};
 use crate::state::delivery::DeliveryResult;
 use crate::time::{Now, Wall};
 
-/// The nodes that can run jobs, and the version of the peers for which this list was made.
+/// The nodes that can run jobs, and the version of the peers and the teams for which this list was made.
 #[derive(Debug, Default)]
-pub(super) struct Nodes(Option<(u64, Arc<[NodeView]>)>);
+pub(super) struct Nodes(Option<(u64, Teams, Arc<[NodeView]>)>);
 
 impl Nodes {
     /// Returns the known nodes in the leader's region, including the leader itself.
-    pub(super) fn of(&mut self, peers: &Peers) -> Arc<[NodeView]> {
-        let version = peers.version();
-        if let Some((of, nodes)) = &self.0
-            && *of == version
+    pub(super) fn of(&mut self, context: &Context<'_>) -> Arc<[NodeView]> {
+        let (version, teams) = (context.peers.version(), context.state.teams());
+        if let Some((of, for_teams, nodes)) = &self.0
+            && (*of, for_teams) == (version, teams)
         {
             return Arc::clone(nodes);
         }
-        let nodes: Arc<[NodeView]> = list(peers).into();
-        self.0 = Some((version, Arc::clone(&nodes)));
+        let nodes: Arc<[NodeView]> = list(context.peers, teams).into();
+        self.0 = Some((version, teams.clone(), Arc::clone(&nodes)));
         nodes
     }
 }
 
-fn list(peers: &Peers) -> Vec<NodeView> {
+fn list(peers: &Peers, teams: &Teams) -> Vec<NodeView> {
     let me = peers.me();
     let same_region = |tags: &BTreeMap<String, String>| tags.get("region") == me.tags.get("region");
-    let view = |hello: &Hello, session: Option<SessionId>| NodeView {
+    let view = |hello: &Hello, team: Option<&str>, session: Option<SessionId>| NodeView {
+        audience: hello.audience(teams, team),
         id: hello.id,
         name: hello.name.clone(),
         tags: hello.tags.clone(),
@@ -51,11 +53,11 @@ fn list(peers: &Peers) -> Vec<NodeView> {
         session,
     };
     // A node has no session to itself. No real session has this number.
-    let own = view(me, Some(SessionId(u64::MAX)));
+    let own = view(me, None, Some(SessionId(u64::MAX)));
     let others = peers.all().map(|(_, peer)| peer);
     let others = others.filter(|peer| peer.hello.cluster == me.cluster);
     let others = others.filter(|peer| same_region(&peer.hello.tags));
-    let others = others.map(|peer| view(&peer.hello, peer.session));
+    let others = others.map(|peer| view(&peer.hello, peer.team.as_deref(), peer.session));
     let mut nodes: Vec<NodeView> = std::iter::once(own).chain(others).collect();
     nodes.sort_by_key(|node| node.id);
     nodes
@@ -84,7 +86,7 @@ impl Lead {
     pub(super) fn dispatch(&mut self, context: &Context<'_>, wall: Wall) {
         self.propose_delivery_results(context, wall);
         let state = context.state;
-        let nodes = self.nodes.of(context.peers);
+        let nodes = self.nodes.of(context);
         let Some(Leading { stage: Fresh::Yes(leader), wake, dispatch_at, pending, .. }) =
             &mut self.leading
         else {

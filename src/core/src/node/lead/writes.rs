@@ -23,6 +23,7 @@ use crate::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 use crate::dispatch::{moved_runs, run_times, timing};
 use crate::history::audit_entry::Author;
 use crate::id::{CommandId, JobName, NodeId, Revision};
+use crate::jobs::access::Role;
 use crate::jobs::definitions::Edit;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Job, JobSpec};
@@ -92,6 +93,9 @@ impl Lead {
         {
             write.authorize(state, by)?;
         }
+        let role = by.as_ref().and_then(|by| state.role_of(by, state.last_stamp()).ok());
+        let confined = role.filter(Role::is_narrow).and_then(|it| write.as_saved_by(state, &it));
+        let write = confined.as_ref().unwrap_or(write);
         if write.runs().is_some() {
             check_history(context)?;
         }
@@ -141,8 +145,9 @@ impl Lead {
             return false;
         }
         let is_fit = |tags: &BTreeMap<String, String>| fits(&job.spec.tags, tags);
-        let nodes = self.nodes.of(context.peers);
-        if nodes.iter().any(|node| node.session.is_some() && is_fit(&node.tags)) {
+        let nodes = self.nodes.of(context);
+        let mut own = nodes.iter().filter(|node| node.audience.takes(&job.spec.name));
+        if own.any(|node| node.session.is_some() && is_fit(&node.tags)) {
             return false;
         }
         let now = context.now.mono;
@@ -174,7 +179,7 @@ impl Lead {
             return Ok(());
         }
         let at = Now { mono: context.now.mono + self.skipped, wall: stamp };
-        let nodes = self.nodes.of(context.peers);
+        let nodes = self.nodes.of(context);
         let Some(Leading { stage: Fresh::Yes(leader), claims: may_claim, pending, .. }) =
             &mut self.leading
         else {
@@ -282,7 +287,7 @@ impl Lead {
         let job = context.state.job(name);
         let options = options_of(write);
         let request = job.map(|job| request_of(context.state, job, &options, stamp)).transpose()?;
-        let nodes = self.nodes.of(context.peers);
+        let nodes = self.nodes.of(context);
         let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading else {
             return Err("this node is no longer the leader".into());
         };

@@ -145,6 +145,8 @@ pub(in crate::node) struct Peer {
     pub(in crate::node) seen: Mono,
     /// When the certificate of its last session was issued, if it can be revoked.
     issued: Option<Wall>,
+    /// The team that this certificate names.
+    pub(in crate::node) team: Option<String>,
 }
 
 #[derive(Debug)]
@@ -181,7 +183,7 @@ pub(super) struct Links {
     /// The cluster's level, and the program version that raised it.
     level: (Level, String),
     /// The access rules, which contain the revoked certificates.
-    access: Arc<Access>,
+    pub(super) access: Arc<Access>,
     rng: StdRng,
     sessions: BTreeMap<SessionId, Session>,
     peers: BTreeMap<NodeId, Peer>,
@@ -498,7 +500,7 @@ impl Links {
             return;
         }
         let identity = self.sessions.get(&session).and_then(|entry| entry.remote.identity.as_ref());
-        let issued = identity.and_then(|identity| identity.issued);
+        let (issued, team) = identity.map(|it| (it.issued, it.team.clone())).unwrap_or_default();
         let objection = identity.and_then(|identity| match self.expelled(identity) {
             true => Some(Objection::Refused(EXPELLED.to_owned())),
             false => impostor(identity, &hello),
@@ -527,7 +529,7 @@ impl Links {
             dial.failures = 0;
         }
         let up = known != Some(session);
-        self.peers.insert(id, Peer { hello, session: Some(session), seen: now, issued });
+        self.peers.insert(id, Peer { hello, session: Some(session), seen: now, issued, team });
         self.version += 1;
         self.forget_oldest();
         events.push(if up { LinkEvent::Up(id) } else { LinkEvent::Changed(id) });

@@ -7,6 +7,7 @@ use super::links::Peer;
 use super::message::Hello;
 use crate::consensus;
 use crate::id::{NodeId, NodeName};
+use crate::jobs::teams::Audience;
 use crate::node::request::{Member, MemberStatus, RaftRole};
 use crate::time::Mono;
 
@@ -17,7 +18,7 @@ impl Peers {
     pub(in crate::node) fn members(&self, now: Mono) -> Vec<Member> {
         let silent = self.silent_voters();
         let me = self.links.me();
-        let own = self.member(me, MemberStatus::Alive);
+        let own = self.member(me, None, MemberStatus::Alive);
         let met = self.links.peers().map(|(_, peer)| peer);
         let met = met.filter(|peer| peer.hello.name != me.name && self.is_remembered(now, peer));
         let mut newest: BTreeMap<&NodeName, &Peer> = BTreeMap::new();
@@ -29,7 +30,9 @@ impl Peers {
         }
         let mut members: Vec<Member> = newest
             .values()
-            .map(|peer| self.member(&peer.hello, self.status_of(peer, &silent)))
+            .map(|peer| {
+                self.member(&peer.hello, peer.team.as_deref(), self.status_of(peer, &silent))
+            })
             .collect();
         members.push(own);
         let unmet: Vec<Member> = self
@@ -76,7 +79,7 @@ impl Peers {
         }
     }
 
-    fn member(&self, hello: &Hello, status: MemberStatus) -> Member {
+    fn member(&self, hello: &Hello, team: Option<&str>, status: MemberStatus) -> Member {
         Member {
             id: hello.id,
             name: hello.name.clone(),
@@ -86,6 +89,7 @@ impl Peers {
             status,
             raft: self.role_of(hello.id),
             disk_full: hello.disk_full || hello.short_of_room,
+            audience: hello.audience(&self.links.access.teams, team),
         }
     }
 
@@ -94,9 +98,11 @@ impl Peers {
     fn unmet(&self, id: NodeId, peer: &consensus::Peer) -> Option<Member> {
         let host = peer.addr.rsplit_once(':').map_or("", |(host, _)| host);
         let tags = [("server", "true"), ("rpc_addr", &peer.addr)];
+        let name = NodeName::new(peer.name.clone()).ok()?;
         Some(Member {
             id,
-            name: NodeName::new(peer.name.clone()).ok()?,
+            audience: Audience::new(&self.links.access.teams, &name, None, true),
+            name,
             gossip_addr: format!("{host}:0"),
             peer_addr: peer.addr.clone(),
             tags: tags.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),

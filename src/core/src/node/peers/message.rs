@@ -10,6 +10,7 @@ use crate::consensus::{self, DurablePosition, PeerLogState, Promise};
 use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, Incarnation, LogIndex, NodeId, NodeName, Term};
+use crate::jobs::teams::{Audience, Teams};
 use crate::node::request::{RequestError, Write};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
@@ -318,4 +319,14 @@ pub struct Hello {
     /// log needs room, too.
     #[serde(default)]
     pub short_of_room: bool,
+    /// Whether it runs no jobs: the setting `run-jobs` is off.
+    #[serde(default)]
+    pub refuses_jobs: bool,
+}
+
+impl Hello {
+    /// Returns whose jobs the node runs. `team` is the one that its certificate names.
+    pub(crate) fn audience(&self, teams: &Teams, team: Option<&str>) -> Audience {
+        Audience::new(teams, &self.name, team, !self.refuses_jobs)
+    }
 }

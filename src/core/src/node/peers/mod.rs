@@ -594,6 +594,7 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         holds_level: false,
         stopping: false,
         short_of_room: false,
+        refuses_jobs: false,
     }
 }
 

@@ -51,7 +51,12 @@ fn a_cluster_that_knows_of_tokens_when_it_is_founded_is_closed() {
 #[test]
 fn a_role_goes_only_when_no_token_has_it() {
     let mut bench = Bench::default();
-    let role = Rights { rank: Rank::Operator, jobs: vec!["db-*".to_owned()], labels: Vec::new() };
+    let role = Rights {
+        rank: Rank::Operator,
+        jobs: vec!["db-*".to_owned()],
+        labels: Vec::new(),
+        teams: Vec::new(),
+    };
     bench.access(AccessChange::SetRole { name: "dba".to_owned(), role: role.clone() });
     bench.grant("ada", "dba");
     assert_eq!(bench.state.access().role("dba"), Some(role));

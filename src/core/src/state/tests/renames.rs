@@ -94,9 +94,10 @@ fn pause_roles_and_secrets_follow_a_renamed_job() {
     let mut bench = Bench::newest_level();
     bench.put(spec("a"));
     let (jobs, labels) = (vec!["a".to_owned(), "a*".to_owned()], Vec::new());
-    let secret = Some(Arc::new(Secret { sealed: vec![1], jobs: jobs.clone(), set: secs(0) }));
+    let secret =
+        Some(Arc::new(Secret { sealed: vec![1], jobs: jobs.clone(), set: secs(0), users: None }));
     bench.run(Command::Rule(ClusterRule::Secret { name: "key".to_owned(), secret }));
-    let role = access::Role { rank: Rank::Editor, jobs, labels };
+    let role = access::Role { rank: Rank::Editor, jobs, labels, teams: Vec::new() };
     bench.run(Command::Access(AccessChange::SetRole { name: "team".to_owned(), role }));
     let (scope, reason) = (Scope::Job(name("a")), String::new());
     bench.run(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: false }));

@@ -52,7 +52,12 @@ impl Bench {
     }
 
     fn give_role(&mut self, rank: Rank, jobs: &str) {
-        let role = access::Role { rank, jobs: vec![jobs.to_owned()], labels: Vec::new() };
+        let role = access::Role {
+            rank,
+            jobs: vec![jobs.to_owned()],
+            labels: Vec::new(),
+            teams: Vec::new(),
+        };
         self.run(Command::Access(AccessChange::SetRole { name: "team".to_owned(), role }));
         let (role, expires) = ("team".to_owned(), Some(secs(100)));
         let token = Token { hash: [1; 32], role, created: self.now, expires, used: None };

@@ -40,7 +40,8 @@ pub fn fuzz_join(bytes: &[u8]) {
         request[at] ^= bits;
     }
 
-    let identity = has_certificate.then_some(Identity { name, is_server, issued: None });
+    let identity =
+        has_certificate.then_some(Identity { name, is_server, issued: None, team: None });
     let mut answer = Vec::new();
     let stream = tokio::io::join(&request[..], &mut answer);
     let served = RUNTIME.block_on(serve(&AUTHORITY, identity, stream));

@@ -408,7 +408,8 @@ fn a_node_gets_the_secrets_that_its_run_names_and_its_job_may_use() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     for (name, jobs) in [("a", &[][..]), ("b", &["j*"]), ("c", &["other"]), ("d", &[])] {
         let jobs = jobs.iter().map(|job| (*job).to_owned()).collect();
-        let secret = Secret { sealed: name.as_bytes().to_vec(), jobs, set: bench.now.wall };
+        let secret =
+            Secret { sealed: name.as_bytes().to_vec(), jobs, set: bench.now.wall, users: None };
         let rule = ClusterRule::Secret { name: name.to_owned(), secret: Some(Arc::new(secret)) };
         assert_eq!(bench.apply(Command::Rule(rule)), Applied::SettingsChanged);
     }

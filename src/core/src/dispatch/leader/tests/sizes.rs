@@ -44,8 +44,12 @@ fn claims_and_placements_for_many_nodes_are_split_into_entries_that_fit_into_a_f
 fn execution_whose_secrets_do_not_fit_into_an_order_fails() {
     for (len, is_ordered) in [(SECRETS_LEN_MAX, true), (SECRETS_LEN_MAX + 1, false)] {
         let mut bench = Bench::new(&[("alpha", &[])]);
-        let secret =
-            Some(Arc::new(Secret { sealed: vec![0; len], jobs: Vec::new(), set: Wall::EPOCH }));
+        let secret = Some(Arc::new(Secret {
+            sealed: vec![0; len],
+            jobs: Vec::new(),
+            set: Wall::EPOCH,
+            users: None,
+        }));
         bench.apply(Command::Rule(ClusterRule::Secret { name: "key".to_owned(), secret }));
         let executor_config = StringMap::from([("command".into(), "echo ${secret:key}".into())]);
         bench.put_with("@manually", |spec| JobSpec { executor_config, ..spec });

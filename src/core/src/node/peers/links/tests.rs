@@ -29,6 +29,7 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         holds_level: false,
         stopping: false,
         short_of_room: false,
+        refuses_jobs: false,
     }
 }
 

@@ -63,6 +63,7 @@ fn member(name: &str, status: MemberStatus, raft: RaftRole) -> Member {
         status,
         raft,
         disk_full: false,
+        audience: Default::default(),
     }
 }
 
