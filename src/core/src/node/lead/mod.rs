@@ -325,7 +325,8 @@ impl Lead {
 
     /// Handles the request of a node, which may be this one, for a ReadIndex.
     pub(super) fn on_read_index(&mut self, context: &Context<'_>, from: NodeId, id: u64) {
-        if !self.leads(context) {
+        // Until its founding is applied, a new cluster would show the level and zone of an old one.
+        if !self.leads(context) || context.state.cluster().is_none() {
             return self.send(from, Message::ReadIndexIs { id, index: None });
         }
         self.read_last += 1;

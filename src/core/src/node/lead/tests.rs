@@ -183,3 +183,21 @@ fn the_only_voter_is_not_let_go() {
     let needed = bench.effects().into_iter().find_map(needed);
     assert_eq!(needed, Some((me, "n1 is the only voter".to_owned())));
 }
+
+#[test]
+fn new_cluster_lets_reads_and_newer_writes_wait_until_it_has_its_level() {
+    let mut bench = Bench::start();
+    bench.raft.applied = Some(LogIndex(5));
+    bench.lead.on_read_index_known(&bench.raft, READ_FRESH, Some(LogIndex(5)));
+    bench.ask(Lead::run);
+    // The founding is proposed, and not applied.
+    while bench.lead.poll_effect().is_some() {}
+    assert!(bench.ask(Lead::leads));
+    let id = CommandId { node: OTHER, boot: Boot(1), seq: 1 };
+    let rule = crate::state::command::ClusterRule::Secret { name: "a".to_owned(), secret: None };
+    bench.ask(|lead, context| lead.on_forward(context, OTHER, id, &Write::Rule(rule), None));
+    assert_eq!(bench.refusal(), Refusal::NotYet);
+    bench.ask(|lead, context| lead.on_read_index(context, OTHER, 1));
+    let waits = |it: &Message| matches!(it, Message::ReadIndexIs { index: None, .. });
+    assert!(matches!(&bench.effects()[..], [LeadEffect::Send { message, .. }] if waits(message)));
+}
