@@ -268,10 +268,15 @@ impl Files {
     /// parameter if it names one, and else of the entry.
     pub(super) fn position_of(&self, remark: &Value) -> Option<String> {
         let entry = self.entries.get(&key_of(remark)?)?;
-        let part = job_parts::pointer(self.value(entry), remark["text"].as_str().unwrap_or(""));
+        Some(self.position_in(entry, remark["text"].as_str().unwrap_or("")))
+    }
+
+    /// Returns the position of the step or parameter that `text` names, or else of the entry.
+    pub(super) fn position_in(&self, entry: &Place, text: &str) -> String {
+        let part = job_parts::pointer(self.value(entry), text);
         // What a YAML alias stands for has no line there.
         let part = part.map(|it| entry.child(it)).filter(|it| self.line(it).is_some());
-        Some(self.position(part.as_ref().unwrap_or(entry)))
+        self.position(part.as_ref().unwrap_or(entry))
     }
 
     /// Returns whether the files have this key, or an entry that belongs under it.

@@ -91,8 +91,10 @@ fn workflow(files: &Files, name: Option<&str>) -> Result<JobSpec, ExitError> {
                 &Plugins::Any,
                 &valid::check_new_without_zones,
             );
-            let wrong =
-                |error| ExitError::Environment(format!("{}: {error}", files.position(place)));
+            let wrong = |error: json::SpecError| {
+                let text = error.to_string();
+                ExitError::Environment(format!("{}: {text}", files.position_in(place, &text)))
+            };
             found.push(read.map_err(wrong)?.0);
         }
     }
