@@ -167,13 +167,13 @@ fn start_after(row: &Value, death: DateTime<Utc>) -> Option<i64> {
 }
 
 /// How late runs started.
-struct Late {
+pub(crate) struct Late {
     /// Ascending.
-    millis: Vec<f64>,
+    pub(crate) millis: Vec<f64>,
 }
 
 impl Late {
-    fn of(rows: &[Vec<Value>]) -> Self {
+    pub(crate) fn of(rows: &[Vec<Value>]) -> Self {
         let late = rows.iter().flatten().filter_map(|row| row["lateness"].as_f64());
         let mut millis: Vec<f64> = late.map(|secs| secs * 1_000.0).collect();
         millis.sort_by(f64::total_cmp);

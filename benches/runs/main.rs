@@ -7,6 +7,7 @@
 //!   machine alone takes for as many processes stands beside it.
 //! - `-- --only state` measures the replicated state alone: bytes and time for each job.
 //! - `-- --only steps` measures workflows alone: a chain of 200 steps, and 1,000 elements.
+//! - `-- --only teams` measures how late the job of one team is beside the flood of another.
 
 #![expect(clippy::print_stdout, reason = "a bench prints what it measures")]
 #![expect(clippy::print_stderr, reason = "the shared harness shows logs of a failed run")]
@@ -26,6 +27,7 @@ mod machine;
 mod sample;
 mod state;
 mod steps;
+mod teams;
 
 use mimalloc::MiMalloc;
 
@@ -48,9 +50,11 @@ fn main() {
     match value("--only").as_deref() {
         Some("state") => state::measure(count),
         Some("steps") => steps::measure(),
-        Some(other) => panic!("--only takes `state` or `steps`, not {other:?}"),
+        Some("teams") => teams::measure(),
+        Some(other) => panic!("--only takes `state`, `steps` or `teams`, not {other:?}"),
         None => {
             steps::measure();
+            teams::measure();
             let mut bench = bench::Bench::start();
             bench.fill(count);
             bench.takeover();
