@@ -183,11 +183,12 @@ impl TeamRules {
             records.into_iter().filter(of_db).filter_map(|it| team_of(it.job.as_str())).collect()
         };
         let started = teams(starters.iter().copied().filter(|it| !it.course.is_forced).collect());
+        let served = teams(starters.to_vec());
         let (waited, waits) = (teams(before.waiting().collect()), teams(state.waiting().collect()));
         // Nothing else holds these teams back: they have no quotas, and can use the leader's node.
         let is_free = |team: &u8| {
             let setup = TeamSetup::of(*team, self.size.0);
-            setup.has_account && !setup.has_quotas && !started.contains(team)
+            setup.has_account && !setup.has_quotas && !served.contains(team)
         };
         let waiting: BTreeSet<u8> = waited.intersection(&waits).copied().filter(is_free).collect();
         self.overtaken.retain(|(team, _), _| waiting.contains(team));

@@ -16,6 +16,9 @@ use crate::time::{TICK, Wall};
 /// The most due jobs that are looked at to choose those of one entry.
 const DUE_LOOKS_MAX: usize = 16_384;
 
+/// The most runs that a team starts in one turn before the one for which it has got the turn.
+const STARTS_PER_TURN: usize = 64;
+
 type Queue<'a> = Box<dyn Iterator<Item = ExecutionId> + 'a>;
 
 /// Iterates over the waiting executions that can get nodes now: see [`State::next_to_place`].
@@ -25,10 +28,12 @@ pub struct NextToPlace<'a> {
     teams: VecDeque<TeamQueues<'a>>,
     /// The number of runs that may still start, by label.
     room: BTreeMap<&'a str, u32>,
-    /// The queue of the execution that was returned last. Its team is the last in `teams`.
+    /// The queue of the execution that was returned last. Its team is the first in `teams`.
     lane: Option<&'a Lane>,
     /// Whether runs wait for the next minute.
     pub(crate) awaits_minute: bool,
+    /// The oldest execution that was left out because its team has had all its looks.
+    pub(crate) rest: Option<ExecutionId>,
 }
 
 /// The queues of one team.
@@ -37,6 +42,10 @@ struct TeamQueues<'a> {
     firsts: BTreeMap<ExecutionId, (&'a Lane, Queue<'a>)>,
     /// The number of runs that its quotas still allow: at once, and in this minute.
     room: [u32; 2],
+    /// The number of its executions that may still be returned.
+    looks: usize,
+    /// The number of its runs that have started.
+    starts: usize,
 }
 
 impl State {
@@ -44,33 +53,48 @@ impl State {
     /// an earlier run of their job. A pause, the time before a retry or a missing node may still
     /// hold them back.
     pub fn next_to_place(&self, from: ExecutionId) -> NextToPlace<'_> {
-        self.next_to_place_at(from, self.last_stamp)
+        self.next_to_place_at(from, self.last_stamp, usize::MAX)
     }
 
-    /// As [`Self::next_to_place`], when the cluster's clock shows `now`.
-    pub(crate) fn next_to_place_at(&self, from: ExecutionId, now: Wall) -> NextToPlace<'_> {
+    /// As [`Self::next_to_place`], when the cluster's clock shows `now`, and with at most `looks`
+    /// executions of each team.
+    pub(crate) fn next_to_place_at(
+        &self,
+        from: ExecutionId,
+        now: Wall,
+        looks: usize,
+    ) -> NextToPlace<'_> {
         let (mut teams, mut room) = (BTreeMap::new(), BTreeMap::new());
         for (lane, queue) in &self.queues.queues {
             room.extend(lane.labels.iter().map(|label| (label.as_str(), self.limits.room(label))));
             let mut queue: Queue<'_> = Box::new(queue.range(from..).copied());
             let Some(first) = queue.next() else { continue };
             let room = self.room_of(&lane.team, now);
-            let team =
-                teams.entry(&lane.team).or_insert(TeamQueues { firsts: BTreeMap::new(), room });
+            let team = teams.entry(&lane.team).or_insert(TeamQueues {
+                firsts: BTreeMap::new(),
+                room,
+                looks,
+                starts: 0,
+            });
             team.firsts.insert(first, (lane, queue));
         }
-        // First the team that has gone longest without a place in a limit that has room.
+        // First the team that has gone longest without a place in a shared limit that has room.
         let last_turn = |(name, team): &(&String, TeamQueues<'_>)| {
             let spent = self.accounts.spent.get(*name);
             let spent = spent.filter(|_| !is_planted(Fault::TeamsTakeNoTurns));
             let labels = team.firsts.values().flat_map(|(lane, _)| lane.labels.iter());
-            let open = labels.filter(|label| self.limits.room(label) > 0);
+            let open = labels.filter(|it| self.is_shared(it) && self.limits.room(it) > 0);
             open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min()
         };
         let mut teams: Vec<_> = teams.into_iter().collect();
         teams.sort_by_cached_key(last_turn);
         let teams = teams.into_iter().map(|(_, team)| team).collect();
-        NextToPlace { state: self, teams, room, lane: None, awaits_minute: false }
+        NextToPlace { state: self, teams, room, lane: None, awaits_minute: false, rest: None }
+    }
+
+    /// Returns whether the limit of a label counts the runs of all teams.
+    fn is_shared(&self, label: &str) -> bool {
+        self.teams().owner_of(label).is_none()
     }
 
     /// Returns whether a new run of a job has to get in line behind runs that wait. What other teams
@@ -146,7 +170,7 @@ impl<'a> NextToPlace<'a> {
     pub fn pop(&mut self) -> Option<&'a Arc<Execution>> {
         while let Some(mut team) = self.teams.pop_front() {
             if let Some(record) = self.pop_of(&mut team) {
-                self.teams.push_back(team);
+                self.teams.push_front(team);
                 return Some(record);
             }
         }
@@ -161,6 +185,11 @@ impl<'a> NextToPlace<'a> {
             {
                 continue;
             }
+            let Some(looks) = team.looks.checked_sub(1) else {
+                self.rest = Some(self.rest.map_or(id, |rest| rest.min(id)));
+                return None;
+            };
+            team.looks = looks;
             if let Some(next) = queue.next() {
                 team.firsts.insert(next, (lane, queue));
             }
@@ -180,18 +209,15 @@ impl<'a> NextToPlace<'a> {
                 *room = room.saturating_sub(1);
             }
         }
-        if let Some(team) = self.teams.back_mut().filter(|_| lane.uses_quota) {
-            team.room = team.room.map(|room| room.saturating_sub(1));
+        let Some(mut team) = self.teams.pop_front() else { return };
+        team.room = team.room.map(|room| room.saturating_sub(lane.uses_quota.into()));
+        team.starts += 1;
+        // A team that waits for a shared limit keeps its turn until it has had a place in it.
+        let is_shared = |lane: &Lane| lane.labels.iter().any(|it| self.state.is_shared(it));
+        let waits = || team.firsts.values().any(|(lane, _)| is_shared(lane));
+        match team.starts < STARTS_PER_TURN && !is_shared(lane) && waits() {
+            true => self.teams.push_front(team),
+            false => self.teams.push_back(team),
         }
-    }
-
-    /// Returns the number of teams that have executions left.
-    pub(crate) fn team_count(&self) -> usize {
-        self.teams.len()
-    }
-
-    /// Returns the oldest execution that was not returned yet.
-    pub(crate) fn oldest_left(&self) -> Option<ExecutionId> {
-        self.teams.iter().filter_map(|team| team.firsts.keys().next()).min().copied()
     }
 }

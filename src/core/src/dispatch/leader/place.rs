@@ -25,7 +25,8 @@ use crate::state::quotas::until_next_minute;
 use crate::state::{State, begins_workflow};
 use crate::time::{Mono, Now};
 
-/// Maximum number of waiting executions to check in one step, of those that no limit holds back.
+/// Maximum number of a team's waiting executions to check in one step, of those that no limit holds
+/// back.
 const LOOKS_MAX: usize = 4_096;
 
 /// Pause before the others are checked.
@@ -74,20 +75,13 @@ impl Leader {
         if from > ExecutionId::default() {
             wake_at(step, now.mono + LOOKS_EVERY);
         }
-        let mut next = state.next_to_place_at(from, now.wall);
-        let looks_max = limit(Limit::Looks, LOOKS_MAX).max(next.team_count());
+        let mut next = state.next_to_place_at(from, now.wall, limit(Limit::Looks, LOOKS_MAX));
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
-        let (mut looks, mut size) = (0, EntrySize::default());
+        let mut size = EntrySize::default();
         while let Some(record) = next.pop() {
             if size.is_full(&step.placements) {
                 break;
             }
-            if looks >= looks_max {
-                self.place_next = next.oldest_left().map_or(record.id, |it| it.min(record.id));
-                wake_at(step, now.mono + LOOKS_EVERY);
-                break;
-            }
-            looks += 1;
             let Some(job) = &state.job_of(record) else { continue };
             let is_of_before = record.claimed_at < super::shown_at(now, self.since);
             if is_of_before
@@ -109,6 +103,10 @@ impl Leader {
                 }
                 step.placements.push(placement);
             }
+        }
+        if let Some(rest) = next.rest.filter(|_| !size.is_full(&step.placements)) {
+            self.place_next = rest;
+            wake_at(step, now.mono + LOOKS_EVERY);
         }
         if next.awaits_minute {
             wake_at(step, now.mono + until_next_minute(now.wall));

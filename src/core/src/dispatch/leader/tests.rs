@@ -303,8 +303,9 @@ fn a_count_takes_so_many_no_count_takes_all_and_no_tags_takes_every_node() {
     ];
     for (tags, expected) in cases {
         let tags = tags.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
-        let nodes = bench.nodes.clone();
-        assert_eq!(bench.leader.choose(&tags, &nodes).len(), expected, "{tags:?}");
+        bench.put_with("@daily", |spec| JobSpec { tags, ..spec });
+        let (nodes, spec) = (bench.nodes.clone(), Arc::clone(&bench.job().spec));
+        assert_eq!(bench.leader.choose(&spec, &nodes).len(), expected, "{:?}", spec.tags);
     }
 }
 

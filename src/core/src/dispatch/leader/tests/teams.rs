@@ -76,7 +76,7 @@ impl Bench {
         }
     }
 
-    fn save(&mut self, job: &str, more: Value) -> Applied {
+    fn store(&mut self, job: &str, more: Value) -> Applied {
         self.apply(self.saving(job, more))
     }
 
@@ -162,7 +162,7 @@ fn teams_share_no_prefix_node_or_account() {
 fn jobs_run_on_the_nodes_of_their_team_and_on_shared_ones_under_its_account() {
     let mut bench = two_teams();
     for job in ["web-a", "data-a", "other"] {
-        bench.save(job, json!({}));
+        bench.store(job, json!({}));
         bench.run_by_hand(job);
     }
     let orders = bench.step().orders.into_iter().map(|(node, Order { spec, .. })| {
@@ -196,7 +196,7 @@ fn certificate_of_a_node_counts_more_than_its_name() {
 #[test]
 fn no_order_goes_to_a_node_that_the_team_has_lost_or_that_cannot_confine_it() {
     let mut bench = two_teams();
-    bench.save("data-a", json!({}));
+    bench.store("data-a", json!({}));
     bench.run_by_hand("data-a");
     bench.set_team("data", |team| team.account.clear());
     bench.nodes[1].level = Level::BATCHES;
@@ -214,7 +214,7 @@ fn job_gets_no_secret_of_another_team_or_of_a_rule_and_cannot_look_on_a_shared_n
             bench.apply(secret(name, &[], None));
         }
         bench.apply(secret("pager", &[], Some(SecretUsers::Rules)));
-        bench.save("data-a", using(used));
+        bench.store("data-a", using(used));
         bench.run_by_hand("data-a");
         let step = bench.step();
         assert_eq!((step.orders.len(), step.lost.len()), (orders, 2 - orders), "{used}");
@@ -226,7 +226,8 @@ fn job_gets_no_secret_of_another_team_or_of_a_rule_and_cannot_look_on_a_shared_n
 fn runs_wait_for_the_quotas_of_their_team_and_not_for_those_of_another() {
     let mut bench = two_teams();
     bench.set_team("web", |it| (it.quotas.runs, it.quotas.runs_per_minute) = (Some(2), Some(3)));
-    ["web-a", "data-a"].map(|job| bench.save(job, json!({})));
+    bench.store("web-a", json!({}));
+    bench.store("data-a", json!({}));
     (0..5).for_each(|_| bench.run_by_hand("web-a"));
     bench.run_by_hand("data-a");
     assert_eq!(bench.running(), ["web-a", "web-a", "data-a"]);
@@ -249,9 +250,9 @@ fn runs_wait_for_the_quotas_of_their_team_and_not_for_those_of_another() {
 fn quotas_of_jobs_and_of_output_hold() {
     let mut bench = two_teams();
     bench.set_team("web", |it| (it.quotas.jobs, it.quotas.output_per_day) = (Some(1), Some(1_500)));
-    bench.save("web-a", json!({}));
-    assert_eq!(bench.save("web-b", json!({})), Applied::Rejected(Reject::QuotaOfJobs(1)));
-    assert!(matches!(bench.save("web-a", json!({ "retries": 1 })), Applied::Put { .. }));
+    bench.store("web-a", json!({}));
+    assert_eq!(bench.store("web-b", json!({})), Applied::Rejected(Reject::QuotaOfJobs(1)));
+    assert!(matches!(bench.store("web-a", json!({ "retries": 1 })), Applied::Put { .. }));
     let mut stored = |after: u64| {
         bench.pass(Duration::from_secs(after));
         bench.run_by_hand("web-a");
@@ -269,9 +270,14 @@ fn teams_take_turns_at_a_shared_limit_whatever_else_they_run() {
         bench.apply(Command::Rule(ClusterRule::Limit { label: label.to_owned(), max: Some(1) }));
     }
     // The limit of a team does not count the jobs of another one.
-    bench.save("data-a", json!({ "metadata": { "db": "", "web-own": "" } }));
-    bench.save("web-a", json!({ "metadata": { "db": "" } }));
-    bench.save("web-b", json!({ "metadata": { "web-own": "" } }));
+    bench.store("data-a", json!({ "metadata": { "db": "", "web-own": "" } }));
+    bench.store("web-a", json!({ "metadata": { "db": "" } }));
+    bench.store("web-b", json!({ "metadata": { "web-own": "" } }));
+    // An older run of the team that cannot start does not take its turn.
+    bench.store("web-c", json!({ "concurrency": "queue" }));
+    (0..2).for_each(|_| bench.run_by_hand("web-c"));
+    bench.end_all("");
+    bench.store("web-c", json!({ "tags": { "gone": "yes" } }));
     (0..20).for_each(|_| bench.run_by_hand("data-a"));
     (0..2).for_each(|_| bench.run_by_hand("web-a"));
     for job in ["data-a", "web-a", "data-a", "web-a", "data-a", "data-a"] {
@@ -300,7 +306,7 @@ fn flood_of_one_team_does_not_keep_the_job_of_another_from_the_first_entry() {
 #[test]
 fn member_gets_the_same_answer_for_a_name_of_another_team_whether_it_is_taken_or_not() {
     let mut bench = two_teams();
-    bench.save("data-a", json!({}));
+    bench.store("data-a", json!({}));
     bench.apply(secret("data-a", &[], None));
     for it in ["data-a", "data-b"] {
         let mut answer = |command| bench.apply_as("web:admin", command).0;
@@ -324,7 +330,7 @@ fn owner_can_delete_or_unshare_a_parent_and_the_child_of_another_team_says_so() 
     let shared = json!({ "shared_with": ["web"] });
     for way in 0..3 {
         let mut bench = two_teams();
-        bench.save("data-a", shared.clone());
+        bench.store("data-a", shared.clone());
         bench.save_as("web:editor", "web-b", json!({ "parents": ["data-a"] }));
         let command = match way {
             0 => Command::DeleteJob { name: name("data-a") },
@@ -357,7 +363,7 @@ fn role_by_labels_cannot_name_its_way_to_a_team_or_to_the_secret_of_others() {
 fn what_a_restricted_role_changes_is_confined_and_what_it_had_saved_stays() {
     let mut bench = two_teams();
     let role = bench.set_role("bank", &["bank-*"], &[]);
-    bench.save("bank-a", json!({}));
+    bench.store("bank-a", json!({}));
     let old = spec("bank-a", json!({}));
     let is_confined =
         |more| bench.state.as_saved_by(&role, &spec("bank-a", more), Some(&old)).rules().confined;
@@ -377,14 +383,15 @@ fn view_of_a_team_has_no_trace_of_another() {
     let mut bench = two_teams();
     for team in ["web", "data"] {
         let it = format!("{team}-a");
-        bench.save(&it, json!({ "metadata": { &it: "" } }));
+        bench.store(&it, json!({ "metadata": { &it: "" } }));
         bench.apply(secret(&it, &[], None));
         bench.apply(Command::Rule(ClusterRule::Limit { label: it.clone(), max: Some(5) }));
         bench.apply(grant(&format!("{team}/ci"), &format!("{team}:viewer")));
         bench.run_by_hand(&it);
         bench.end_all("");
-        bench.run_by_hand(&it);
     }
+    bench.run_by_hand("web-a");
+    bench.run_by_hand("data-a");
     let role = bench.state.access().role("web:admin").unwrap();
     let view = bench.state.seen_by(&role);
     assert!(!format!("{view:?}").replace("metadata", "").contains("data"), "{view:?}");
