@@ -10,5 +10,6 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
-    cronclave_cli::run(std::env::args_os(), cronclave_agent::run)
+    cronclave_exec::start_confined_if_asked()
+        .unwrap_or_else(|| cronclave_cli::run(std::env::args_os(), cronclave_agent::run))
 }

@@ -98,8 +98,8 @@ pub struct TokioWorld {
     feed: Feed,
     auth: Arc<HttpAuth>,
     notifier: Option<Notifier>,
-    /// The keys for secrets, if the node has a second one.
-    changing_keys: Option<Vault>,
+    /// The keys for secrets.
+    vault: Option<Vault>,
     finders: BTreeMap<String, Finder>,
     /// Whether an event was published since the last turn.
     has_told: bool,
@@ -131,7 +131,7 @@ impl TokioWorld {
             feed: Feed::default(),
             auth: Arc::default(),
             notifier: None,
-            changing_keys: None,
+            vault: None,
             finders: BTreeMap::new(),
             has_told: false,
             end: None,
@@ -156,9 +156,9 @@ impl TokioWorld {
         Self { notifier: Some(notifier), ..self }
     }
 
-    /// Sends the secrets of runs with the current key of `vault`, even if they have its other key.
+    /// Sends the secrets of runs with the key for orders, whichever key of `vault` they have.
     pub(super) fn with_vault(self, vault: Option<&Vault>) -> Self {
-        Self { changing_keys: vault.filter(|it| it.has_second_key()).cloned(), ..self }
+        Self { vault: vault.cloned(), ..self }
     }
 
     /// Resolves the names in `finders` with their finder, and all others with DNS.
@@ -340,8 +340,8 @@ impl World for TokioWorld {
     }
 
     fn perform(&mut self, mut output: Output) {
-        if let Some(vault) = &self.changing_keys {
-            order_secrets::use_current_key(vault, &mut output);
+        if let Some(vault) = &self.vault {
+            order_secrets::use_order_key(vault, &mut output);
         }
         match output {
             Output::Dial { dial, addr } => self.net.dial(dial, addr),

@@ -1,8 +1,8 @@
-//! Encrypts the secrets in orders with the current key, while the cluster changes its key.
+//! Encrypts the secrets in orders with the key that agents have.
 //!
-//! Until `cronclave secret rekey`, the state has secrets with the old key. An agent that joins by
-//! token gets only the current key of the server, and must not get the other: in the first step of
-//! the change, that is the key which the holders of old tokens are to lose.
+//! The state has secrets with a key that agents who joined by token do not get: that for stored
+//! secrets, or until `cronclave secret rekey` the old one of the cluster. An order travels in the
+//! TLS session with its node, so no other node can read it, although all have the key for orders.
 
 use cronclave_core::codec::frame::Lane;
 use cronclave_core::codec::{decode, encode};
@@ -11,18 +11,19 @@ use cronclave_core::node::io::Output;
 use cronclave_core::node::message::{Envelope, Message};
 use cronclave_net::trust::Vault;
 
-/// Gives the secrets in the orders of a frame the current key of `vault`.
-pub(super) fn use_current_key(vault: &Vault, output: &mut Output) {
+/// Gives the secrets in the orders of a frame the key for orders.
+pub(super) fn use_order_key(vault: &Vault, output: &mut Output) {
     let Output::Send { lane: Lane::Control, payload, .. } = output else { return };
+    if !vault.may_need_order_key(payload) {
+        return;
+    }
     let Ok(mut envelope) = decode::<Envelope>("envelope", payload) else { return };
     let mut has_changed = false;
     for message in &mut envelope.messages {
         let Message::Dispatch(Dispatch::Order(order)) = message else { continue };
         for (name, sealed) in &mut order.spec.secrets {
-            if !vault.is_current(sealed)
-                && let Some(secret) = vault.open(name, sealed)
-            {
-                *sealed = vault.close(name, &secret);
+            if let Some(for_order) = vault.for_order(name, sealed) {
+                *sealed = for_order;
                 has_changed = true;
             }
         }

@@ -1,5 +1,6 @@
 //! Runs a node in production, from reading its data directory to shutdown.
 
+mod confinement;
 mod disk_space;
 mod server_storage;
 mod signals;
@@ -95,6 +96,7 @@ pub fn run(config: AgentConfig) -> Result<(), ExitError> {
 async fn serve(config: AgentConfig, workers: &Handle) -> Result<(), ExitError> {
     unused_signals::catch();
     inherited_state::reset();
+    confinement::hide_arguments();
     greet(&config);
     let limits = process_limits::raise();
     workers.spawn(exec::reap_orphans());
@@ -166,11 +168,11 @@ async fn live(
         .with_finders(config.finders.clone());
     let observed =
         Observed { node: node.clone(), feed, counters, resources: Arc::clone(&resources) };
+    let unconfined = confinement::find_unconfined(observed.clone(), Arc::clone(&auth));
     let http = http_config(config, &observed, auth, vault, notifier)?;
     let node_config = node_config(config, &data, known);
     tell_start(config, &node_config, &data);
-    let now = cronclave_core::driver::World::now(&mut world);
-    let policy = policy(config);
+    let (now, policy) = (cronclave_core::driver::World::now(&mut world), policy(config));
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
     let mut machine = boot(node_config, &recovered, history, policy, now)?;
     drop(recovered);
@@ -180,16 +182,16 @@ async fn live(
     // Dropping this set aborts all its tasks.
     let mut reports = report_to_others(config, observed, workers);
     reports.spawn_on(keep_filled(reserve), workers);
+    reports.spawn_on(unconfined, workers);
     if let Some((node, rules)) = offer {
         reports.spawn_on(zone_rules::keep_offering(node, config.node_name.clone(), rules), workers);
     }
     // Signal handlers for a next incarnation. They record signals from here on, so that none is
     // missed.
-    let next = Signals::new()?;
-    let cert = resources.https.clone();
-    let watcher = tokio::spawn(signals.watch(config.clone(), trust, cert, running, control_in));
+    let (next, keys, cert) = (Signals::new()?, Arc::clone(&trust), resources.https.clone());
+    let watcher = tokio::spawn(signals.watch(config.clone(), keys, cert, running, control_in));
     let first = First::take();
-    let end = drive(&mut machine, &mut world, &mut data).await;
+    let end = drive(&mut machine, &mut world, &mut data, &trust).await;
     drop(first);
     servers.end().await;
     drop(reports);
@@ -256,9 +258,14 @@ fn tell_start(config: &AgentConfig, node: &NodeConfig, data: &DataDir) {
     );
 }
 
+fn runs_jobs(config: &AgentConfig) -> bool {
+    matches!(config.settings().run_jobs.get(), Ok(true))
+}
+
 fn policy(config: &AgentConfig) -> Policy {
     let mut policy = Policy::default();
     policy.holds_level = config.upgrade_hold;
+    policy.runs_jobs = runs_jobs(config);
     policy.leave_drain = patience(config.drain_timeout);
     policy.zone = config.zone_origin.clone();
     policy.notify = config.services.notify.clone();
@@ -278,7 +285,12 @@ fn resources(
     let https = https.map_err(ExitError::Environment)?.map(Arc::new);
     let size = |bytes| HistorySize { bytes, bytes_max: config.history.bytes };
     let history = storage.map(|storage| size(storage.archive.bytes()));
-    Ok(LimitedResources { peers: Arc::clone(trust), https, history })
+    Ok(LimitedResources {
+        peers: Arc::clone(trust),
+        https,
+        history,
+        unconfined: Default::default(),
+    })
 }
 
 /// Builds the configuration of the HTTP API.
@@ -372,6 +384,8 @@ fn terms(config: &AgentConfig, id: NodeId, limits: &Inherited, vault: Option<Vau
         notes: Some(config.data_dir.join(NOTES_DIR)),
         plugins: PluginDirs::new(config.config_file.as_deref()),
         node: config.node_name.to_string(),
+        confiner: confinement::confiner(config),
+        refuses_jobs: !runs_jobs(config),
     }
 }
 
@@ -457,12 +471,13 @@ fn start_disk(files: LogFiles, events: mpsc::Sender<DiskEvent>) -> Result<Disk, 
 }
 
 /// Runs the driver's loop until the node ends. This task alone owns the node.
-async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir) -> End {
+async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir, trust: &Trust) -> End {
     let mut found_full: Option<Instant> = None;
     loop {
         let next = turn(node, world);
         world.counters().node.turns.add(1);
         world.note_applied(node.raft().applied);
+        trust.learn_cluster(node.level(), &node.raft().members);
         if let Some(end) = world.end() {
             return end.clone();
         }

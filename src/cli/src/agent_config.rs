@@ -19,7 +19,7 @@ use cronclave_core::executors::Executor;
 use cronclave_core::history::retention::Limits;
 use cronclave_core::id::NodeName;
 use cronclave_core::node::policy::ZoneOrigin;
-use cronclave_exec::{Allowed, KeepLimits, PluginDirs};
+use cronclave_exec::{Allowed, Confiner, KeepLimits, PluginDirs};
 use cronclave_net::trust::{Names, SecondKey, ServerAddrs, TrustConfig, TrustFiles};
 use cronclave_process::exit::ExitError;
 use cronclave_providers::discovery;
@@ -210,6 +210,12 @@ fn allowed(settings: &Settings) -> Result<Allowed, ExitError> {
     if let Some(name) = executors.iter().find(is_unknown) {
         let right = format!("one of {}, or a plugin of this node", Executor::names().join(", "));
         return Err(settings.allow_executors.wrong_part(name, right));
+    }
+    let confined = settings.allow_confined.get()?;
+    if let Some(entry) = confined.iter().find(|it| !Confiner::knows(it) && !plugins.has(it)) {
+        let right = "docker, kubernetes, ecs, gcppubsub, files, syslog, secrets, a plugin of this \
+                     node, or an absolute path";
+        return Err(settings.allow_confined.wrong_part(entry, right));
     }
     let (users, commands) = (settings.allow_users.get()?, settings.allow_commands.get()?);
     Ok(Allowed { users, executors, commands })

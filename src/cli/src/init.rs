@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use cronclave_core::jobs::teams::Team;
 use cronclave_core::values;
 use cronclave_net::trust;
 use cronclave_net::trust::{Authority, JoinToken, Role};
@@ -20,6 +21,9 @@ pub(crate) struct InitArgs {
     /// Role of the node that joins with the token
     #[arg(long = "for", value_enum, default_value_t = Kind::Agent)]
     kind: Kind,
+    /// Team of the agents that join with the token; their names have to begin with its prefix
+    #[arg(long, value_name = "NAME")]
+    team: Option<String>,
     /// How long the token is valid, such as 30m or 24h
     #[arg(long, value_name = "DURATION", default_value = "24h")]
     expires_in: String,
@@ -47,6 +51,7 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
              days"
         ))
     })?;
+    args.team.iter().try_for_each(|team| check_team(team, args.kind))?;
     let place = agent::place(args.settings)?;
     // A server with `encrypt` uses that key, whatever its data directory holds.
     let authority = match &place.key {
@@ -58,15 +63,32 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
         Kind::Server => Role::Server,
         Kind::Agent => Role::Agent,
     };
-    let token = JoinToken::issue(&authority, place.addrs, role, valid_for);
+    let token = match &args.team {
+        Some(team) => JoinToken::issue_for_team(&authority, place.addrs, team, valid_for),
+        None => JoinToken::issue(&authority, place.addrs, role, valid_for),
+    };
     say(&format!("{token}\n"));
-    let flags = if role == Role::Server { " --server" } else { "" };
+    let flags = match role {
+        Role::Server => " --server",
+        Role::Agent if args.team.is_some() => " --node-name NAME_WITH_THE_TEAMS_PREFIX",
+        Role::Agent => "",
+    };
     complain(&format!(
         "While this server runs with the data directory {}, run on each new machine:\n  \
          cronclave agent{flags} --join-token TOKEN\n",
         place.data_dir.display()
     ));
     Ok(())
+}
+
+fn check_team(name: &str, kind: Kind) -> Result<(), ExitError> {
+    if kind == Kind::Server {
+        let text = "--team is only for agents, because a server has the data of all teams";
+        return Err(ExitError::Usage(text.to_owned()));
+    }
+    let mut team = Team::default();
+    team.prefixes.push(name.to_owned());
+    team.checked(name).map(drop).map_err(ExitError::Usage)
 }
 
 /// Prints a key for the setting `encrypt`.

@@ -187,6 +187,9 @@ settings! {
     /// How long executions are stored after their end.
     /// Set the same value on all servers.
     history_age: Duration<SECOND> = "2160h";
+    /// Run jobs on this node.
+    /// Set it to false on servers, so that no job runs beside the keys and the data of the cluster.
+    run_jobs: Switch = "true";
     /// Account that jobs can use on this node; repeatable (default: all).
     /// For a job without `su`, this is the account of the agent.
     allow_users: AllowList;
@@ -196,6 +199,10 @@ settings! {
     /// Command that jobs can run on this node; * matches any text; repeatable (default: all).
     /// The pattern has to match the whole command.
     allow_commands: AllowList;
+    /// Right of this node that confined jobs can use; repeatable (default: none).
+    /// docker, kubernetes, ecs, gcppubsub, files, syslog, secrets, a plugin, or an absolute path.
+    /// See security.md.
+    allow_confined: List;
 
     // Secrets
     /// Directory with secrets for jobs on this node, one file each.

@@ -1,6 +1,6 @@
 //! Starts a process from a job's settings: [`ShellCommand`].
 
-use std::ffi::{CString, OsStr};
+use std::ffi::{CString, OsStr, OsString};
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::fchown;
@@ -21,8 +21,9 @@ use rustix::fs::{Mode, fchmod};
 use rustix::process::Pid;
 use tokio::process::{Child, Command};
 
+use super::confinement::{self, Confined, Failure, Sandbox};
 use super::environment::AGENT;
-use super::result_file::{self, ResultFile};
+use super::result_file::{self, ResultFile, WorkDir};
 use super::results::Results;
 use super::run_values::{self, Marked};
 use super::secrets::VARIABLE;
@@ -41,6 +42,8 @@ pub(super) struct ShellCommand {
     wanted: Option<WantedFile>,
     /// Whether the program is a plugin, which a node allows by its name and not by its account.
     is_plugin: bool,
+    /// Its confinement, and the beginning of the name of its temporary directory.
+    confined: Option<(Confined, String)>,
 }
 
 /// The file for results that a command gets.
@@ -63,6 +66,8 @@ pub(super) struct Started {
     pub(super) awaited: Awaited,
     /// The file for its results.
     pub(super) result_file: Option<ResultFile>,
+    /// The temporary directory of a confined process.
+    pub(super) work_dir: Option<WorkDir>,
 }
 
 /// Reason why an execution could not be started. The text is stored as the reason of the execution,
@@ -87,6 +92,9 @@ pub(super) enum StartError {
     /// The file for the results cannot be created.
     #[error("cannot create the file for the results: {0}")]
     ResultFile(io::Error),
+    /// The temporary directory of a confined process cannot be created.
+    #[error("cannot create a temporary directory for the job: {0}")]
+    WorkDir(io::Error),
     /// The working directory cannot be used.
     #[error("{0}: cannot run {1} in the working directory {2}")]
     Directory(io::Error, Quoted, Quoted),
@@ -103,7 +111,10 @@ impl StartError {
     /// files or memory, or the program file is being written.
     pub(super) fn may_pass(&self) -> bool {
         let error = match self {
-            Self::Spawn(error, _) | Self::SpawnAs(error, ..) | Self::ResultFile(error) => error,
+            Self::Spawn(error, _)
+            | Self::SpawnAs(error, ..)
+            | Self::ResultFile(error)
+            | Self::WorkDir(error) => error,
             Self::Settings(_)
             | Self::Account(..)
             | Self::Forbidden(..)
@@ -147,14 +158,16 @@ impl ShellCommand {
             prefix: result_file::prefix(agent, Some(spec.execution)),
             is_needed: spec.run.is_step,
         });
-        Ok(Self { settings, ours, inserted, wanted, is_plugin: false })
+        let prefix = || result_file::prefix(agent, Some(spec.execution));
+        let confined = task.confined.clone().map(|confined| (confined, prefix()));
+        Ok(Self { settings, ours, inserted, wanted, is_plugin: false, confined })
     }
 
     /// Returns the command that starts a plugin for an execution.
     pub(super) fn of_plugin(task: &Task, settings: ShellSettings, agent: &str) -> Self {
         let mut ours = environment::variables(&task.spec);
         ours.push((AGENT.to_owned(), agent.to_owned()));
-        Self { settings, ours, inserted: Vec::new(), wanted: None, is_plugin: true }
+        Self { settings, ours, inserted: Vec::new(), wanted: None, is_plugin: true, confined: None }
     }
 
     /// Starts the process with these resource limits. Blocks: looks up accounts, forks, and waits
@@ -168,23 +181,94 @@ impl ShellCommand {
         allowed: &Allowed,
     ) -> Result<Started, StartError> {
         let settings = &self.settings;
-        let identity = settings.account.as_ref().map(Identity::look_up).transpose()?;
+        let account = match &self.confined {
+            Some((confined, _)) => confined.account(settings.account.as_ref()),
+            None => Ok(settings.account.clone()),
+        };
+        let account = account.map_err(StartError::NotAllowed)?;
+        let identity = account.as_ref().map(Identity::look_up).transpose()?;
         let user = identity.as_ref().map_or_else(Uid::effective, |identity| identity.user.uid);
         let forbidden = |name| StartError::Forbidden(name, allowed.users.join(", "));
         if !self.is_plugin {
             allowed.check_user(user).map_err(forbidden)?;
         }
-        if let Some(directory) = &settings.directory {
+        if let Some(directory) = settings.directory.as_ref().filter(|_| self.confined.is_none()) {
             self.check_directory(directory)?;
         }
         let file = self.result_file(user)?;
-        self.spawn(identity.as_ref(), limits, file).map_err(|error| {
+        let failed = |error| {
             let command = Quoted::new(&settings.command);
-            match &settings.account {
+            match &account {
                 Some(account) => StartError::SpawnAs(error, command, quoted(account)),
                 None => StartError::Spawn(error, command),
             }
-        })
+        };
+        let identity = identity.as_ref();
+        let Some((confined, prefix)) = &self.confined else {
+            let command = self.command(identity, file.as_ref());
+            return self.spawn(command, identity, limits, file, None).map_err(failed);
+        };
+        let dir = WorkDir::create(prefix, user.as_raw()).map_err(StartError::WorkDir)?;
+        let directory = settings.directory.clone().unwrap_or_else(|| dir.path());
+        let own = file.iter().map(ResultFile::directory).chain([dir.path()]).collect();
+        let ids = identity.map(|it| (&it.user, it.group, it.groups.as_slice()));
+        let sandbox = confined.sandbox(ids, directory.clone(), own);
+        let variables = self.confined_variables(identity, file.as_ref(), &dir);
+        let command =
+            sandbox.map_err(StartError::NotAllowed)?.command(&settings.program, variables);
+        let (report, reporter) = io::pipe().map_err(failed)?;
+        let started =
+            self.spawn(command, identity, limits, file, Some(reporter)).map_err(failed)?;
+        match Sandbox::wait(report) {
+            Ok(()) => Ok(Started { work_dir: Some(dir), ..started }),
+            Err(Failure::Refused(reason)) => Err(StartError::NotAllowed(reason)),
+            Err(Failure::Program(number)) => Err(failed(io::Error::from_raw_os_error(number))),
+            Err(Failure::Directory(number)) => Err(StartError::Directory(
+                io::Error::from_raw_os_error(number),
+                Quoted::new(&settings.command),
+                Quoted::new(&directory.to_string_lossy()),
+            )),
+        }
+    }
+
+    /// Returns the variables of the job, and ours, which replace those of the job.
+    fn variables(&self, file: Option<&ResultFile>) -> impl Iterator<Item = (OsString, OsString)> {
+        let all = self.settings.environment.iter().chain(&self.ours).chain(&self.inserted);
+        let file = file.map(|file| (result_file::VARIABLE.into(), file.path().into()));
+        all.map(|(key, value)| (key.into(), value.into())).chain(file)
+    }
+
+    /// Returns the whole environment of a confined process. Later variables replace earlier ones.
+    fn confined_variables(
+        &self,
+        identity: Option<&Identity>,
+        file: Option<&ResultFile>,
+        dir: &WorkDir,
+    ) -> Vec<(OsString, OsString)> {
+        let mut all: Vec<_> = confinement::inherited_variables().collect();
+        let of_account = identity.into_iter().flat_map(Identity::environment);
+        all.extend(of_account.map(|(key, value)| (key.into(), value.into())));
+        if !identity.is_some_and(|identity| identity.user.dir.is_dir()) {
+            all.push(("HOME".into(), dir.path().into()));
+        }
+        all.push(("TMPDIR".into(), dir.path().into()));
+        all.extend(self.variables(file));
+        all
+    }
+
+    /// Returns the command of a process that is not confined, without its arguments.
+    fn command(&self, identity: Option<&Identity>, file: Option<&ResultFile>) -> Command {
+        let mut command = Command::new(&self.settings.program);
+        hide_settings(&mut command);
+        if let Some(identity) = identity {
+            command.uid(identity.user.uid.as_raw()).gid(identity.group.as_raw());
+            command.envs(identity.environment());
+        }
+        command.envs(self.variables(file));
+        if let Some(directory) = &self.settings.directory {
+            command.current_dir(directory);
+        }
+        command
     }
 
     /// Creates the file for the results of a command that runs as `user`, if it gets one.
@@ -212,11 +296,15 @@ impl ShellCommand {
         Err(StartError::Directory(error, Quoted::new(&self.settings.command), directory))
     }
 
+    /// Starts `command`. That of a confined process gets `reporter` as its standard error, and
+    /// changes the account itself.
     fn spawn(
         &self,
+        mut command: Command,
         identity: Option<&Identity>,
         limits: &Inherited,
         result_file: Option<ResultFile>,
+        reporter: Option<io::PipeWriter>,
     ) -> io::Result<Started> {
         let settings = &self.settings;
         // Both streams share one pipe, because the order of writing would be lost with two.
@@ -229,28 +317,15 @@ impl ShellCommand {
             share(&reader, Mode::RGRP | Mode::ROTH, identity);
             (reader.into(), Some(input))
         };
-        let mut command = Command::new(&settings.program);
+        let changes_account = reporter.is_none();
         command.args(&settings.arguments);
-        hide_settings(&mut command);
-        if let Some(identity) = identity {
-            command.uid(identity.user.uid.as_raw()).gid(identity.group.as_raw());
-            command.envs(identity.environment());
-        }
-        // Variables of the job replace those of its account, and ours replace those of the job.
-        command.envs(settings.environment.iter().map(|(key, value)| (key, value)));
-        command.envs(self.ours.iter().map(|(key, value)| (key, value)));
-        command.envs(self.inserted.iter().map(|(key, value)| (key, value)));
-        command.envs(result_file.as_ref().map(|file| (result_file::VARIABLE, file.path())));
         command.stdin(stdin);
         command.stdout(writer.try_clone()?);
-        command.stderr(writer);
+        command.stderr(reporter.unwrap_or(writer));
         if !leave_terminal(&mut command)? {
             command.process_group(0);
         }
-        if let Some(directory) = &settings.directory {
-            command.current_dir(directory);
-        }
-        let (child, awaited) = match identity {
+        let (child, awaited) = match identity.filter(|_| changes_account) {
             Some(Identity { group, groups, .. }) => {
                 supplementary_groups::start(&mut command, group.as_raw(), groups)?
             }
@@ -260,7 +335,7 @@ impl ShellCommand {
         if let Some(id) = id {
             limits.give(id);
         }
-        Ok(Started { child, input, output, awaited, result_file })
+        Ok(Started { child, input, output, awaited, result_file, work_dir: None })
     }
 }
 

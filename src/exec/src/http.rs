@@ -45,6 +45,13 @@ pub(super) async fn carry_out(
         authorities: settings.authorities.clone(),
         believes_anybody: settings.believes_anybody,
     };
+    if let Some(confined) = &task.confined {
+        let own = files.own.iter().flat_map(|(cert, key)| [cert, key]);
+        let checked = own.chain(&files.authorities).try_for_each(|it| confined.check_file(it));
+        if let Err(reason) = checked {
+            return failed(reason);
+        }
+    }
     let client = match clients.get(files).await {
         Ok(client) => client,
         Err(reason) => return failed(reason),

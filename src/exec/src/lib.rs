@@ -4,7 +4,8 @@
 //! its end once. `process` contains the executors `shell` and `exec`, `container` contains
 //! `docker`, `http` the one of this name, `message` all that send a message, and `plugin` starts
 //! the plugins of Dkron. `run_values` inserts the values of a run into their settings, and
-//! `results` reads what they give to later steps.
+//! `results` reads what they give to later steps. `confinement` keeps the rights of the node from
+//! executions of teams and of restricted roles.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
@@ -20,6 +21,7 @@
 mod allowed;
 mod cgroups;
 mod command;
+mod confinement;
 mod container;
 #[cfg(feature = "aws")]
 mod ecs;
@@ -77,6 +79,8 @@ use tokio::task::{JoinError, JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 pub use self::allowed::Allowed;
+use self::confinement::Confined;
+pub use self::confinement::{Confiner, start_confined_if_asked};
 pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
@@ -155,6 +159,10 @@ pub struct Terms {
     pub plugins: PluginDirs,
     /// Name of the node, which plugins get with the results of executions.
     pub node: String,
+    /// What is kept from confined executions.
+    pub confiner: Confiner,
+    /// Whether every execution fails: the setting `run-jobs` is off.
+    pub refuses_jobs: bool,
 }
 
 /// An execution to run, with its secrets.
@@ -164,6 +172,7 @@ struct Task {
     spec: LaunchSpec,
     secrets: Known,
     grace: Grace,
+    confined: Option<Confined>,
 }
 
 /// An execution that has not reported its end.
@@ -206,6 +215,8 @@ struct Shared {
     notes: Notes,
     leftovers: Leftovers,
     plugins: plugin::Host,
+    confiner: Arc<Confiner>,
+    refuses_jobs: bool,
 }
 
 impl Executor {
@@ -289,6 +300,8 @@ impl Executor {
             has_traces,
             notes,
             leftovers: Leftovers::new(agent),
+            confiner: Arc::new(terms.confiner),
+            refuses_jobs: terms.refuses_jobs,
         };
         Self { shared: Arc::new(shared) }
     }
@@ -429,6 +442,10 @@ impl Shared {
 
     /// Checks whether this node may run an execution, and looks up its secrets.
     async fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
+        // A leader of an older version does not know the setting.
+        if self.refuses_jobs {
+            return Err("this node runs no jobs: run-jobs is false".to_owned());
+        }
         if !self.has_traces {
             spec.trace = TraceId::default();
         }
@@ -438,9 +455,11 @@ impl Shared {
         } else {
             self.allowed.check_executor(executor)?;
         }
-        let secrets = self.secrets.of(&spec, self.secret_stores.get_or_init(Arc::default)).await?;
+        let confined = self.confiner.of(&spec)?;
+        let stores = self.secret_stores.get_or_init(Arc::default);
+        let secrets = self.secrets.of(&spec, stores, confined.as_ref()).await?;
         let grace = Grace::new(&spec, self.must_stop.subscribe());
-        Ok(Task { executor, spec, secrets, grace })
+        Ok(Task { executor, spec, secrets, grace, confined })
     }
 
     /// Ends what is left of an execution that is no longer supervised, and returns how many

@@ -133,7 +133,7 @@ pub(super) async fn carry_out(
     };
     match start(machine, &task, command, &mut killed).await {
         Ok((mut started, settings)) => {
-            let file = started.result_file.take();
+            let (file, work_dir) = (started.result_file.take(), started.work_dir.take());
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
             let program = (task.executor == Executor::Exec).then(|| ProgramOutput::new(&task.spec));
             let program = Arc::new(Mutex::new(program));
@@ -143,6 +143,10 @@ pub(super) async fn carry_out(
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;
             drop(measured);
+            if let Some(dir) = work_dir {
+                // It fails only during shutdown.
+                let _ = spawn_blocking(move || drop(dir)).await;
+            }
             let results = match file {
                 Some(file) => results_in(file, &task).await,
                 None => {

@@ -1,4 +1,5 @@
-//! The file to which a command writes its results: [`ResultFile`].
+//! The file to which a command writes its results: [`ResultFile`]. The temporary directory of a
+//! confined command is made in the same way: [`WorkDir`].
 //!
 //! It is in a directory of the job's account, so that the command can also replace it. That
 //! directory is in one of the agent, so that the command cannot change the way to it. The data
@@ -6,6 +7,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read as _};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::{
     DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, fchown,
 };
@@ -13,13 +15,16 @@ use std::path::{Path, PathBuf};
 
 use cronclave_core::id::ExecutionId;
 use nix::unistd::Uid;
-use rustix::fs::{Mode, OFlags};
-use tempfile::TempDir;
+use rustix::fs::{AtFlags, CWD, Dir, Mode, OFlags, openat, unlinkat};
+use rustix::path::Arg;
 
 use super::results::SOURCE_LEN_MAX;
 
 /// Variable with the path of the file.
 pub(super) const VARIABLE: &str = "CRONCLAVE_RESULT";
+
+/// Depth up to which the directories that a command has created are removed.
+const DEPTH_MAX: usize = 128;
 
 /// Returns the directories in which the files are created: in the first one that allows it.
 /// Containers with a read-only file system still have the second one.
@@ -39,18 +44,65 @@ pub(super) fn remove_left(prefix: &str) {
     for entry in entries.flatten().flatten() {
         let is_ours = entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes())
             && entry.metadata().is_ok_and(|it| it.uid() == Uid::effective().as_raw());
-        if is_ours && let Err(error) = fs::remove_dir_all(entry.path()) {
-            tracing::warn!(path = ?entry.path(), %error, "cannot delete a file with results");
+        if is_ours {
+            remove(&entry.path());
         }
+    }
+}
+
+fn remove(dir: &Path) {
+    if let Err(error) = remove_in(CWD, dir, DEPTH_MAX) {
+        tracing::warn!(path = ?dir, %error, "cannot delete the temporary files of an execution");
+    }
+}
+
+/// Removes a file or a directory, and follows no link. `remove_dir_all` has no limit for the depth,
+/// so a job could overflow the stack of the agent.
+fn remove_in(dir: BorrowedFd<'_>, name: impl Arg + Copy, depth: usize) -> rustix::io::Result<()> {
+    match unlinkat(dir, name, AtFlags::empty()) {
+        Err(rustix::io::Errno::ISDIR) if depth > 0 => {}
+        Err(rustix::io::Errno::NOENT) => return Ok(()),
+        other => return other,
+    }
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let inner = openat(dir, name, flags, Mode::empty())?;
+    for entry in Dir::read_from(&inner)?.map_while(Result::ok) {
+        if ![c".", c".."].contains(&entry.file_name()) {
+            // What is left makes the removal of this directory fail.
+            let _ = remove_in(inner.as_fd(), entry.file_name(), depth - 1);
+        }
+    }
+    unlinkat(dir, name, AtFlags::REMOVEDIR)
+}
+
+/// An empty directory of one attempt. Dropping it removes it, and blocks.
+#[derive(Debug)]
+pub(super) struct WorkDir(ResultFile);
+
+impl WorkDir {
+    /// Creates a directory that only `owner` can use. Blocks.
+    pub(super) fn create(prefix: &str, owner: u32) -> io::Result<Self> {
+        let file = ResultFile::create(prefix, Some(owner))?;
+        fs::remove_file(file.path()).map(|()| Self(file))
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        self.0.directory()
     }
 }
 
 /// The file of one attempt. Dropping it removes it, and blocks.
 #[derive(Debug)]
 pub(super) struct ResultFile {
-    dir: TempDir,
+    dir: PathBuf,
     /// The job's account, if that is not the one of the agent.
     owner: Option<u32>,
+}
+
+impl Drop for ResultFile {
+    fn drop(&mut self) {
+        remove(&self.dir);
+    }
 }
 
 impl ResultFile {
@@ -68,21 +120,26 @@ impl ResultFile {
     fn create_in(place: &Path, prefix: &str, owner: Option<u32>) -> io::Result<Self> {
         let mut builder = tempfile::Builder::new();
         builder.prefix(prefix).permissions(Permissions::from_mode(0o700));
-        let this = Self { dir: builder.tempdir_in(place)?, owner };
-        let inner = this.dir.path().join("job");
+        let this = Self { dir: builder.tempdir_in(place)?.keep(), owner };
+        let inner = this.directory();
         DirBuilder::new().mode(0o700).create(&inner)?;
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(this.path())?;
         if owner.is_some() {
             fchown(&file, owner, None)?;
             chown(&inner, owner, None)?;
-            fs::set_permissions(this.dir.path(), Permissions::from_mode(0o711))?;
+            fs::set_permissions(&this.dir, Permissions::from_mode(0o711))?;
         }
         Ok(this)
     }
 
     /// Returns the path of the file.
     pub(super) fn path(&self) -> PathBuf {
-        self.dir.path().join("job/result")
+        self.directory().join("result")
+    }
+
+    /// Returns the directory of the file, which belongs to the job's account.
+    pub(super) fn directory(&self) -> PathBuf {
+        self.dir.join("job")
     }
 
     /// Returns the content, of which one byte more than allowed is read, and removes the file. One

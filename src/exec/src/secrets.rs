@@ -3,6 +3,7 @@
 //! A secret is looked up in the directory `secrets-dir` of the node, then in the environment of the
 //! agent, then among those that the cluster has stored for the job, which come with the order to
 //! run it, and at last in the [stores](cronclave_providers::secret_stores) outside of the cluster.
+//! A confined execution skips the sources that it may not use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -13,6 +14,7 @@ use cronclave_core::executors::secret_refs;
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::{SecretStores, without_line_end};
 
+use super::confinement::Confined;
 use super::mask::Mask;
 
 /// Prefix of variables with secrets.
@@ -58,10 +60,11 @@ impl Secrets {
         &self,
         spec: &LaunchSpec,
         stores: &SecretStores,
+        confined: Option<&Confined>,
     ) -> Result<Known, String> {
         let mut known = BTreeMap::new();
         for name in names(spec) {
-            known.insert(name.to_owned(), self.find(name, spec, stores).await?);
+            known.insert(name.to_owned(), self.find(name, spec, stores, confined).await?);
         }
         Ok(Known(known))
     }
@@ -71,8 +74,10 @@ impl Secrets {
         name: &str,
         spec: &LaunchSpec,
         stores: &SecretStores,
+        confined: Option<&Confined>,
     ) -> Result<String, String> {
-        let file = self.dir.as_ref().map(|dir| fs::read(dir.join(name)));
+        let has_stores = confined.is_none_or(Confined::may_use_stores);
+        let file = self.dir.as_ref().filter(|_| has_stores).map(|dir| fs::read(dir.join(name)));
         let is_absent = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
         if let Some(read) = file.filter(|read| !read.as_ref().is_err_and(is_absent)) {
             let bytes = read.map_err(|error| error.to_string());
@@ -82,11 +87,18 @@ impl Secrets {
         }
         let is_plain = |c: char| c.is_ascii_alphanumeric();
         let upper = name.to_ascii_uppercase().replace(|c| !is_plain(c), "_");
-        if let Some(text) = std::env::var_os(format!("{VARIABLE}{upper}")) {
+        let variable = std::env::var_os(format!("{VARIABLE}{upper}"));
+        if let Some(text) = variable.filter(|_| confined.is_none_or(Confined::may_use_variables)) {
             let text = text.into_string().map_err(|_| format!("{VARIABLE}{upper} is not UTF-8"))?;
             return Ok(text.trim_start_matches('\u{feff}').to_owned());
         }
         let Some(sealed) = spec.secrets.get(name) else {
+            if !has_stores {
+                return Err(format!(
+                    "there is no secret {name} for this job in the cluster, and a confined job \
+                     gets none of the node: to allow that, add secrets to allow-confined there"
+                ));
+            }
             return Box::pin(stores.find(name, format!("there is no secret {name} for this job")))
                 .await;
         };

@@ -19,10 +19,12 @@ mod fuzzing;
 mod gossip_encryption;
 mod join;
 mod key_mismatch;
+mod node_names;
 mod peer_stream;
 mod peer_tls;
 mod secret_encryption;
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -32,10 +34,13 @@ use std::{fmt, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use cronclave_core::consensus::Peer;
 use cronclave_core::executors::redact::Redacted;
-use cronclave_core::id::NodeName;
+use cronclave_core::id::{NodeId, NodeName};
 use cronclave_core::jobs::access::Access;
+use cronclave_core::jobs::teams::Teams;
 use cronclave_core::node::io::Identity;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 use cronclave_formats::setting_values::UnknownValue;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
@@ -49,6 +54,7 @@ pub use self::join::fuzzing::fuzz_join;
 pub use self::join::joined_at;
 pub use self::join::{JoinToken, ServerAddrs, TokenError};
 use self::key_mismatch::Mismatches;
+use self::node_names::NodeNames;
 pub(crate) use self::peer_stream::Wire;
 use self::peer_tls::Tls;
 pub use self::secret_encryption::Vault;
@@ -204,6 +210,7 @@ pub struct Trust {
     files: Option<TrustFiles>,
     /// Tokens and roles of the cluster, which also say whose certificates are no longer accepted.
     access: RwLock<Arc<Access>>,
+    names: NodeNames,
 }
 
 impl Trust {
@@ -234,9 +241,10 @@ impl Trust {
             let text = "encrypt-also is set, but encrypt is not: set it to the key in use";
             return Err(TrustError::Unusable(text.to_owned()));
         }
+        trust.check_team(config)?;
         trust.other_seals = others.iter().map(Authority::seal).collect();
         if let Some(vault) = &mut trust.vault {
-            others.iter().for_each(|other| vault.accept(&other.gossip_key()));
+            others.iter().for_each(|other| vault.accept(other));
         }
         Ok(trust)
     }
@@ -260,7 +268,7 @@ impl Trust {
                 return Err(TrustError::Unusable(misnamed(&own, name, role)));
             }
             let tls = RwLock::new(Some(Arc::new(tls)));
-            let vault = by_key.as_ref().map(|authority| Vault::of(&authority.gossip_key()));
+            let vault = by_key.as_ref().map(Vault::of_authority);
             let seal = by_key.map(|authority| authority.seal());
             let files = Some(files.clone());
             return Ok(Self { stance, tls, seal, vault, files, ..Self::default() });
@@ -305,10 +313,53 @@ impl Trust {
             stance,
             tls: RwLock::new(Some(Arc::new(tls))),
             seal: Some(authority.seal()),
-            vault: Some(Vault::of(&authority.gossip_key())),
+            vault: Some(Vault::of_authority(&authority)),
             authority: Some(Arc::new(authority)),
             ..Self::default()
         })
+    }
+
+    /// Checks that a join token for a team was not passed over, because the node had other keys.
+    fn check_team(&self, config: &TrustConfig) -> Result<(), TrustError> {
+        let Some(team) = config.join_token.as_ref().and_then(JoinToken::team) else {
+            return Ok(());
+        };
+        let own = self.tls().and_then(|tls| tls.own().ok().flatten());
+        if own.is_some_and(|own| own.team.as_deref() == Some(team)) {
+            return Ok(());
+        }
+        Err(TrustError::Unusable(format!(
+            "the join token is for the team {team}, but this node has other keys: remove encrypt \
+             and tls-cert-file from its settings, and trust from its data-dir"
+        )))
+    }
+
+    /// Takes over the level and the servers of the cluster.
+    pub fn learn_cluster(&self, level: Option<Level>, servers: &Arc<BTreeMap<NodeId, Peer>>) {
+        self.names.learn_servers(servers);
+        if let Some(vault) = self.vault.as_ref().filter(|_| level >= Some(Level::TEAMS)) {
+            vault.use_stored_key();
+        }
+    }
+
+    /// Returns whether other nodes can connect without a proof of their names.
+    pub fn accepts_any_name(&self) -> bool {
+        let is_unchecked = self.files.as_ref().is_some_and(|files| files.names == Names::None);
+        !self.is_there() || is_unchecked || self.stance != Stance::Require
+    }
+
+    /// Returns agents that have connected with a certificate that they have issued themselves.
+    pub fn key_holders(&self) -> Vec<NodeName> {
+        self.names.key_holders()
+    }
+
+    /// Returns whether an agent has connected with a certificate that it has got for a join token.
+    pub fn has_token_agents(&self) -> bool {
+        self.authority.is_some() && self.names.has_token_agents()
+    }
+
+    fn teams(&self) -> Teams {
+        self.access.read().unwrap_or_else(PoisonError::into_inner).teams.clone()
     }
 
     /// Whether this node uses certificates at all.
@@ -502,7 +553,8 @@ fn private(key: &rcgen::KeyPair) -> PrivateKeyDer<'static> {
 }
 
 /// Returns the identity in a certificate: the common name is the node name, and the organizational
-/// unit says whether the node is a server.
+/// unit says whether the node is a server. In those of the cluster's own CA, the organization is
+/// the team.
 fn identity_of(cert: &CertificateDer<'_>, names: Names) -> Option<Identity> {
     let (_, cert) = x509_parser::parse_x509_certificate(cert).ok()?;
     let subject = cert.subject();
@@ -519,7 +571,9 @@ fn identity_of(cert: &CertificateDer<'_>, names: Names) -> Option<Identity> {
             (issued <= now() + VALID_FOR).then_some(issued)
         }
     };
-    Some(Identity { name, is_server, issued, team: None })
+    let team = subject.iter_organization().next().filter(|_| names == Names::Given);
+    let team = team.map(|team| team.as_str().map(str::to_owned)).transpose().ok()?;
+    Some(Identity { name, is_server, issued, team })
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Resources of a node that can run out: its certificates, and the space for the execution history.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use cronclave_core::id::JobName;
 use cronclave_core::node::problems::Upkeep;
 use cronclave_handle::counters::Gauge;
 use cronclave_net::tls::HttpCert;
@@ -16,6 +17,8 @@ pub struct LimitedResources {
     pub https: Option<Arc<HttpCert>>,
     /// Size of the execution history. An agent has none.
     pub history: Option<HistorySize>,
+    /// Jobs that restricted roles may have saved and that are not confined, as last found.
+    pub unconfined: Mutex<Arc<[JobName]>>,
 }
 
 /// Size of the execution history.
@@ -34,6 +37,15 @@ impl LimitedResources {
         let certificates = self.peers.end().into_iter().chain(https).collect();
         let history = self.history.as_ref().map(|size| (size.bytes.value(), size.bytes_max));
         let (encryption_step, key_mismatch) = (self.peers.unfinished_step(), self.peers.mismatch());
-        Upkeep { certificates, history, encryption_step, key_mismatch }
+        Upkeep {
+            certificates,
+            history,
+            encryption_step,
+            key_mismatch,
+            accepts_any_name: self.peers.accepts_any_name(),
+            key_holders: self.peers.key_holders(),
+            has_token_agents: self.peers.has_token_agents(),
+            unconfined: Arc::clone(&self.unconfined.lock().unwrap_or_else(PoisonError::into_inner)),
+        }
     }
 }

@@ -63,6 +63,8 @@ pub struct Confinement {
     pub is_shared: bool,
     /// The accounts of teams, which an execution without a team must not name.
     pub reserved: Vec<String>,
+    /// Whether the cluster has no tokens, so that servers accept local callers as admins.
+    pub lacks_tokens: bool,
 }
 
 /// The values of a run, as one of its executions gets them.

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Wall;
 
+/// The first bytes of a value that is encrypted with the key that agents do not get.
+pub const SERVER_KEY_MARK: &[u8] = b"\xc3vault";
+
 /// A secret, as the cluster stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secret {

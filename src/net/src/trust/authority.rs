@@ -145,9 +145,13 @@ impl Authority {
         key: &impl PublicKeyData,
         name: &NodeName,
         role: Role,
+        team: Option<&str>,
         valid_for: Option<Duration>,
     ) -> Result<CertificateDer<'static>, TrustError> {
         let mut params = params(name.as_str(), role.as_str());
+        if let Some(team) = team {
+            params.distinguished_name.push(DnType::OrganizationName, team);
+        }
         if let Some(valid_for) = valid_for {
             params.not_after = std::time::SystemTime::now()
                 .checked_add(valid_for)
@@ -167,7 +171,7 @@ impl Authority {
     ) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), TrustError> {
         let key = KeyPair::generate_for(&PKCS_ED25519);
         let key = key.map_err(|error| unusable("new key")(&error))?;
-        Ok((self.issue(&key, name, role, None)?, private(&key)))
+        Ok((self.issue(&key, name, role, None, None)?, private(&key)))
     }
 }
 

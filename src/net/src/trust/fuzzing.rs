@@ -15,7 +15,7 @@ static AUTHORITY: LazyLock<Authority> =
 /// be rejected or harmless.
 pub fn fuzz_stranger(data: &[u8]) {
     if let Ok(ask) = codec::decode::<Ask>("ask", data) {
-        assert!(give(&AUTHORITY, None, ask).is_err(), "a stranger was let in");
+        assert!(give(&AUTHORITY, None, &|_, _| Ok(()), ask).is_err(), "a stranger was let in");
     }
     if let Ok(token) = String::from_utf8_lossy(data).parse::<JoinToken>() {
         assert_eq!(token.to_string().parse::<JoinToken>(), Ok(token), "a token changes");

@@ -5,6 +5,9 @@
 //! check a token, and none has to store it. The new node connects to that server over TLS, and
 //! trusts it only if its certificate comes from that CA. An agent receives its own certificate, and
 //! a server the secret of the cluster.
+//!
+//! A token for agents can name a team, which is signed as well. Their certificates name it, and so
+//! does each renewed one.
 
 pub(super) mod fuzzing;
 
@@ -65,6 +68,17 @@ struct Grant {
     number: u64,
 }
 
+impl Grant {
+    /// Returns the bytes that are signed. Without a team they are those of older versions, which
+    /// therefore reject a token with one.
+    fn signed(&self, team: Option<&str>) -> bytes::Bytes {
+        team.map_or_else(|| codec::encode(self), |team| codec::encode(&(self, team)))
+    }
+}
+
+/// Checks whether a node of a team can have a name.
+pub(super) type NameCheck<'a> = &'a (dyn Fn(&str, &NodeName) -> Result<(), String> + Sync);
+
 /// Token with which a new node is admitted.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
@@ -75,6 +89,8 @@ pub struct JoinToken {
     fingerprint: [u8; 32],
     grant: Grant,
     tag: [u8; 32],
+    #[serde(default, rename = "team@2")]
+    team: Option<String>,
 }
 
 /// Addresses of a server for new nodes, `host:port` each.
@@ -102,9 +118,25 @@ impl JoinToken {
         let secs = i64::try_from(valid_for.as_secs()).unwrap_or(i64::MAX);
         let expires = Utc::now().timestamp().saturating_add(secs);
         let grant = Grant { role, expires, number: rand::random() };
-        let tag = authority.sign(&codec::encode(&grant));
+        let tag = authority.sign(&grant.signed(None));
         let ServerAddrs { peers: server, gossip } = addrs;
-        Self { server, gossip, fingerprint: authority.fingerprint(), grant, tag }
+        Self { server, gossip, fingerprint: authority.fingerprint(), grant, tag, team: None }
+    }
+
+    /// Creates a token for agents of a team, valid for this time.
+    pub fn issue_for_team(
+        authority: &Authority,
+        addrs: ServerAddrs,
+        team: &str,
+        valid_for: Duration,
+    ) -> Self {
+        let token = Self::issue(authority, addrs, Role::Agent, valid_for);
+        let tag = authority.sign(&token.grant.signed(Some(team)));
+        Self { tag, team: Some(team.to_owned()), ..token }
+    }
+
+    pub(super) fn team(&self) -> Option<&str> {
+        self.team.as_deref()
     }
 
     /// Returns the role that its holder may have.
@@ -145,6 +177,9 @@ pub(super) struct Ask {
     name: String,
     /// Its public key in the format of certificates (`SubjectPublicKeyInfo`).
     key: Vec<u8>,
+    /// The team in the join token.
+    #[serde(default, rename = "team@2")]
+    team: Option<String>,
 }
 
 #[cfg(test)]
@@ -153,7 +188,8 @@ impl Ask {
     pub(super) fn of(token: &JoinToken, name: &str) -> Self {
         let key = KeyPair::generate_for(&PKCS_ED25519).expect("new key");
         let grant = Some((token.grant, token.tag));
-        Self { grant, name: name.to_owned(), key: key.subject_public_key_info() }
+        let team = token.team.clone();
+        Self { grant, name: name.to_owned(), key: key.subject_public_key_info(), team }
     }
 }
 
@@ -172,12 +208,13 @@ pub(super) struct Given {
 pub(super) async fn serve(
     authority: &Authority,
     identity: Option<Identity>,
+    check: NameCheck<'_>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
 ) -> Result<(), String> {
     let talk = async {
         let ask: Ask = hear(&mut stream).await?;
         let name = ask.name.clone();
-        let given = give(authority, identity, ask);
+        let given = give(authority, identity, check, ask);
         match &given {
             Ok(_) => tracing::info!(name, "issued a certificate to a node"),
             Err(reason) => tracing::warn!(name, reason, "a node was not allowed to join"),
@@ -191,12 +228,13 @@ pub(super) async fn serve(
 pub(super) fn give(
     authority: &Authority,
     identity: Option<Identity>,
+    check: NameCheck<'_>,
     ask: Ask,
 ) -> Result<Given, String> {
     let name = NodeName::new(&ask.name).map_err(|error| error.to_string())?;
-    let role = match (ask.grant, identity) {
+    let (role, team) = match (ask.grant, identity) {
         (Some((grant, tag)), _) => {
-            if !authority.has_signed(&codec::encode(&grant), &tag) {
+            if !authority.has_signed(&grant.signed(ask.team.as_deref()), &tag) {
                 return Err("the join token belongs to another cluster".to_owned());
             }
             if grant.expires <= Utc::now().timestamp() {
@@ -204,15 +242,16 @@ pub(super) fn give(
                     "the join token has expired: run cronclave init for a new one".to_owned()
                 );
             }
-            grant.role
+            (grant.role, ask.team)
         }
-        (None, Some(known)) if known.name == name && !known.is_server => Role::Agent,
+        (None, Some(known)) if known.name == name && !known.is_server => (Role::Agent, known.team),
         (None, _) => {
             return Err("the node has neither a join token nor an old certificate".to_owned());
         }
     };
+    team.iter().try_for_each(|team| check(team, &name))?;
     let key = SubjectPublicKeyInfo::from_der(&ask.key).map_err(|error| error.to_string())?;
-    let cert = authority.issue(&key, &name, role, Some(VALID_FOR));
+    let cert = authority.issue(&key, &name, role, team.as_deref(), Some(VALID_FOR));
     Ok(Given {
         cert: cert.map_err(|error| error.to_string())?.to_vec(),
         authority: authority.certificate().to_vec(),
@@ -247,8 +286,7 @@ pub(super) async fn let_in(
     });
     let mut config = client.with_no_client_auth();
     config.alpn_protocols = vec![JOIN.to_vec()];
-    let grant = Some((token.grant, token.tag));
-    let (given, key) = ask(&token.server, Arc::new(config), grant, name).await?;
+    let (given, key) = ask(&token.server, Arc::new(config), Some(token), name).await?;
     keep(dir, &[(JOIN_FILE, token.gossip.as_bytes())])?;
     let secret = given.secret.filter(|_| role == Role::Server);
     if let Some(secret) = secret {
@@ -302,12 +340,14 @@ fn keep_given(dir: &Path, given: &Given, key: &KeyPair, server: &str) -> Result<
 async fn ask(
     server: &str,
     config: Arc<rustls::ClientConfig>,
-    grant: Option<(Grant, [u8; 32])>,
+    token: Option<&JoinToken>,
     name: &NodeName,
 ) -> Result<(Given, KeyPair), TrustError> {
     let key = KeyPair::generate_for(&PKCS_ED25519);
     let key = key.map_err(|error| unusable("new key")(&error))?;
-    let ask = Ask { grant, name: name.to_string(), key: key.subject_public_key_info() };
+    let grant = token.map(|token| (token.grant, token.tag));
+    let team = token.and_then(|token| token.team.clone());
+    let ask = Ask { grant, name: name.to_string(), key: key.subject_public_key_info(), team };
     let talk = async {
         let stream = TcpStream::connect(server).await.map_err(|error| error.to_string())?;
         let mut stream = connect(config, stream).await.map_err(|error| error.to_string())?;

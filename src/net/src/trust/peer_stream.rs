@@ -94,11 +94,16 @@ impl Trust {
             let authority = self.authority.clone();
             let authority = authority.ok_or("it asks to join, but this node is not a server")?;
             let identity = identity.filter(|identity| self.believes(identity));
-            join::serve(&authority, identity, stream).await?;
+            let check = |team: &str, name: &_| self.names.check_new(&self.teams(), team, name);
+            join::serve(&authority, identity, &check, stream).await?;
             return Ok(None);
         }
         if session.peer_certificates().is_none() {
             return Err("it has no certificate".to_owned());
+        }
+        if let Some(identity) = &identity {
+            self.names.check(&self.teams(), identity)?;
+            self.names.note(identity);
         }
         Ok(Some((Wire::Tls(Box::new(stream.into())), identity)))
     }
@@ -111,6 +116,7 @@ impl Trust {
         let stream = connect(Arc::clone(&tls.client), stream).await;
         let stream = stream.map_err(|error| format!("TLS: {error}"))?;
         let identity = tls.identity(stream.get_ref().1.peer_certificates())?;
+        identity.iter().try_for_each(|identity| self.names.check(&self.teams(), identity))?;
         Ok((Wire::Tls(Box::new(stream.into())), identity))
     }
 }

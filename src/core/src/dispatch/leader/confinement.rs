@@ -14,8 +14,8 @@ use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::level::Level;
 
-/// Returns how an execution with the settings `config` is confined on a node, or why it must not run
-/// there.
+/// Returns how an execution with the settings `config` is confined on a node, or why it must not
+/// run there.
 pub(super) fn of(
     state: &State,
     (spec, execution): (&JobSpec, &Execution),
@@ -32,7 +32,8 @@ pub(super) fn of(
     if node.level < Level::TEAMS {
         return Err(too_old(&node.name));
     }
-    let mut confinement = Confinement::default();
+    let lacks_tokens = !state.access().is_closed || state.access().tokens.is_empty();
+    let mut confinement = Confinement { lacks_tokens, ..Confinement::default() };
     if let Some((name, team)) = state.teams().of_job(&spec.name) {
         (confinement.team, confinement.account) = (name.to_owned(), team.account.clone());
         confinement.is_shared = node.audience.team().is_none();

@@ -11,8 +11,10 @@
 //! - No remedy gives up data unless this server knows that the data exists elsewhere.
 
 mod limits;
+mod teams;
 
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::id::{JobName, NodeName};
@@ -22,13 +24,14 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 26] = [
+pub const NAMES: [&str; 29] = [
     "certificate_ends",
     "clock_off",
     "disk_full",
     "encryption_unfinished",
     "history_behind",
     "history_full",
+    "jobs_unconfined",
     "key_mismatch",
     "limit_reached",
     "log_in_doubt",
@@ -43,10 +46,12 @@ pub const NAMES: [&str; 26] = [
     "runs_missed",
     "runs_not_started",
     "schedule_late",
+    "secrets_old_key",
     "separate_clusters",
     "server_missing",
     "server_without_vote",
     "stopping",
+    "teams_share_key",
     "timezone_rules_old",
     "upgrade_unfinished",
 ];
@@ -132,6 +137,15 @@ pub struct Upkeep {
     pub encryption_step: Option<(&'static str, &'static str)>,
     /// Description of a node that recently could not talk to this one because of their keys.
     pub key_mismatch: Option<String>,
+    /// Whether this node accepts other nodes without a proof of their names.
+    pub accepts_any_name: bool,
+    /// Agents that have connected with the key of the cluster, and not with a certificate of their
+    /// own.
+    pub key_holders: Vec<NodeName>,
+    /// Whether an agent that has joined by token has connected.
+    pub has_token_agents: bool,
+    /// Some of [`State::unconfined_jobs`], as the driver has last found them.
+    pub unconfined: Arc<[JobName]>,
 }
 
 /// The information from which problems are found.
@@ -190,6 +204,7 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
         found.in_notifications(state);
         found.in_zone_rules(state, known.right_time());
         found.in_limits(known, state);
+        found.in_teams(known, state);
     }
     found.in_members(known);
     found.in_upkeep(known);

@@ -32,7 +32,7 @@ pub fn fuzz_join(bytes: &[u8]) {
     let grant = Grant { role, expires: if is_expired { 1 } else { i64::MAX }, number: 7 };
     let grant = has_token.then(|| (grant, AUTHORITY.sign(&codec::encode(&grant))));
     let name = NodeName::new("n2").expect("n2 is a valid name");
-    let ask = Ask { grant, name: name.to_string(), key: KEY.subject_public_key_info() };
+    let ask = Ask { grant, name: name.to_string(), key: KEY.subject_public_key_info(), team: None };
     let mut request = Vec::new();
     assert_eq!(say(&mut request, &ask).now_or_never(), Some(Ok(())));
     for [at, bits] in changes.as_chunks::<2>().0 {
@@ -44,7 +44,7 @@ pub fn fuzz_join(bytes: &[u8]) {
         has_certificate.then_some(Identity { name, is_server, issued: None, team: None });
     let mut answer = Vec::new();
     let stream = tokio::io::join(&request[..], &mut answer);
-    let served = RUNTIME.block_on(serve(&AUTHORITY, identity, stream));
+    let served = RUNTIME.block_on(serve(&AUTHORITY, identity, &|_, _| Ok(()), stream));
     let read = |mut bytes: &[u8]| RUNTIME.block_on(hear::<Result<Given, String>>(&mut bytes));
     let given = served.and_then(|()| read(&answer).expect("the node can read the answer"));
     let (is_invited, may_renew) = (has_token && !is_expired, has_certificate && !is_server);
