@@ -7,6 +7,7 @@
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -45,6 +46,8 @@ pub(crate) struct Node {
     pub(crate) args: Vec<String>,
     /// The program that it runs, if that is another than the one under test.
     pub(crate) binary: Option<PathBuf>,
+    /// Its user and group, if they are not those of the tests.
+    pub(crate) account: Option<u32>,
     /// Its environment variables beside `HOME` and `PATH`.
     pub(crate) variables: Vec<(&'static str, std::ffi::OsString)>,
     child: Option<Child>,
@@ -157,6 +160,7 @@ impl Cluster {
             dir,
             args,
             binary: None,
+            account: None,
             variables: Vec::new(),
             child: None,
         });
@@ -369,6 +373,9 @@ impl Node {
         let mut command = Command::new(self.binary.as_deref().unwrap_or(tested));
         command.env_clear().env("HOME", &self.dir).envs(self.variables.iter().cloned());
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        if let Some(id) = self.account {
+            command.uid(id).gid(id);
+        }
         command.current_dir(&self.dir).args(&self.args).stdin(Stdio::null());
         command.stdout(log.try_clone().expect("the log is open")).stderr(log);
         command
@@ -425,7 +432,7 @@ impl Http {
         self.call_as(None, method, url, body)
     }
 
-    fn call_as(
+    pub(crate) fn call_as(
         &self,
         token: Option<&str>,
         method: reqwest::Method,

@@ -5,6 +5,7 @@
 mod apply;
 mod cluster;
 mod commands;
+mod confined;
 mod contained;
 mod demo;
 mod disks;
