@@ -31,19 +31,31 @@ pub(crate) enum TokenCommand {
     Create {
         /// Name of the token; an existing token of this name is replaced
         name: String,
-        /// Role: viewer, operator, editor, admin, or one defined with `cronclave role set`
+        /// Role: viewer, operator, editor, admin, one defined with `cronclave role set`, or roles
+        /// in teams, such as web:editor,data:viewer
         #[arg(long, value_name = "ROLE")]
         role: String,
+        /// The token has its role in this team only, and is named TEAM/NAME; an admin of one team
+        /// can leave this out
+        #[arg(long, value_name = "TEAM", value_parser = NonEmptyStringValueParser::new())]
+        team: Option<String>,
         /// How long the token is valid, such as 90d (default: for ever)
         #[arg(long, value_name = "DURATION", value_parser = NonEmptyStringValueParser::new())]
         expires_in: Option<String>,
     },
     /// List the tokens
-    List,
+    List {
+        /// Only those with a role in this team
+        #[arg(long, value_name = "TEAM", value_parser = NonEmptyStringValueParser::new())]
+        team: Option<String>,
+    },
     /// Revoke a token: it is rejected from now on
     Revoke {
         /// The name of the token
         name: String,
+        /// The team of the token; the same as the name TEAM/NAME
+        #[arg(long, value_name = "TEAM", value_parser = NonEmptyStringValueParser::new())]
+        team: Option<String>,
     },
 }
 
@@ -95,7 +107,12 @@ pub(crate) struct AuditArgs {
 /// Runs a subcommand of `cronclave token`.
 pub(crate) fn token(command: &TokenCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
-        TokenCommand::Create { name, role, expires_in } => {
+        TokenCommand::Create { name, role, team, expires_in } => {
+            // A server of an older version ignores the field team, but refuses such a role.
+            let role = &match team {
+                Some(team) if !role.contains(':') => format!("{team}:{role}"),
+                Some(_) | None => role.clone(),
+            };
             let who = asking.get(&["v1", "whoami"], &[])?;
             let lacks_admin = who["has_admin"] == false && role != "admin";
             let admin = match lacks_admin && wants_admin()? {
@@ -103,21 +120,29 @@ pub(crate) fn token(command: &TokenCommand, asking: &ClusterClient) -> Result<()
                 false => None,
             };
             let asking = &admin.map_or_else(|| asking.clone(), |token| asking.with_token(&token));
-            let made = create(asking, name, role, expires_in.as_deref())?;
+            let body =
+                json!({ "name": name, "role": role, "team": team, "expires_in": expires_in });
+            let made = create(asking, &body)?;
             if who["has_admin"] == false && who["name"] == "" {
                 complain("from now on, the API and the web UI need a token\n");
             }
             // Only the token goes to stdout, so that a script can use the output as it is.
             asking.show(&made, || format!("{}\n", text(&made, "token")));
         }
-        TokenCommand::List => {
-            let tokens = asking.get(&["v1", "tokens"], &[])?;
+        TokenCommand::List { team } => {
+            let mut tokens = asking.get(&["v1", "tokens"], &[])?;
+            if let Some((team, all)) = team.as_ref().zip(tokens.as_array_mut()) {
+                let start = format!("{}:", team.trim().to_lowercase());
+                all.retain(|it| text(it, "role").split(',').any(|role| role.starts_with(&start)));
+            }
             asking.show(&tokens, || {
                 let fields = ["name", "role", "created", "expires", "used"];
                 table(&["NAME", "ROLE", "CREATED", "EXPIRES", "LAST USED"], rows(&tokens, &fields))
             });
         }
-        TokenCommand::Revoke { name } => {
+        TokenCommand::Revoke { name, team } => {
+            let start = team.as_ref().map(|team| format!("{}/", team.trim().to_lowercase()));
+            let name = &(start.filter(|start| !name.starts_with(start)).unwrap_or_default() + name);
             remove(asking, ["v1", "tokens", name], &format!("token {name} is revoked"))?;
         }
     }
@@ -209,15 +234,9 @@ fn stays_connected(agent: &str, asking: &ClusterClient) -> Result<bool, ExitErro
     Ok(true)
 }
 
-fn create(
-    asking: &ClusterClient,
-    name: &str,
-    role: &str,
-    expires_in: Option<&str>,
-) -> Result<Value, ExitError> {
-    let body = json!({ "name": name, "role": role, "expires_in": expires_in });
+fn create(asking: &ClusterClient, body: &Value) -> Result<Value, ExitError> {
     let path = ["v1", "tokens"];
-    let answer = asking.call(&Method::POST, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
+    let answer = asking.call(&Method::POST, &path, &[], Some(body), ANSWER_TIMEOUT)?;
     let made = answer.good()?.body;
     warn(&made);
     Ok(made)
@@ -267,7 +286,7 @@ fn create_admin(asking: &ClusterClient, other: &str) -> Result<String, ExitError
         }
         name = format!("admin-{number}");
     }
-    let token = text(&create(asking, &name, "admin", None)?, "token");
+    let token = text(&create(asking, &json!({ "name": name, "role": "admin" }))?, "token");
     complain(&format!(
         "Token {name} with the role admin, for the web UI and CRONCLAVE_TOKEN: {token}\n"
     ));

@@ -159,8 +159,10 @@ fn cluster(args: &ApplyArgs, asking: &ClusterClient) -> Result<u8, ExitError> {
     let files = Files::read(&[&args.paths[..], &args.filename].concat())?;
     // Without an owner, a folder of jobs must not delete the settings that were made by hand.
     let is_pruned = |section: &&str| args.owner.is_some() || files.has_section(section);
-    let pruned: Vec<&str> =
+    let mut pruned: Vec<&str> =
         DefinitionKind::LISTED.map(DefinitionKind::section).into_iter().filter(is_pruned).collect();
+    // Servers before version 0.5 do not know this key.
+    pruned.extend(Some("teams").filter(|section| files.has_section(section)));
     let applier = Applier { asking, saving: &args.saving, files: &files, noun: "entries" };
     applier.run(request(args, &files, &pruned)?)
 }

@@ -48,6 +48,7 @@
 //! | `rules` | `calendar`, `limit`, `misfire`, `pauses` |
 //! | `runs` | `run`: shows, cancels and repeats a run, and decides its approvals |
 //! | `secret` | `secret`: secrets that jobs use |
+//! | `team` | `team`: prefixes, nodes and quotas of teams |
 //! | `timezone` | `timezone`: the default time zone of the cluster, and its time zone rules |
 //! | `version` | `version` |
 //!
@@ -108,6 +109,7 @@ mod schema;
 mod secret;
 mod server_choice;
 mod setting_sources;
+mod team;
 mod terminal;
 mod timezone;
 mod version;
@@ -239,6 +241,13 @@ enum Command {
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
+    /// Manage teams, which share a cluster and cannot reach each other
+    Team {
+        #[command(subcommand)]
+        command: team::TeamCommand,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
     /// Set, list and delete the secrets that jobs use
     Secret {
         #[command(subcommand)]
@@ -349,6 +358,7 @@ fn carry_out(
         Command::Schedule { args, asking } => cluster::schedule(&args, &asking),
         Command::Token { command, asking } => access::token(&command, &asking),
         Command::Role { command, asking } => access::role(&command, &asking),
+        Command::Team { command, asking } => team::run(&command, &asking),
         Command::Secret { command, asking } => secret::run(&command, &asking),
         Command::Notify { command, asking } => notify::run(&command, &asking),
         Command::Audit { args, asking } => access::audit(&args, &asking),

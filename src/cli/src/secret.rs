@@ -26,7 +26,9 @@ pub(crate) enum SecretCommand {
     #[command(
         after_help = "Jobs use the secret as ${secret:NAME} in the settings of their executor.\n\
          A line break at the end of the value is removed.\n\
-         Without --job and --all-jobs, an existing secret keeps its jobs."
+         Without --job and --all-jobs, an existing secret keeps its jobs.\n\
+         Without --for-jobs and --for-rules, it keeps its use. A new one is then for jobs, and \
+         without --job also for notification rules."
     )]
     Set {
         /// The name of the secret
@@ -37,6 +39,12 @@ pub(crate) enum SecretCommand {
         /// For all jobs, even if the secret is restricted to some so far
         #[arg(long, conflicts_with = "jobs")]
         all_jobs: bool,
+        /// Only jobs can use it, unless --for-rules is given too
+        #[arg(long)]
+        for_jobs: bool,
+        /// Only notification rules can use it, unless --for-jobs is given too
+        #[arg(long)]
+        for_rules: bool,
     },
     /// List the names of the secrets
     List,
@@ -52,7 +60,7 @@ pub(crate) enum SecretCommand {
 /// Runs a subcommand of `cronclave secret`.
 pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
-        SecretCommand::Set { name, jobs, all_jobs } => {
+        SecretCommand::Set { name, jobs, all_jobs, for_jobs, for_rules } => {
             let value = read(name).map_err(|cause| {
                 ExitError::Environment(format!(
                     "cannot read the secret from standard input: {cause}"
@@ -62,10 +70,26 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
             if !jobs.is_empty() || *all_jobs {
                 body["jobs"] = json!(jobs);
             }
+            body["for"] = json!(match (for_jobs, for_rules) {
+                (true, true) => Some("both"),
+                (true, false) => Some("jobs"),
+                (false, true) => Some("rules"),
+                (false, false) => None,
+            });
+            if body["for"].is_string() {
+                check_server(asking)?;
+            }
             let path = ["v1", "secrets", name];
             let answer = asking.call(&Method::PUT, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
             let saved = answer.good()?.body;
-            asking.show(&saved, || format!("secret {name} is saved for {}\n", selection(&saved)));
+            let users = match saved["for"].as_str() {
+                Some("rules") => "notification rules".to_owned(),
+                Some("both") if *for_rules || saved["jobs"] != json!([]) => {
+                    selection(&saved) + " and for notification rules"
+                }
+                Some(_) | None => selection(&saved),
+            };
+            asking.show(&saved, || format!("secret {name} is saved for {users}\n"));
         }
         SecretCommand::List => {
             let secrets = asking.get(&["v1", "secrets"], &[])?;
@@ -74,9 +98,14 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
                 let rows = items.map(|secret| {
                     let jobs = secret["jobs"].as_array().into_iter().flatten();
                     let jobs: Vec<&str> = jobs.filter_map(|job| job.as_str()).collect();
-                    vec![text(secret, "name"), jobs.join(", "), text(secret, "set")]
+                    vec![
+                        text(secret, "name"),
+                        jobs.join(", "),
+                        text(secret, "set"),
+                        text(secret, "for"),
+                    ]
                 });
-                table(&["NAME", "JOBS", "SET"], rows)
+                table(&["NAME", "JOBS", "SET", "FOR"], rows)
             });
         }
         SecretCommand::Rekey => rekey(asking)?,
@@ -85,6 +114,16 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
             let answer = asking.call(&Method::DELETE, &path, &[], None, ANSWER_TIMEOUT)?;
             asking.show(&answer.good()?.body, || format!("secret {name} is deleted\n"));
         }
+    }
+    Ok(())
+}
+
+/// Checks that the server knows the field `for`. An older one would save the secret for everything.
+fn check_server(asking: &ClusterClient) -> Result<(), ExitError> {
+    let api = asking.get(&["v1", "openapi.json"], &[])?;
+    if api["components"]["schemas"]["SecretBody"]["properties"]["for"].is_null() {
+        let text = "nothing was saved: --for-jobs and --for-rules need a server of version 0.5";
+        return Err(ExitError::Environment(text.to_owned()));
     }
     Ok(())
 }

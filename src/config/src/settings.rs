@@ -337,7 +337,8 @@ settings! {
     /// One character, or the word space. No group may contain it.
     oidc_claim_separator: Separator;
     /// Role of a group, as group=role; * matches all users; repeatable.
-    /// The first matching entry counts. Users without one are rejected.
+    /// The first matching entry counts; if it has a role in a team, such as devs=web:editor, so do
+    /// all later ones with roles in teams. Users without one are rejected.
     oidc_role: List;
     /// Certificate for connections between nodes (PEM).
     /// Needs tls-key-file and tls-ca-file. Set encrypt as well, for the gossip. Read again on

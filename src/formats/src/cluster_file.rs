@@ -15,6 +15,10 @@ use serde_json::Value;
 pub const SINGLE: [&str; 2] = ["timezone", "misfire"];
 
 /// The keys of a file that have a list of entries.
+pub const ALL_LISTS: [&str; 8] =
+    ["teams", "calendars", "limits", "pauses", "notifications", "roles", "secrets", "jobs"];
+
+/// Those of [`ALL_LISTS`] that version 0.4 knows.
 pub const LISTS: [&str; 7] =
     ["calendars", "limits", "pauses", "notifications", "roles", "secrets", "jobs"];
 
@@ -35,6 +39,9 @@ pub struct ClusterFile {
     /// The default handling of late runs.
     #[schemars(with = "Option<MisfireView>")]
     pub misfire: Option<Value>,
+    /// Teams.
+    #[schemars(with = "Option<Vec<TeamEntry>>")]
+    pub teams: Option<Vec<Value>>,
     /// Calendars: days without runs.
     #[schemars(with = "Option<Vec<CalendarEntry>>")]
     pub calendars: Option<Vec<Value>>,
@@ -55,6 +62,44 @@ pub struct ClusterFile {
     pub secrets: Option<Vec<Value>>,
     /// Jobs.
     pub jobs: Option<Vec<Value>>,
+}
+
+/// A team.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "keys with values")]
+#[non_exhaustive]
+pub struct TeamEntry {
+    /// Name of the team.
+    pub name: String,
+    /// The team owns the jobs and settings whose names begin with one of these.
+    pub prefixes: Option<Vec<String>>,
+    /// Names of its nodes, in which `*` matches any text.
+    pub nodes: Option<Vec<String>>,
+    /// The account of its jobs. Without one, they run only on the team's own nodes.
+    pub account: Option<String>,
+    /// How much it may use.
+    pub quotas: Option<QuotasEntry>,
+    /// The owner, such as a repository.
+    pub managed_by: Option<String>,
+}
+
+/// The quotas of a team. Each can be `none`.
+#[derive(Clone, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "keys with values")]
+#[non_exhaustive]
+pub struct QuotasEntry {
+    /// Maximum number of jobs.
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
+    pub jobs: Option<String>,
+    /// Maximum number of simultaneous runs.
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
+    pub runs: Option<String>,
+    /// Maximum number of runs that start in a minute.
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
+    pub runs_per_minute: Option<String>,
+    /// Maximum size of the output that is stored in a day (UTC), such as `500MB`.
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
+    pub output_per_day: Option<String>,
 }
 
 /// A calendar.
@@ -171,6 +216,7 @@ pub fn entry_name(section: &str, entry: &Value) -> String {
     let scope = |kind: &str| field(kind).map(|name| format!("{kind} {name}"));
     match section {
         "limits" => field("label").unwrap_or_default(),
+        "teams" => field("name").unwrap_or_default().to_lowercase(),
         "pauses" => scope("job").or_else(|| scope("label")).unwrap_or_else(|| "cluster".to_owned()),
         _ => field("name").unwrap_or_default(),
     }

@@ -264,6 +264,14 @@ impl HttpAuth {
         })
     }
 
+    /// Whether the cluster has teams, as far as this server checks callers.
+    pub fn knows_teams(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| {
+            let known = guard.known.read().unwrap_or_else(PoisonError::into_inner);
+            known.as_ref().is_some_and(|known| !known.access.teams.is_empty())
+        })
+    }
+
     /// Checks a caller by its token and origin at `now`. `needs` is the rank that the call needs:
     /// before the tokens are known, callers on this machine may make calls that only read.
     ///

@@ -26,24 +26,28 @@ use cronclave_core::codec::backup::{End, FORMAT, Header};
 use cronclave_core::collections::string_map::StringMap;
 use cronclave_core::history::query::{Page, Select, Subject};
 use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::access::{Rank, Token};
+use cronclave_core::jobs::access::{Rank, Role, Token};
+use cronclave_core::jobs::definitions::{DefinitionKind, Key};
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::notifications::Notify;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
 use cronclave_core::node::request::{Consistency, MemberStatus, RaftRole, Reply, Request, View};
 use cronclave_core::schedule::format_go_duration;
 use cronclave_core::schedule::{ZoneRules, ZoneRulesJson};
+use cronclave_core::state::State;
 use cronclave_formats::wording::counted;
 use futures_util::stream;
 use serde::Serialize;
+use serde_json::Value;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::audit::AuditEntryView;
-use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::rules::{PauseView, days};
 use super::tokens::RoleView;
-use super::{ANSWER_TIMEOUT, ApiCall, Backend, NO_ANSWER};
+use super::{ANSWER_TIMEOUT, ApiCall, Backend, NO_ANSWER, secrets, teams};
 
 /// Length of the pieces in which the file is sent, in bytes.
 const CHUNK_LEN: usize = 64 << 10;
@@ -66,8 +70,12 @@ const NO_HISTORY: &str = "the execution history and the audit log (add them with
 const ADMINS_ONLY: &str = "notification rules, roles, tokens, expelled agents and the audit log \
                            (they need the role admin)";
 
-/// The missing part for a role for some jobs only.
-const OTHER_JOBS: &str = "jobs that the role of the caller does not cover";
+/// The missing parts for an admin of a team.
+const NOT_OF_TEAMS: &str = "roles, expelled agents and the audit log (they belong to no team)";
+
+/// The missing parts for a role for some jobs only.
+const OTHER_JOBS: &str = "jobs that the role of the caller does not cover, and the secrets and \
+                          settings that are not its own";
 
 /// The lines between the first and the last.
 #[derive(Serialize)]
@@ -77,6 +85,8 @@ enum Line<'a> {
     TimezoneRules(ZoneRulesJson),
     Timezone(&'a str),
     Misfire(MisfireView),
+    /// A team, as in a file.
+    Team(Value),
     Calendar {
         name: &'a str,
         days: Vec<String>,
@@ -96,6 +106,8 @@ enum Line<'a> {
         name: &'a str,
         sealed: String,
         jobs: &'a [String],
+        #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
+        users: Option<&'static str>,
         set: String,
     },
     Notification {
@@ -127,6 +139,10 @@ enum Line<'a> {
         tags: &'a BTreeMap<String, String>,
         alive: bool,
         leader: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        team: Option<&'a str>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        runs_no_jobs: bool,
     },
     Job {
         #[serde(flatten)]
@@ -240,8 +256,10 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     let (state, role) = (&view.state, &asked.caller.role);
     let has_history = asked.params.flag("history");
     let is_admin = role.rank >= Rank::Admin && !role.is_narrow();
+    let has_access = is_admin || (role.rank >= Rank::Admin && role.is_of_teams());
+    let of_admins = if has_access { NOT_OF_TEAMS } else { ADMINS_ONLY };
     let mut missing: Vec<String> =
-        [(!has_history, NO_HISTORY), (!is_admin, ADMINS_ONLY), (role.is_narrow(), OTHER_JOBS)]
+        [(!has_history, NO_HISTORY), (!is_admin, of_admins), (role.is_narrow(), OTHER_JOBS)]
             .into_iter()
             .filter(|(is_missing, _)| *is_missing)
             .map(|(_, what)| what.to_owned())
@@ -260,23 +278,11 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     }
     to.line(&Line::Timezone(state.timezone())).await?;
     to.line(&Line::Misfire(state.misfire().into())).await?;
-    for (name, calendar) in state.calendars() {
-        to.line(&Line::Calendar { name, days: days(calendar) }).await?;
+    write_settings(state, role, to).await?;
+    if has_access {
+        write_access(view, role, to).await?;
     }
-    for (label, max, _) in state.limits().iter() {
-        to.line(&Line::Limit { label, max }).await?;
-    }
-    for pause in state.pauses().open() {
-        to.line(&Line::Pause { pause: pause.into(), edits: pause.allows_edits }).await?;
-    }
-    for (name, secret) in state.secrets() {
-        let (sealed, set) = (STANDARD.encode(&secret.sealed), secret.set.to_string());
-        to.line(&Line::Secret { name, sealed, jobs: &secret.jobs, set }).await?;
-    }
-    if is_admin {
-        write_access(view, to).await?;
-    }
-    write_nodes(asked, to).await?;
+    write_nodes(asked, state, to).await?;
     for job in state.jobs() {
         let shown = Box::new(JobView::within(job, state));
         let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
@@ -293,16 +299,59 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
     to.send().await
 }
 
-/// Writes the members that have not left the cluster.
-async fn write_nodes(asked: &ApiCall, to: &mut Writer) -> Result<(), Stop> {
-    let members = fetch_members(asked, ApiCall::deadline()).await;
-    let members = members.map_err(|error| Stop::Failed(error.to_string()))?;
-    for member in members.iter().filter(|member| member.status != MemberStatus::Left) {
+/// Writes teams, calendars, limits, pauses and secrets. A role by names or labels owns none of
+/// them, and gets those that apply to its jobs, but no secrets.
+async fn write_settings(state: &State, role: &Role, to: &mut Writer) -> Result<(), Stop> {
+    let is_by_jobs = role.is_narrow() && !role.is_of_teams();
+    let is_used = |uses: &(dyn Fn(&JobSpec) -> bool + Sync)| {
+        !is_by_jobs || state.jobs().any(|job| uses(&job.spec))
+    };
+    for (name, team) in state.teams().iter().filter(|_| !is_by_jobs) {
+        to.line(&Line::Team(teams::entry(name, team))).await?;
+    }
+    for (name, calendar) in state.calendars() {
+        if is_used(&|job| job.rules().calendars.contains(name)) {
+            to.line(&Line::Calendar { name, days: days(calendar) }).await?;
+        }
+    }
+    for (label, max, _) in state.limits().iter() {
+        if is_used(&|job| job.has_label(label)) {
+            to.line(&Line::Limit { label, max }).await?;
+        }
+    }
+    for pause in state.pauses().open() {
+        if pause.scope == Scope::Cluster || is_used(&|job| pause.scope.covers(job)) {
+            to.line(&Line::Pause { pause: pause.into(), edits: pause.allows_edits }).await?;
+        }
+    }
+    for (name, secret) in state.secrets() {
+        if !role.is_narrow() || (role.is_of_teams() && secrets::is_shown(state, role, name)) {
+            let (sealed, set) = (STANDARD.encode(&secret.sealed), secret.set.to_string());
+            let users = secret.users.map(|_| secrets::users(secret));
+            to.line(&Line::Secret { name, sealed, jobs: &secret.jobs, users, set }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes the members that have not left the cluster. A restricted role gets none that belongs to
+/// somebody else's team.
+async fn write_nodes(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<(), Stop> {
+    let members = teams::members(asked).await.map_err(|error| Stop::Failed(error.to_string()))?;
+    let role = &asked.caller.role;
+    for member in &members {
+        let audience = &member.audience;
+        let is_foreign = role.is_narrow() && !role.is_of_teams() && audience.team().is_some();
+        if is_foreign && !state.jobs().any(|job| audience.takes(&job.spec.name)) {
+            continue;
+        }
         to.line(&Line::Node {
             name: member.name.as_str(),
             tags: &member.tags,
             alive: member.status == MemberStatus::Alive,
             leader: member.raft == RaftRole::Leader,
+            team: audience.team(),
+            runs_no_jobs: !audience.runs_jobs(),
         })
         .await?;
     }
@@ -310,9 +359,12 @@ async fn write_nodes(asked: &ApiCall, to: &mut Writer) -> Result<(), Stop> {
 }
 
 /// Writes notification rules, roles, tokens and expelled agents.
-async fn write_access(view: &View, to: &mut Writer) -> Result<(), Stop> {
+async fn write_access(view: &View, role: &Role, to: &mut Writer) -> Result<(), Stop> {
     for (name, outlet) in view.state.outlets() {
-        to.line(&Line::notification(name, &outlet.rule)).await?;
+        let key = Key { kind: DefinitionKind::Notification, name: name.clone() };
+        if view.state.shows_setting(role, &key) {
+            to.line(&Line::notification(name, &outlet.rule)).await?;
+        }
     }
     let access = view.state.access();
     for (name, role) in &access.roles {

@@ -20,7 +20,7 @@ use super::routing::{Answering, on};
 use super::{
     Api, audit, backfills, backup, cluster, debug_vars, events, executions, health, hooks,
     job_list, jobs, metrics, notifications, openapi, output, plan, problems, report, restore,
-    rules, run_calls, run_options, run_view, runs, schedules, secrets, tokens, zone_rules,
+    rules, run_calls, run_options, run_view, runs, schedules, secrets, teams, tokens, zone_rules,
 };
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
@@ -137,6 +137,7 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_backfills());
     calls.extend(of_rules());
     calls.extend(of_access());
+    calls.extend(of_teams());
     calls.extend(of_secrets_and_notifications());
     calls.extend(of_audit());
     calls.push(of_reports());
@@ -554,6 +555,25 @@ fn of_access() -> Vec<Call> {
             .takes::<tokens::RoleBody>()
             .gives::<tokens::RoleView>(),
         delete("/v1/roles/{name}", tokens::drop_role, "Delete a role that no token has")
+            .gives::<tokens::Gone>(),
+    ]
+}
+
+fn of_teams() -> Vec<Call> {
+    const LOSES: Param = Param::flag("force", "Also if the team loses jobs or settings.");
+    vec![
+        get("/v1/teams", teams::list, "List teams, with what they use")
+            .asks(&[STALE])
+            .gives::<Vec<teams::TeamView>>(),
+        get("/v1/teams/{name}", teams::one, "Get a team, with what it uses")
+            .asks(&[STALE])
+            .gives::<teams::TeamView>(),
+        put("/v1/teams/{name}", teams::put, "Create or change a team")
+            .asks(&[LOSES])
+            .takes::<teams::TeamBody>()
+            .gives::<teams::TeamView>(),
+        delete("/v1/teams/{name}", teams::delete, "Delete a team in which no token has a role")
+            .asks(&[LOSES])
             .gives::<tokens::Gone>(),
     ]
 }

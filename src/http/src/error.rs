@@ -146,6 +146,19 @@ impl ApiError {
     }
 }
 
+/// The error for a change of settings that the state has rejected.
+impl From<Reject> for ApiError {
+    fn from(reject: Reject) -> Self {
+        if reject == Reject::Forgotten {
+            RequestError::Unknown.into()
+        } else if let Reject::Denied(denial) = reject {
+            Self::Forbidden(denial.to_string())
+        } else {
+            Self::Conflict(reject.to_string())
+        }
+    }
+}
+
 fn class_of_node(error: &RequestError) -> (StatusCode, &'static str) {
     match error {
         RequestError::NoLeader(_) => (StatusCode::SERVICE_UNAVAILABLE, "no_leader"),

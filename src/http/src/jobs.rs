@@ -12,11 +12,12 @@ use axum::response::{IntoResponse, Response};
 use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::{Executor, Named};
 use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::json::SpecError;
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::jobs::{json, valid};
-use cronclave_core::node::request::{MemberStatus, RequestError, RunOptions, Write};
+use cronclave_core::node::request::{Consistency, MemberStatus, RequestError, RunOptions, Write};
 use cronclave_core::schedule::Schedule;
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
@@ -31,7 +32,7 @@ use super::audit::written;
 use super::cluster::{check_zones, fetch_members, fetch_plugins};
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
-use super::{ApiCall, X_WARNING, job_warnings, older_nodes, runs};
+use super::{ApiCall, X_WARNING, job_warnings, older_nodes, runs, teams};
 
 /// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
 pub(super) async fn create(
@@ -102,7 +103,10 @@ pub(super) async fn delete(
     let applied = asked.write(until, write).await?;
     if let Applied::Rejected(Reject::HasChildren) = applied {
         let view = asked.view(until).await?;
-        let children: Vec<&str> = view.state.children_of(&name).map(JobName::as_str).collect();
+        // The children of others do not keep the job from being deleted.
+        let rank = |child: &JobName| asked.caller.role.rank_for(&view.state.job(child)?.spec);
+        let children = view.state.children_of(&name).filter(|it| rank(it) >= Some(Rank::Editor));
+        let children: Vec<&str> = children.map(JobName::as_str).collect();
         let text = format!(
             "other jobs run after this one: {}; to delete them as well, add ?cascade",
             children.join(", ")
@@ -218,10 +222,15 @@ async fn put(
     let spec = Arc::new(spec);
     let applied = asked.write(until, Write::PutJob(Arc::clone(&spec))).await?;
     if let Applied::Rejected(reject) = applied {
-        return Err(unrelated(&asked.view(until).await?.state, &spec, reject));
+        let state = match asked.caller.role.is_of_teams() {
+            true => asked.own_state(Consistency::Linearizable).await?,
+            false => asked.view(until).await?.state.clone(),
+        };
+        return Err(unrelated(&state, &spec, reject));
     }
     let job = if let Applied::Put { job, .. } = &applied {
         warnings.extend(never_due(job));
+        warnings.extend(about_teams(&asked, &spec).await.unwrap_or_default());
         // The job is saved, so a failed read must not fail the call.
         if spec.rules().parents.len() > 1
             && let Ok(view) = asked.view(until).await
@@ -258,9 +267,26 @@ async fn put(
     Ok(([(header::LOCATION, location)], answer).into_response())
 }
 
+/// Returns the warnings about the teams and the nodes of a saved job. A cluster without teams is
+/// spared the reads.
+async fn about_teams(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, ApiError> {
+    if spec.rules().shared_with.is_empty() && !asked.api.config.auth.knows_teams() {
+        return Ok(Vec::new());
+    }
+    let state = asked.whole_state(Consistency::Stale).await?;
+    let mut warnings = teams::unknown_teams(spec, state.teams(), &asked.caller.role);
+    let members = teams::members(asked).await?;
+    let nodes = members.iter().map(|member| &member.audience);
+    warnings.extend(teams::without_node(&spec.name, state.teams(), nodes));
+    Ok(warnings)
+}
+
 /// Returns why a job was rejected: because of a missing parent job or calendar, or of a circular
 /// dependency.
 fn unrelated(state: &State, spec: &JobSpec, reject: Reject) -> ApiError {
+    if matches!(reject, Reject::Denied(_) | Reject::QuotaOfJobs(_)) {
+        return rejected(&spec.name, reject);
+    }
     if let Err(error) = state.check_parents(spec) {
         return match error {
             ParentError::NotFound(_) => ApiError::NotFound(error.to_string()),

@@ -71,8 +71,10 @@ mod schedules;
 mod secrets;
 mod selection;
 mod shared_reads;
+mod teams;
 #[cfg(test)]
 mod tests;
+mod token_names;
 mod tokens;
 mod transactions;
 mod zone_rules;

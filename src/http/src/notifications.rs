@@ -11,8 +11,10 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Key};
 use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_core::schedule::format_go_duration;
+use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::values;
@@ -122,8 +124,14 @@ impl<'a> NotifyView<'a> {
 /// `GET /v1/notifications`: lists the rules.
 pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
     let view = asked.view(ApiCall::deadline()).await?;
-    let rules = view.state.outlets().map(|(name, outlet)| NotifyView::new(name, outlet));
+    let rules = view.state.outlets().filter(|(name, _)| is_shown(&asked, &view.state, name));
+    let rules = rules.map(|(name, outlet)| NotifyView::new(name, outlet));
     Ok(asked.answer_read(&rules.collect::<Vec<_>>()))
+}
+
+fn is_shown(asked: &ApiCall, state: &State, name: &str) -> bool {
+    let key = Key { kind: DefinitionKind::Notification, name: name.to_owned() };
+    state.shows_setting(&asked.caller.role, &key)
 }
 
 /// `PUT /v1/notifications/:name`: creates or changes a rule.
@@ -192,13 +200,13 @@ pub(super) async fn test(
     let view = asked.view(ApiCall::deadline()).await?;
     let rule = if !asked.params.flag("unsaved") {
         let missing = || ApiError::NotFound(format!("notification rule {name:?} does not exist"));
-        Arc::clone(&view.state.outlet(&name).ok_or_else(missing)?.rule)
-    } else if asked.caller.role.is_narrow() {
-        // A rule can send secrets, so testing it needs the same role as saving it.
-        let text = "testing a rule that is not saved needs the role admin for all jobs";
-        return Err(ApiError::Forbidden(text.to_owned()));
+        let stored = view.state.outlet(&name).filter(|_| is_shown(&asked, &view.state, &name));
+        Arc::clone(&stored.ok_or_else(missing)?.rule)
     } else {
-        Arc::new(rule(read(&asked, body).await?)?)
+        // A rule can send secrets, so testing it needs the same role as saving it.
+        let rule = Arc::new(rule(read(&asked, body).await?)?);
+        asked.may_save(&view.state, Definition::Notification(name.clone(), Some(rule.clone())))?;
+        rule
     };
     let Some(notifier) = &asked.api.config.notifier else {
         return Err(ApiError::Conflict("this server cannot send notifications".to_owned()));

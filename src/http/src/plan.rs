@@ -31,11 +31,12 @@ use cronclave_core::dispatch::plan::{collisions, runs};
 use cronclave_core::history::query::Select;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::{Rank, Role};
-use cronclave_core::jobs::definitions::{DefinitionKind, Edit};
+use cronclave_core::jobs::definitions::Edit;
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::node::request::{
-    Consistency, MemberStatus, Reply, Request, RequestError, Transaction,
+    Consistency, Member, MemberStatus, Reply, Request, RequestError, Transaction,
 };
+use cronclave_core::state::command_result::Reject;
 use cronclave_formats::{wording, yaml};
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
@@ -49,10 +50,10 @@ pub(super) use self::report::Report;
 use self::report::{ChangeView, Remark};
 pub(super) use self::request::PlanBody;
 use self::request::{Context, Nodes};
-use super::cluster::{fetch_members, fetch_plugins};
+use super::cluster::fetch_plugins;
 use super::error::ApiError;
 use super::query::invalid;
-use super::{ApiCall, job_warnings, read_body};
+use super::{ApiCall, job_warnings, read_body, secrets, teams};
 
 /// Maximum length of a body, in bytes: enough for 100,000 jobs as `GET /v1/jobs` returns them.
 const BODY_LEN_MAX: usize = 128 << 20;
@@ -108,11 +109,13 @@ pub(super) async fn plan(asked: ApiCall, body: Body) -> Result<Response, ApiErro
     if let Some(name) = asked.params.value("as") {
         let wrong = || invalid("as", name, "viewer, operator, editor or admin");
         writer.rank = Rank::of(&name.to_lowercase()).ok_or_else(wrong)?;
+        writer.teams.iter_mut().for_each(|team| team.rank = writer.rank);
     }
     let (days, layout) = (days(&asked)?, asked.params.layout());
     let (slot, consistency) = (Slot::of(&READING).await?, asked.params.consistency());
     let (context, plan, report) = prepare(&asked, &slot, body, (writer, consistency)).await?;
-    let report = with_runs(&asked, &slot, (plan, report), context.nodes, days).await?;
+    let report =
+        with_runs(&asked, &slot, (plan, report), live_nodes(context.members), days).await?;
     slot.run(move || super::json(layout, StatusCode::OK, &report)).await
 }
 
@@ -174,7 +177,10 @@ pub(super) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiErr
         match asked.commit(transaction.map_err(ApiError::BadRequest)?).await? {
             Ok(change) => (report.saved, report.change) = (true, change),
             Err(reject) => {
-                report.errors.push(Remark::general("changed", format!("{reject}: plan again")));
+                report.errors.push(match matches!(reject, Reject::Denied(_)) {
+                    true => Remark::general("forbidden", reject.to_string()),
+                    false => Remark::general("changed", format!("{reject}: plan again")),
+                });
                 report.sum_up();
             }
         }
@@ -192,11 +198,10 @@ pub(super) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiErr
     slot.run(move || super::json(layout, status, &report)).await
 }
 
-/// Returns the live nodes with their tags.
-pub(super) async fn live_nodes(asked: &ApiCall) -> Result<Nodes, ApiError> {
-    let members = fetch_members(asked, ApiCall::deadline()).await?;
-    let alive = members.into_iter().filter(|member| member.status == MemberStatus::Alive);
-    Ok(alive.map(|member| (member.name, member.tags)).collect())
+/// Returns those of the members that are alive and run jobs, with their tags.
+pub(super) fn live_nodes(members: Vec<Member>) -> Nodes {
+    let runs = |it: &Member| it.status == MemberStatus::Alive && it.audience.runs_jobs();
+    members.into_iter().filter(runs).map(|member| (member.name, member.tags)).collect()
 }
 
 /// Reads the body and the cluster, and plans the changes.
@@ -212,17 +217,19 @@ async fn prepare(
     let bytes = bytes.map_err(|_| ApiError::BodyTimeout(PATIENCE))??;
     let parsed = slot.run(move || parse(&bytes, is_yaml)).await?;
     let (body, warnings) = parsed.map_err(ApiError::Payload)?;
+    let (members, plugins) = (teams::members(asked).await?, fetch_plugins(asked).await?);
+    let whole = asked.whole_state(consistency).await?;
     let context = Context {
-        nodes: live_nodes(asked).await?,
-        plugins: fetch_plugins(asked).await?,
-        state: asked.whole_state(consistency).await?,
+        members,
+        plugins,
+        state: whole.for_plans_of(&reader),
         now: asked.begun,
         reader,
         writer,
         entry_len_max: asked.api.config.body_len_max,
     };
     let past = match &body.undo {
-        Some(undo) => Some(history::read(asked, &context.state, undo).await?.1),
+        Some(undo) => Some(history::read(asked, &whole, undo).await?.1),
         None => None,
     };
     let plan = move || {
@@ -279,7 +286,8 @@ pub(super) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     let owner = asked.params.value("owner").map(str::to_owned);
     let write = move || {
         let mut file = json!({});
-        for item in state.items().filter(|it| belongs_in_files(it) && state.shows(&role, it)) {
+        for item in state.items().filter(|it| belongs_in_files(it) && state.has_in_files(&role, it))
+        {
             let kind = item.key().kind;
             let item = match &owner {
                 Some(owner) if item.owner() != owner => continue,
@@ -290,13 +298,13 @@ pub(super) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
             let place = &mut file[kind.section()];
             match place.as_array_mut() {
                 Some(list) => list.push(entry),
-                None if DefinitionKind::LISTED.contains(&kind) => *place = json!([entry]),
+                None if kind.has_owners() => *place = json!([entry]),
                 None => *place = entry,
             }
         }
-        let secrets: Vec<Value> =
-            state.secrets().map(|(name, _)| json!({ "name": name })).collect();
-        if role.reads(DefinitionKind::Secret) && owner.is_none() && !secrets.is_empty() {
+        let secrets = state.secrets().filter(|(name, _)| secrets::is_shown(&state, &role, name));
+        let secrets: Vec<Value> = secrets.map(|(name, _)| json!({ "name": name })).collect();
+        if owner.is_none() && !secrets.is_empty() {
             file["secrets"] = secrets.into();
         }
         super::json(layout, StatusCode::OK, &file)

@@ -37,7 +37,7 @@ use super::error::ApiError;
 use super::plan::{self, SAVING, Slot};
 use super::query::invalid;
 use super::transactions::ATTEMPTS;
-use super::{Api, ApiCall, DRAIN_LEN_MAX};
+use super::{Api, ApiCall, DRAIN_LEN_MAX, teams};
 
 /// Time limit for the next piece of a file.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -61,7 +61,7 @@ pub(super) struct Report {
     /// Whether this was a dry run, which saves nothing.
     dry_run: bool,
     /// Number of restored settings of the cluster: time zone, calendars, limits, pauses, secrets,
-    /// notification rules, roles, tokens.
+    /// notification rules, roles, tokens, teams.
     settings: usize,
     /// The result for each job.
     jobs: Vec<JobResult>,
@@ -125,7 +125,7 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
     let content = Arc::new(read(&asked, &slot, file, &selected, &mut report).await?);
     let (strict, catches_up) = (asked.params.flag("strict"), asked.params.flag("catch_up"));
     for attempt in 1.. {
-        let (state, now) = (asked.whole_state(Consistency::Linearizable).await?, asked.begun);
+        let (state, now) = (asked.own_state(Consistency::Linearizable).await?, asked.begun);
         let (content, role) = (Arc::clone(&content), Arc::clone(&asked.caller.role));
         let prepare = move || {
             let restore = content.backup.plan(&state, now, &role, catches_up);
@@ -140,13 +140,14 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
         let (planned, plan, transaction) = slot.run(prepare).await??;
         report = planned;
         if let Some(shown) = report.plan.take() {
-            let nodes = plan::live_nodes(&asked).await?;
+            let nodes = plan::live_nodes(teams::members(&asked).await?);
             report.plan = Some(plan::with_runs(&asked, &slot, (plan, shown), nodes, days).await?);
             break;
         }
         match asked.commit(transaction).await? {
             Ok(change) => report.change = change,
             Err(Reject::Changed | Reject::PartsDropped) if attempt < ATTEMPTS => continue,
+            Err(reject @ Reject::Denied(_)) => return Err(reject.into()),
             Err(reject) => return Err(ApiError::Conflict(format!("{reject}: try again"))),
         }
         break;
@@ -187,7 +188,7 @@ async fn read(
     report: &mut Report,
 ) -> Result<Content, ApiError> {
     let (state, plugins) =
-        (asked.whole_state(Consistency::Linearizable).await?, fetch_plugins(asked).await?);
+        (asked.own_state(Consistency::Linearizable).await?, fetch_plugins(asked).await?);
     let (mut content, mut rules, vault) =
         (Content::default(), None, asked.api.config.vault.clone());
     if let File::Backup(backup) = &file
@@ -225,7 +226,13 @@ async fn read(
         }
         content.backup.select(&state, selected).map_err(ApiError::NotFound)?;
     }
-    if let Some(rules) = rules.filter(|rules| state.zones().accepts(rules) && !report.dry_run) {
+    let role = &asked.caller.role;
+    if role.is_of_teams() {
+        // The backup of a team has the settings of the cluster only for rehearsals.
+        content.backup.settings.retain(|setting| role.rank_for_key(&setting.key()).is_some());
+    }
+    let rules = rules.filter(|_| !report.dry_run && !role.is_of_teams());
+    if let Some(rules) = rules.filter(|rules| state.zones().accepts(rules)) {
         match asked.write(ApiCall::deadline(), Write::ZoneRules(rules)).await {
             Err(ApiError::Node(RequestError::Invalid(reason))) => {
                 let key = Key { kind: DefinitionKind::Timezone, name: "rules".to_owned() };

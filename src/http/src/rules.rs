@@ -14,7 +14,7 @@ use cronclave_core::jobs::json::parse_misfire;
 use cronclave_core::jobs::options::Misfire;
 use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave_core::jobs::view::MisfireView;
-use cronclave_core::node::request::{RequestError, Write};
+use cronclave_core::node::request::Write;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
@@ -42,12 +42,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
 pub(super) async fn set(asked: &ApiCall, rule: ClusterRule) -> Result<(), ApiError> {
     let applied = asked.write(ApiCall::deadline(), Write::Rule(rule)).await?;
     let Applied::Rejected(reject) = applied else { return Ok(()) };
-    Err(if reject == Reject::Forgotten {
-        RequestError::Unknown.into()
-    } else if matches!(reject, Reject::RuleNotFound | Reject::JobNotFound) {
-        ApiError::NotFound(reject.to_string())
-    } else {
-        ApiError::Conflict(reject.to_string())
+    Err(match matches!(reject, Reject::RuleNotFound | Reject::JobNotFound) {
+        true => ApiError::NotFound(reject.to_string()),
+        false => reject.into(),
     })
 }
 

@@ -8,11 +8,13 @@ use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::executors::secret_refs::{NAME_LEN_MAX, is_name};
-use cronclave_core::jobs::definitions::Definition;
-use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::jobs::access::{Denial, Role};
+use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Key};
+use cronclave_core::jobs::secrets::{Secret, SecretUsers};
 use cronclave_core::node::request::Consistency;
 use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::command_result::Reject;
 use cronclave_core::state::level::Level;
 use cronclave_core::state::secrets::SECRETS_MAX;
 use cronclave_net::trust::Vault;
@@ -21,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authorization::now;
 use super::error::ApiError;
+use super::query::invalid;
 use super::rules::set;
 use super::tokens::{Gone, all_checked};
 use super::{ApiCall, selection};
@@ -37,6 +40,9 @@ pub(super) struct SecretView<'a> {
     /// Names of the jobs that can use the secret, in which `*` matches any text; empty for all
     /// jobs.
     pub(super) jobs: &'a [String],
+    /// What can use the secret: `jobs`, notification `rules`, or `both`.
+    #[serde(rename = "for")]
+    users: &'static str,
     /// Time at which the secret was last set.
     #[schemars(with = "chrono::DateTime<chrono::Utc>")]
     pub(super) set: String,
@@ -44,7 +50,26 @@ pub(super) struct SecretView<'a> {
 
 impl<'a> SecretView<'a> {
     pub(super) fn new(name: &'a str, secret: &'a Secret) -> Self {
-        Self { name, jobs: &secret.jobs, set: secret.set.to_string() }
+        Self { name, jobs: &secret.jobs, users: users(secret), set: secret.set.to_string() }
+    }
+}
+
+/// Returns what can use a secret, as the field `for` has it.
+pub(super) fn users(secret: &Secret) -> &'static str {
+    match (secret.is_for_jobs(), secret.is_for_rules()) {
+        (true, true) => "both",
+        (true, false) => "jobs",
+        (false, _) => "rules",
+    }
+}
+
+/// Parses the field `for`.
+pub(super) fn parse_users(text: &str) -> Result<SecretUsers, ApiError> {
+    match text.trim().to_lowercase().as_str() {
+        "jobs" => Ok(SecretUsers::Jobs),
+        "rules" => Ok(SecretUsers::Rules),
+        "both" => Ok(SecretUsers::Both),
+        _ => Err(invalid("for", text, "jobs, rules or both")),
     }
 }
 
@@ -56,13 +81,24 @@ pub(super) struct SecretBody {
     /// Names of the jobs that can use the secret, in which `*` matches any text; empty for all
     /// jobs. Without this field, an existing secret keeps its jobs.
     jobs: Option<Vec<String>>,
+    /// What can use the secret: `jobs`, notification `rules`, or `both`. Without this field, an
+    /// existing secret keeps it. If it was never set, rules can use a secret that is for all jobs.
+    #[serde(rename = "for")]
+    users: Option<String>,
 }
 
 /// `GET /v1/secrets`: lists the secrets.
 pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
     let view = asked.view(ApiCall::deadline()).await?;
-    let secrets = view.state.secrets().map(|(name, secret)| SecretView::new(name, secret));
+    let secrets =
+        view.state.secrets().filter(|(it, _)| is_shown(&view.state, &asked.caller.role, it));
+    let secrets = secrets.map(|(name, secret)| SecretView::new(name, secret));
     Ok(asked.answer_read(&secrets.collect::<Vec<_>>()))
+}
+
+/// Whether a role may know if a secret exists.
+pub(super) fn is_shown(state: &State, role: &Role, name: &str) -> bool {
+    state.shows_setting(role, &Key { kind: DefinitionKind::Secret, name: name.to_owned() })
 }
 
 /// `PUT /v1/secrets/:name`: creates or changes a secret.
@@ -72,7 +108,7 @@ pub(super) async fn put(
     body: Body,
 ) -> Result<Response, ApiError> {
     let name = name(path)?;
-    let SecretBody { value, jobs } = selection::read(&asked, body, &["jobs"]).await?;
+    let SecretBody { value, jobs, users } = selection::read(&asked, body, &["jobs"]).await?;
     // A file from a Windows editor begins with a byte-order mark.
     let value = value.trim_start_matches('\u{feff}');
     if value.is_empty() || value.len() > SECRET_LEN_MAX || value.contains('\0') {
@@ -85,11 +121,19 @@ pub(super) async fn put(
         return Err(ApiError::Conflict(text.to_owned()));
     };
     let jobs = jobs.map(|jobs| all_checked("jobs", jobs)).transpose()?;
+    let users = users.as_deref().map(parse_users).transpose()?;
     let with_stored_jobs = |state: &State| {
-        let stored = || state.secret(&name).map(|stored| stored.jobs.clone());
-        let jobs = jobs.clone().or_else(stored).unwrap_or_default();
+        asked.may_save(state, Definition::Secret(name.clone(), None))?;
+        let stored = state.secret(&name);
+        let users = users.or_else(|| stored?.users);
+        if users == Some(SecretUsers::Rules) && jobs.as_ref().is_some_and(|it| !it.is_empty()) {
+            let text = "the secret is only for notification rules, so no job can use it: add \
+                        --for-jobs, or name no jobs";
+            return Err(ApiError::BadRequest(text.to_owned()));
+        }
+        let jobs = jobs.clone().or_else(|| Some(stored?.jobs.clone())).unwrap_or_default();
         let secret =
-            Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now(), users: None });
+            Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now(), users });
         Ok((vec![Definition::Secret(name.clone(), Some(Arc::clone(&secret)))], secret))
     };
     let secret = asked.update(with_stored_jobs).await?;
@@ -120,6 +164,9 @@ pub(super) struct Rekeyed {
 
 /// `POST /v1/rekey`: encrypts all secrets with the key `encrypt` of this server.
 pub(super) async fn rekey(asked: ApiCall) -> Result<Response, ApiError> {
+    if asked.caller.role.is_narrow() {
+        return Err(Reject::Denied(Denial::OnlySomeJobs).into());
+    }
     let state = asked.whole_state(Consistency::Linearizable).await?;
     let names: Vec<&String> = state.secrets().map(|(name, _)| name).collect();
     // Below level 9 a write has no condition, so each secret is read just before it.

@@ -6,7 +6,7 @@
 use axum::body::Body;
 use cronclave_core::values;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::ApiCall;
 use super::error::ApiError;
@@ -43,6 +43,33 @@ pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
         values::as_texts(&mut value);
         serde_json::from_value(value).map_err(|_| ApiError::Payload(error.to_string()))
     })
+}
+
+/// Parses an entry whose values are all texts, or lists and maps of them.
+pub(super) fn typed<T: DeserializeOwned>(entry: &Value) -> Result<T, ApiError> {
+    let mut entry = as_text(entry);
+    if let Value::Object(fields) = &mut entry {
+        let clean = |(key, value): (String, Value)| {
+            let key = key.to_lowercase();
+            let is_list = ["days", "on", "jobs", "labels", "prefixes", "nodes"].contains(&&*key);
+            (key, if is_list && value.is_string() { json!([value]) } else { value })
+        };
+        *fields = std::mem::take(fields).into_iter().map(clean).collect();
+    }
+    serde_json::from_value(entry).map_err(|error| ApiError::BadRequest(error.to_string()))
+}
+
+/// Converts numbers and booleans to text, and leaves out empty values.
+fn as_text(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().filter(|it| !it.is_null()).map(as_text).collect(),
+        Value::Object(fields) => {
+            let set = fields.iter().filter(|(_, value)| !value.is_null());
+            set.map(|(key, value)| (key.clone(), as_text(value))).collect()
+        }
+        Value::Bool(_) | Value::Number(_) => Value::String(value.to_string()),
+        Value::Null | Value::String(_) => value.clone(),
+    }
 }
 
 /// Returns the value of the list `key` in an entry of a file, if it is there but has no entry.

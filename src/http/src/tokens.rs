@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::jobs::access::{Access, AccessChange, Rank, Role, Token};
 use cronclave_core::jobs::definitions::Definition;
-use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, Write};
+use cronclave_core::node::request::{Consistency, Reply, Request, Write};
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::time::Wall;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use super::authorization::now;
 use super::error::ApiError;
-use super::{ApiCall, HttpConfig, selection};
+use super::{ApiCall, HttpConfig, selection, token_names};
 
 /// Maximum length of the name of a token or role, and of a pattern or label of a role, in bytes.
 const NAME_LEN_MAX: usize = 128;
@@ -110,8 +110,12 @@ impl TokenView {
 pub(super) struct NewToken {
     /// Name of the token. An existing token of this name is replaced.
     name: String,
-    /// Name of the token's role.
+    /// Name of the token's role, or its roles in teams, such as `web:editor,data:viewer`.
     role: String,
+    /// The team whose admins manage the token. It is then named `TEAM/NAME`, and has its role in
+    /// this team only. An admin of one team can leave it out.
+    #[serde(default)]
+    team: Option<String>,
     /// How long the token is valid, such as `90d` or `12h`; for ever by default.
     #[serde(default)]
     expires_in: Option<String>,
@@ -191,8 +195,12 @@ pub(super) async fn whoami(asked: ApiCall) -> Response {
     asked.answer(StatusCode::OK, &Who { name, role, has_admin })
 }
 
-/// Whether anybody can administer the cluster over HTTP; `None` if this server cannot tell.
+/// Whether anybody can administer the cluster over HTTP; `None` if this server cannot tell, or if
+/// the caller must not know.
 async fn has_admin(asked: &ApiCall) -> Option<bool> {
+    if asked.caller.role.is_of_teams() {
+        return None;
+    }
     let read = Request::Read(Consistency::Stale);
     let Ok(Reply::View(view)) = asked.ask(ApiCall::deadline(), read).await else { return None };
     let access = view.state.access();
@@ -201,6 +209,9 @@ async fn has_admin(asked: &ApiCall) -> Option<bool> {
 
 /// Returns the warning for a caller who has just changed a token or a role, if there is one.
 async fn warning(asked: &ApiCall) -> Option<&'static str> {
+    if asked.caller.role.is_of_teams() {
+        return None;
+    }
     // A linearizable read, because this server may not have applied the change yet.
     let view = asked.view(ApiCall::deadline()).await.ok()?;
     let access = view.state.access();
@@ -218,8 +229,17 @@ pub(super) async fn list(asked: ApiCall) -> Result<Response, ApiError> {
 
 /// `POST /v1/tokens`: creates a token. Only this answer contains its secret.
 pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
-    let NewToken { name, role, expires_in } = read(&asked, body).await?;
-    let name = checked("name", &name)?;
+    let NewToken { name, role, team, expires_in } = read(&asked, body).await?;
+    let mut token = (checked("name", &name)?, role);
+    if team.is_some()
+        || name.contains('/')
+        || token.1.contains(':')
+        || asked.caller.role.is_of_teams()
+    {
+        let state = asked.own_state(Consistency::Linearizable).await?;
+        token = token_names::resolve(state.access(), &asked.caller.role, token, team.as_deref())?;
+    }
+    let (name, role) = (checked("name", &token.0)?, token.1);
     let secret = draw_token();
     let created = now();
     let expires = expires_in.as_deref().map(str::trim).filter(|text| !text.is_empty());
@@ -244,6 +264,7 @@ pub(super) async fn revoke(
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = token_names::full_name(&asked.caller.role, name)?;
     change(&asked, AccessChange::Revoke { name: name.clone() }).await?;
     let warning = warning(&asked).await;
     Ok(asked.answer(StatusCode::OK, &Revoked { name, warning }))
@@ -328,13 +349,7 @@ async fn change(asked: &ApiCall, change: AccessChange) -> Result<(), ApiError> {
     };
     let applied = asked.write(ApiCall::deadline(), Write::Access(change)).await?;
     let Applied::Rejected(reject) = applied else { return Ok(()) };
-    Err(if reject == Reject::Forgotten {
-        RequestError::Unknown.into()
-    } else if reject == Reject::RuleNotFound {
-        ApiError::NotFound(missing)
-    } else {
-        ApiError::Conflict(reject.to_string())
-    })
+    Err(if reject == Reject::RuleNotFound { ApiError::NotFound(missing) } else { reject.into() })
 }
 
 pub(super) async fn read<T: DeserializeOwned>(asked: &ApiCall, body: Body) -> Result<T, ApiError> {

@@ -28,6 +28,18 @@ impl ApiCall {
         Ok(view.state.clone())
     }
 
+    /// Returns the state in which the changes of the caller are planned. For a role in teams it has
+    /// nothing of other teams.
+    pub(super) async fn own_state(&self, consistency: Consistency) -> Result<State, ApiError> {
+        Ok(self.whole_state(consistency).await?.for_plans_of(&self.caller.role))
+    }
+
+    /// Asks the core whether the caller may save a setting.
+    pub(super) fn may_save(&self, state: &State, setting: Definition) -> Result<(), ApiError> {
+        let edit = Edit::new(state.item(&setting), setting.into());
+        state.check_edit(&self.caller.role, &edit).map_err(|it| Reject::Denied(it).into())
+    }
+
     /// Saves a transaction. The node finishes it even if the caller leaves.
     pub(super) async fn commit(&self, transaction: Transaction) -> Result<Saved, ApiError> {
         let until = Self::deadline() + transaction.timeout();
@@ -49,8 +61,9 @@ impl ApiCall {
         derive: impl Fn(&State) -> Result<(Vec<Definition>, T), ApiError>,
     ) -> Result<T, ApiError> {
         for _ in 0..ATTEMPTS {
-            let state = self.whole_state(Consistency::Linearizable).await?;
+            let state = self.own_state(Consistency::Linearizable).await?;
             let (settings, result) = derive(&state)?;
+            settings.iter().try_for_each(|setting| self.may_save(&state, setting.clone()))?;
             let mut plan = Plan::empty(&state, self.begun);
             plan.edits.extend(settings.into_iter().map(|setting| {
                 let before = state.item(&setting);
@@ -60,7 +73,7 @@ impl ApiCall {
             match self.commit(Transaction::of(&plan).map_err(ApiError::Conflict)?).await? {
                 Ok(_) => return Ok(result),
                 Err(Reject::Changed | Reject::PartsDropped) => {}
-                Err(reject) => return Err(ApiError::Conflict(reject.to_string())),
+                Err(reject) => return Err(reject.into()),
             }
         }
         Err(ApiError::Conflict(format!("{}: try again", Reject::Changed)))

@@ -10,11 +10,12 @@ mod markup;
 mod message;
 mod post;
 mod released;
+mod remote_only;
 mod smtp;
 mod template;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cronclave_core::dispatch::leader::OutgoingMessage;
@@ -69,6 +70,8 @@ pub struct Notifier {
 struct Parts {
     server: NodeName,
     http: Http,
+    /// The client for the rules of teams, from its first use on.
+    http_for_teams: OnceLock<Result<Http, String>>,
     vault: Option<Vault>,
     node: Client,
     /// Receives the results for the node.
@@ -96,7 +99,8 @@ impl Notifier {
                 Mail::new(mail).inspect_err(|error| tracing::warn!(error, "cannot send mail")).ok()
             })
             .map(Arc::new);
-        let parts = Parts { server, http, vault, node, answers, runtime };
+        let http_for_teams = OnceLock::new();
+        let parts = Parts { server, http, http_for_teams, vault, node, answers, runtime };
         Ok(Self { parts: Arc::new(parts), mail, page_url: None, secret_stores: Arc::default() })
     }
 
@@ -196,9 +200,17 @@ impl Notifier {
         // Only a rule that has sent mail before has deferred recipients.
         if recipients.only.is_none() {
             let call = channel::call(&telling.rule.channel, settings, &message)?;
-            post::send(&self.parts.http, &call, &message.id(), secrets).await?;
+            let http = match telling.is_of_team {
+                true => remote_only::check(&call.url).and_then(|()| self.http_for_teams())?,
+                false => &self.parts.http,
+            };
+            post::send(http, &call, &message.id(), secrets).await?;
         }
         Ok(recipients.select(&[]).1)
+    }
+
+    fn http_for_teams(&self) -> Result<&Http, String> {
+        self.parts.http_for_teams.get_or_init(post::client_for_teams).as_ref().map_err(Clone::clone)
     }
 
     /// Builds the message for these notices of a rule. A single notice gets the end of its
@@ -238,7 +250,7 @@ impl Notifier {
                 let opened = self.parts.vault.as_ref().and_then(|vault| vault.open(name, sealed));
                 opened.ok_or_else(|| format!("cannot decrypt the secret {name}: set it again"))?
             } else {
-                let missing = format!("the secret {name} does not exist for all jobs");
+                let missing = format!("the secret {name} does not exist for this rule");
                 self.secret_stores.find(name, missing).await?
             };
             known.insert(name, value);

@@ -1,14 +1,17 @@
 //! Sends notifications that are HTTP requests: [`send`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_net::outbound::{USER_AGENT, is_web_page, same_request_only, with_body};
 use cronclave_net::tls;
-use reqwest::{Client, Method, Response, StatusCode, Url};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Method, Response, StatusCode, Url};
 use tokio::time::timeout;
 
 use super::TIMEOUT;
 use super::channel::{Call, refusal};
+use super::remote_only::Resolver;
 
 /// Number of bytes of an answer that are shown as the reason for a rejection.
 const SHOWN_LEN_MAX: usize = 200;
@@ -28,14 +31,27 @@ const SECRET_LEN_MIN: usize = 4;
 /// Minimum length from which a part of an address or header counts as a token.
 const TOKEN_LEN_MIN: usize = 12;
 
-/// Returns the HTTP client for all notifications.
+/// Returns the HTTP client for the rules that belong to no team.
 ///
 /// # Errors
 /// If TLS cannot be set up on this machine.
 pub(super) fn client() -> Result<Client, String> {
-    let client = Client::builder().tls_backend_preconfigured(tls::client(None)?).timeout(TIMEOUT);
-    let client = client.redirect(same_request_only()).user_agent(USER_AGENT);
+    builder()?.redirect(same_request_only()).build().map_err(|error| error.to_string())
+}
+
+/// Returns the HTTP client for the rules of teams. It follows no redirect by itself, which could
+/// lead to any address.
+///
+/// # Errors
+/// If TLS cannot be set up on this machine.
+pub(super) fn client_for_teams() -> Result<Client, String> {
+    let client = builder()?.redirect(Policy::none()).dns_resolver(Arc::new(Resolver));
     client.build().map_err(|error| error.to_string())
+}
+
+fn builder() -> Result<ClientBuilder, String> {
+    let client = Client::builder().tls_backend_preconfigured(tls::client(None)?);
+    Ok(client.timeout(TIMEOUT).user_agent(USER_AGENT))
 }
 
 /// Sends a notification.

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cronclave_core::jobs::access::Rank;
 use cronclave_net::outbound::USER_AGENT;
 use cronclave_net::tls;
 use cronclave_net::url::below;
@@ -39,6 +40,7 @@ pub struct ProviderConfig {
     /// The claim that contains the groups of a user.
     pub claim: String,
     /// Group and role pairs; the first pair whose group matches counts. `*` matches everybody.
+    /// If it has a role in teams, all later ones with such roles count too.
     pub roles: Vec<(String, String)>,
 }
 
@@ -288,6 +290,13 @@ impl Provider {
                  and sign in again",
                 self.name()
             ))),
+            Some((_, role)) if is_in_teams(role) => {
+                let is_proven = |group: &str| group == "*" || !is_unverified(claims, claim);
+                let all = self.config.roles.iter().filter(fits);
+                let all = all.filter(|(group, role)| is_proven(group) && is_in_teams(role));
+                let all: Vec<&str> = all.map(|(_, role)| role.as_str()).collect();
+                Ok(Person { name, role: all.join(",") })
+            }
             Some((_, role)) => Ok(Person { name, role: role.clone() }),
             None => Err(fail(format!(
                 "{name} has no access: none of the groups {groups:?} is in oidc-role"
@@ -336,6 +345,12 @@ impl Provider {
         serde_json::from_value(value)
             .map_err(|error| fail(format!("{name} sent an invalid answer: {error}")))
     }
+}
+
+/// Whether a role has the form of one in teams, such as `web:editor` or `web:editor,data:viewer`.
+fn is_in_teams(role: &str) -> bool {
+    let rank = |part: &str| Rank::of(&part.split_once(':')?.1.trim().to_lowercase());
+    role.split(',').all(|part| rank(part).is_some())
 }
 
 /// Adds the claims of the userinfo endpoint that the ID token lacks. `claim` has the groups.

@@ -147,6 +147,14 @@ impl Backup {
         if file.lines.iter().any(|(key, _)| key == "pause") {
             notes.push("The backup has pauses. Runs that they skip are not reported.".to_owned());
         }
+        let restricts = |(key, it): &(String, Value)| key == "team" || it["runs_no_jobs"] == true;
+        if file.lines.iter().any(restricts) {
+            notes.push(
+                "Teams, their quotas and run-jobs: false are not simulated. Here a job can run on \
+                 every node that has its tags, so the real cluster may have fewer nodes for it."
+                    .to_owned(),
+            );
+        }
         backup.complete_nodes(options, notes)?;
         backup.set_durations(&text, options, notes)?;
         Ok(backup)

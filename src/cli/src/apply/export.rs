@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use clap::Args;
-use cronclave_formats::cluster_file::{HIDDEN, LISTS, SINGLE, entry_name};
+use cronclave_formats::cluster_file::{ALL_LISTS, HIDDEN, SINGLE, entry_name};
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
 use reqwest::Method;
@@ -51,7 +51,7 @@ pub(crate) fn run(args: &ExportArgs, asking: &ClusterClient) -> Result<(), ExitE
     fs::create_dir_all(&args.folder).map_err(|cause| unwritable(&args.folder, &cause))?;
     let mut entries: BTreeMap<EntryKey, &Value> = BTreeMap::new();
     entries.extend(SINGLE.iter().filter_map(|key| Some(((*key, String::new()), all.get(key)?))));
-    for section in LISTS {
+    for section in ALL_LISTS {
         entries
             .extend(list(&all[section]).iter().map(|it| ((section, entry_name(section, it)), it)));
     }

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use cronclave_core::codec::text_encoding;
-use cronclave_formats::cluster_file::{LISTS, SINGLE, entry_name};
+use cronclave_formats::cluster_file::{ALL_LISTS, SINGLE, entry_name};
 use cronclave_formats::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
@@ -205,7 +205,7 @@ impl Files {
             Some(section) => self.add_list(section, place),
             None if key == "$schema" => Ok(()),
             None => {
-                let keys = [&SINGLE[..], &LISTS].concat().join(", ");
+                let keys = [&SINGLE[..], &ALL_LISTS].concat().join(", ");
                 let text = format!("a job has no name, or {key:?} should be one of {keys}");
                 Err(self.error(&place, &text))
             }
@@ -230,7 +230,7 @@ impl Files {
         if entry.is_null() {
             return Ok(());
         }
-        if name.is_empty() && LISTS.contains(&section) {
+        if name.is_empty() && ALL_LISTS.contains(&section) {
             let field = if section == "limits" { "label" } else { "name" };
             return Err(self.error(&place, &format!("a {kind} has no {field}")));
         }
@@ -314,7 +314,7 @@ pub(super) fn key_of(about: &Value) -> Option<EntryKey> {
 }
 
 fn section(key: &str) -> Option<&'static str> {
-    SINGLE.into_iter().chain(LISTS).find(|known| known.eq_ignore_ascii_case(key))
+    SINGLE.into_iter().chain(ALL_LISTS).find(|known| known.eq_ignore_ascii_case(key))
 }
 
 fn unreadable(path: &Path, cause: &io::Error) -> ExitError {

@@ -93,6 +93,11 @@ impl DefinitionKind {
         Self::LISTED.contains(&self) || self == Self::Team
     }
 
+    /// Returns whether an item of this kind belongs to the team with whose prefix its name begins.
+    pub(crate) fn belongs_to_teams(self) -> bool {
+        matches!(self, Self::Job | Self::Secret | Self::Notification | Self::Calendar | Self::Limit)
+    }
+
     /// Returns the name in the API.
     pub fn as_str(self) -> &'static str {
         self.section().trim_end_matches('s')

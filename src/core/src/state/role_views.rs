@@ -37,6 +37,24 @@ impl Role {
             | DefinitionKind::Pause => true,
         }
     }
+
+    /// Returns the rank of the role in the team that owns a job or setting, if it is a member.
+    pub fn rank_for_key(&self, Key { kind, name }: &Key) -> Option<Rank> {
+        match kind {
+            DefinitionKind::Job
+            | DefinitionKind::Secret
+            | DefinitionKind::Notification
+            | DefinitionKind::Calendar
+            | DefinitionKind::Limit => self.rank_for_name(name),
+            DefinitionKind::Pause => self.rank_for_name(name.strip_prefix("job ")?),
+            DefinitionKind::Token => self.rank_in(name.split_once('/')?.0),
+            DefinitionKind::Timezone
+            | DefinitionKind::Misfire
+            | DefinitionKind::Role
+            | DefinitionKind::Expelled
+            | DefinitionKind::Team => None,
+        }
+    }
 }
 
 impl State {
@@ -61,6 +79,12 @@ impl State {
             return false;
         }
         self.shows_setting(role, &item.key())
+    }
+
+    /// Returns whether an export, a diff or an undo of a role includes an item. Those of a role in
+    /// teams lack the settings of the cluster, which it can read but not save.
+    pub fn has_in_files(&self, role: &Role, item: &Item) -> bool {
+        self.shows(role, item) && (!role.is_of_teams() || role.rank_for_key(&item.key()).is_some())
     }
 
     /// Returns whether a role may read the setting with this key, whether it exists or not.

@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep};
 use super::login::{Login, cookie_of, place};
 use crate::authorization::{COOKIE, now};
 use crate::error::ApiError;
+use crate::token_names::role_of_user;
 use crate::{ANSWER_TIMEOUT, Api, Backend};
 
 /// Time for which a user stays signed in.
@@ -149,8 +150,8 @@ async fn grant(api: &Api, person: Person) -> Result<String, NotSignedIn> {
     let name = free_name(&view.state, &person.name, created);
     let author = Author::trusted(name.clone(), String::new());
     let expires = Some(created + VALID_FOR);
-    let token = Token { hash: hash_of(&secret), role: person.role, created, expires, used: None };
-    let role = token.role.clone();
+    let role = role_of_user(view.state.access(), person.role);
+    let token = Token { hash: hash_of(&secret), role: role.clone(), created, expires, used: None };
     let write = Write::Access(AccessChange::Grant { name, token });
     let reply = api.backend.request(Request::WriteBy(Arc::new(author), write)).await;
     if let Reply::Failed(error) = &reply {

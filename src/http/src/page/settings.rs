@@ -68,6 +68,8 @@ struct Secret {
     name: String,
     path: String,
     jobs: String,
+    /// `jobs`, `rules` or `both`.
+    users: &'static str,
     set: Moment,
 }
 
@@ -112,6 +114,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         name: name.clone(),
         path: escape(name),
         jobs: secret.jobs.join(", "),
+        users: crate::secrets::users(secret),
         set: Moment(secret.set),
     });
     let rules = state.outlets().map(|(name, outlet)| {

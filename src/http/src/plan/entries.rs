@@ -21,13 +21,13 @@ use cronclave_core::values;
 use cronclave_formats::cluster_file::{
     CalendarEntry, HIDDEN, LimitEntry, NotificationEntry, PauseEntry, RoleEntry,
 };
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::audit::written;
 use crate::error::ApiError;
 use crate::query::invalid;
-use crate::{job_warnings, notifications, rules, tokens};
+use crate::selection::typed;
+use crate::{job_warnings, notifications, rules, secrets, teams, tokens};
 
 /// The settings of notification channels that give access to them.
 const CREDENTIALS: [&str; 3] = ["url", "key", "headers"];
@@ -113,10 +113,8 @@ impl Reader<'_> {
             }
             DefinitionKind::Notification => self.notification(typed(entry)?)?,
             DefinitionKind::Pause => self.pause(typed(entry)?)?,
-            DefinitionKind::Secret
-            | DefinitionKind::Token
-            | DefinitionKind::Expelled
-            | DefinitionKind::Team => {
+            DefinitionKind::Team => teams::of_entry(entry)?,
+            DefinitionKind::Secret | DefinitionKind::Token | DefinitionKind::Expelled => {
                 return Err(not_in_files(kind));
             }
         };
@@ -187,7 +185,7 @@ pub(super) fn deletion(kind: DefinitionKind, name: &str) -> Result<Item, ApiErro
         (DefinitionKind::Calendar, _) => Definition::Calendar(name.to_owned(), None),
         (DefinitionKind::Limit, _) => Definition::Limit(name.to_owned(), None),
         (DefinitionKind::Notification, _) => Definition::Notification(name.to_owned(), None),
-        (DefinitionKind::Team, _) => Definition::Team(name.to_owned(), None),
+        (DefinitionKind::Team, _) => Definition::Team(teams::stored_name(name), None),
         (DefinitionKind::Role, _) => Definition::Role(tokens::role_name(name)?, None),
         (DefinitionKind::Pause, None) if name == "cluster" => {
             Definition::Pause(Scope::Cluster, None)
@@ -254,15 +252,14 @@ pub(super) fn entry(item: &Item) -> Option<Value> {
         }
         Definition::Secret(name, secret) => {
             let it = secret.as_ref()?;
-            json!({ "name": name, "jobs": it.jobs, "set": it.set.to_string() })
+            let users = it.users.map(|_| secrets::users(it));
+            json!({ "name": name, "jobs": it.jobs, "for": users, "set": it.set.to_string() })
         }
         Definition::Token(name, token) => {
             let it = token.as_ref()?;
             json!({ "name": name, "role": it.role, "expires": it.expires.map(|at| at.to_string()) })
         }
-        Definition::Team(name, team) => {
-            json!({ "name": name, "prefixes": team.as_ref()?.prefixes })
-        }
+        Definition::Team(name, team) => teams::entry(name, team.as_ref()?),
         Definition::Expelled(node, until) => {
             json!({ "name": node.as_str(), "until": until.as_ref()?.to_string() })
         }
@@ -280,33 +277,6 @@ pub(super) fn checked_owner(name: &str) -> Result<&str, ApiError> {
         return Err(invalid("owner", name, &right));
     }
     Ok(name.trim())
-}
-
-/// Parses an entry whose values are all texts, or lists and maps of them.
-pub(super) fn typed<T: DeserializeOwned>(entry: &Value) -> Result<T, ApiError> {
-    let mut entry = as_text(entry);
-    if let Value::Object(fields) = &mut entry {
-        let clean = |(key, value): (String, Value)| {
-            let key = key.to_lowercase();
-            let is_list = ["days", "on", "jobs", "labels"].contains(&key.as_str());
-            (key, if is_list && value.is_string() { json!([value]) } else { value })
-        };
-        *fields = std::mem::take(fields).into_iter().map(clean).collect();
-    }
-    serde_json::from_value(entry).map_err(wrong)
-}
-
-/// Converts numbers and booleans to text, and leaves out empty values.
-fn as_text(value: &Value) -> Value {
-    match value {
-        Value::Array(items) => items.iter().filter(|it| !it.is_null()).map(as_text).collect(),
-        Value::Object(fields) => {
-            let set = fields.iter().filter(|(_, value)| !value.is_null());
-            set.map(|(key, value)| (key.clone(), as_text(value))).collect()
-        }
-        Value::Bool(_) | Value::Number(_) => Value::String(value.to_string()),
-        Value::Null | Value::String(_) => value.clone(),
-    }
 }
 
 pub(super) fn wrong(error: impl Display) -> ApiError {

@@ -1,18 +1,24 @@
 //! Reads the audit log for an undo or a diff.
 
+use std::sync::Arc;
+
 use cronclave_core::dispatch::plan::undo::{Changes, Past};
+use cronclave_core::history::audit_entry::AuditEntry;
+use cronclave_core::history::query::{Select, Subject};
 use cronclave_core::history::store::DEEDS_PAGE_MAX;
-use cronclave_core::id::LogIndex;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::node::request::{Reply, Request, RequestError};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_core::values;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use super::entries::wrong;
-use crate::ApiCall;
 use crate::error::ApiError;
 use crate::query::invalid;
+use crate::{ANSWER_TIMEOUT, ApiCall, Backend, NO_ANSWER, mismatch};
 
 /// The changes to undo.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
@@ -27,6 +33,7 @@ pub(super) enum Undo {
 }
 
 /// Returns the time after which changes count, if `undo` has one, and what they have changed.
+/// `state` has to be whole, because it decides which changes belong to other teams.
 pub(super) async fn read(
     asked: &ApiCall,
     state: &State,
@@ -45,10 +52,24 @@ pub(super) async fn read(
     };
     let mut past = Past::new(state, &asked.caller.role, changes);
     while let Some(before) = past.next_page() {
-        let page = asked.deeds(None, Some(before), DEEDS_PAGE_MAX).await?;
-        past.read(page).map_err(ApiError::Conflict)?;
+        past.read(page(asked, before).await?).map_err(ApiError::Conflict)?;
     }
     Ok((at, past))
+}
+
+/// Returns a whole page of the audit log. [`Past`] keeps only what the caller may read, but has to
+/// count all entries to know whether the log reaches back far enough.
+async fn page(asked: &ApiCall, before: ExecutionId) -> Result<Vec<Arc<AuditEntry>>, ApiError> {
+    let select =
+        Select::Deeds { of: Subject::Anything, before: Some(before), limit: DEEDS_PAGE_MAX };
+    let (job, consistency) = (JobName::least(), asked.params.consistency());
+    let reply = asked.api.backend.request(Request::Executions { job, select, consistency });
+    let late = |_| RequestError::NoLeader(NO_ANSWER.to_owned());
+    let reply = timeout(ANSWER_TIMEOUT, reply).await.map_err(late)?;
+    if let Reply::Failed(error) = reply {
+        return Err(error.into());
+    }
+    if let Reply::Executions(page) = reply { Ok(page.deeds) } else { Err(mismatch(&reply)) }
 }
 
 fn time(text: &str, now: Wall, state: &State) -> Result<Wall, ApiError> {

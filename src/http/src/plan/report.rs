@@ -90,8 +90,8 @@ impl Remark {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Change")]
 pub(super) struct ChangeView {
-    /// `job`, `timezone`, `misfire`, `calendar`, `limit`, `pause`, `notification` or `role`; in a
-    /// restore and its undo also `secret`, `token` or `expelled agent`.
+    /// `job`, `timezone`, `misfire`, `calendar`, `limit`, `pause`, `notification`, `role` or
+    /// `team`; in a restore and its undo also `secret`, `token` or `expelled agent`.
     kind: &'static str,
     /// Name of the job or setting.
     name: String,

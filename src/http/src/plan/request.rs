@@ -13,10 +13,11 @@ use cronclave_core::dispatch::plan::warnings::losses;
 use cronclave_core::executors::plugins::Plugins;
 use cronclave_core::executors::secret_refs;
 use cronclave_core::id::{JobName, NodeName};
-use cronclave_core::jobs::access::Role;
+use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, Key};
 use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::node::request::Transaction;
+use cronclave_core::jobs::teams::Audience;
+use cronclave_core::node::request::{Member, MemberStatus, Transaction};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_core::values::text_of;
@@ -27,13 +28,15 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::empty_lists;
-use super::entries::{Reader, checked_owner, deletion, typed, wrong};
+use super::entries::{Reader, checked_owner, deletion, wrong};
 use super::history::Undo;
 use super::report::{ChangeView, Remark, Report};
 use crate::error::ApiError;
 use crate::job_warnings::steps_of;
 use crate::jobs::never_due;
 use crate::query::invalid;
+use crate::selection::typed;
+use crate::{secrets, teams};
 
 /// Maximum number of calendars and pauses of labels in one request, and of renames. Each takes a
 /// search through all jobs, or all settings.
@@ -77,12 +80,12 @@ pub(crate) type Nodes = Vec<(NodeName, BTreeMap<String, String>)>;
 
 /// The cluster and the caller of a request.
 pub(super) struct Context {
-    /// The whole state, also for a role that sees only some jobs.
+    /// The state [for plans](State::for_plans_of) of the caller.
     pub(super) state: State,
     pub(super) now: Wall,
     pub(super) plugins: Plugins,
-    /// The live nodes.
-    pub(super) nodes: Nodes,
+    /// The members that have not left.
+    pub(super) members: Vec<Member>,
     /// The role of the caller.
     pub(super) reader: Role,
     /// The role that has to be allowed to make the changes.
@@ -126,9 +129,11 @@ pub(super) fn plan(
     plan.save(std::mem::take(&mut draft.wanted), reader).map_err(wrong)?;
     plan.forbidden(writer).for_each(|(key, text)| draft.remark(&key, "forbidden", text));
     let implied = plan.implied.iter().filter(|edit| plan.before.shows(reader, &edit.after));
+    let audience = |member| teams::audience(member, state.teams(), plan.after.teams());
+    let nodes: Vec<_> = context.members.iter().map(|member| (member, audience(member))).collect();
     for edit in plan.edits.iter().chain(implied) {
         let key = edit.after.key();
-        for text in warnings(context, &plan.after, &edit.after) {
+        for text in warnings(context, (&plan.after, &nodes), &edit.after) {
             draft.remark(&key, "warning", text);
         }
         let last = past.and_then(|past| past.last_change(&key));
@@ -295,6 +300,7 @@ impl Draft<'_> {
         for (kind, entries) in [
             (DefinitionKind::Timezone, Some(file.timezone.as_slice())),
             (DefinitionKind::Misfire, Some(file.misfire.as_slice())),
+            (DefinitionKind::Team, file.teams.as_deref()),
             (DefinitionKind::Calendar, file.calendars.as_deref()),
             (DefinitionKind::Limit, file.limits.as_deref()),
             (DefinitionKind::Notification, file.notifications.as_deref()),
@@ -339,7 +345,13 @@ impl Draft<'_> {
         if !kinds.is_empty() && self.places.is_empty() {
             return Err(wrong("the request has no entries, so prune would delete everything"));
         }
-        let (extra, others) = owner.prune(state, &self.wanted, &kinds);
+        let (mut extra, mut others) = owner.prune(state, &self.wanted, &kinds);
+        if writer.is_of_teams() {
+            // Files of a team say nothing about the cluster, or about a team that it only reads.
+            let least = Some(writer.rank.min(Rank::Editor));
+            extra.retain(|item| writer.rank_for_key(&item.key()) >= least);
+            others.retain(|item| writer.rank_for_key(&item.key()) >= least);
+        }
         for (section, names) in &body.delete {
             for name in names {
                 let item = deletion(listed(section)?, name)?;
@@ -397,9 +409,8 @@ impl Draft<'_> {
         let known: BTreeMap<_, _> = state.secrets().collect();
         for (index, entry) in entries.iter().enumerate().filter(|(_, entry)| !entry.is_null()) {
             let text = match typed::<SecretEntry>(entry) {
-                Ok(it) if !reader.reads(DefinitionKind::Secret) || known.contains_key(&it.name) => {
-                    continue;
-                }
+                Ok(it) if known.contains_key(&it.name) => continue,
+                Ok(it) if !secrets::is_shown(state, reader, &it.name) => continue,
                 Ok(_) => "it does not exist: create it with cronclave secret set".to_owned(),
                 Err(error) => error.to_string(),
             };
@@ -411,20 +422,30 @@ impl Draft<'_> {
 
 /// Returns the kind that has this key in files.
 fn listed(section: &str) -> Result<DefinitionKind, ApiError> {
-    let kind = DefinitionKind::LISTED.into_iter().find(|kind| kind.section() == section);
-    kind.ok_or_else(|| {
-        invalid("kind", section, &DefinitionKind::LISTED.map(DefinitionKind::section).join(", "))
-    })
+    let mut kinds = DefinitionKind::LISTED.into_iter().chain([DefinitionKind::Team]);
+    let all: Vec<&str> = kinds.clone().map(DefinitionKind::section).collect();
+    kinds
+        .find(|it| it.section() == section)
+        .ok_or_else(|| invalid("kind", section, &all.join(", ")))
 }
 
-/// Returns the reasons why an item would not work after it is saved.
-fn warnings(context: &Context, after: &State, item: &Item) -> Vec<String> {
-    if let Definition::Notification(_, Some(rule)) = &item.definition {
-        return missing_secrets(context, &rule.settings, &after.secrets_for_all(&rule.settings));
+/// The state after a plan, and the members with the jobs that they run then.
+type After<'a> = (&'a State, &'a [(&'a Member, Audience)]);
+
+/// Returns the reasons why an item would not work after it is saved, or a team's side effects.
+fn warnings(context: &Context, (after, nodes): After<'_>, item: &Item) -> Vec<String> {
+    if let Definition::Team(name, _) = &item.definition {
+        return teams::warnings(&context.state, (after, after.teams()), name, &context.members);
+    }
+    if let Definition::Notification(name, Some(rule)) = &item.definition {
+        let usable = after.secrets_for_rule(name, &rule.settings);
+        return missing_secrets(context, &rule.settings, &usable);
     }
     let Some(spec) = item.job().filter(|spec| !spec.disabled) else { return Vec::new() };
     let mut warnings = Vec::from_iter(after.job(&spec.name).and_then(|job| never_due(job)));
     warnings.extend(after.too_many_first_jobs(spec));
+    warnings.extend(teams::unknown_teams(spec, after.teams(), &context.reader));
+    warnings.extend(teams::without_node(&spec.name, after.teams(), nodes.iter().map(|it| &it.1)));
     if let Some(hook) = &spec.rules().hook {
         let setting = BTreeMap::from([(String::new(), hook.secret_reference())]);
         let usable = after.secrets_for(&spec.name, setting.values().map(String::as_str));
@@ -432,23 +453,25 @@ fn warnings(context: &Context, after: &State, item: &Item) -> Vec<String> {
         warnings.extend(missing.map(|text| format!("hook: {text}")));
     }
     if !spec.is_workflow() {
-        warnings.extend(of_execution(context, after, spec));
+        warnings.extend(of_execution(context, (after, nodes), spec));
     }
     for (prefix, step) in steps_of(spec) {
-        let all = of_execution(context, after, &step).into_iter();
+        let all = of_execution(context, (after, nodes), &step).into_iter();
         warnings.extend(all.map(|text| format!("{prefix}{text}")));
     }
     warnings
 }
 
 /// Returns the reasons why a job without steps, or one step, would not run as it says.
-fn of_execution(context: &Context, after: &State, spec: &JobSpec) -> Vec<String> {
+fn of_execution(context: &Context, (after, nodes): After<'_>, spec: &JobSpec) -> Vec<String> {
     let mut warnings = Vec::new();
-    if !context.nodes.iter().any(|(_, tags)| fits(&spec.tags, tags)) {
+    let allowed = nodes.iter().filter(|(_, audience)| audience.takes(&spec.name));
+    let live = allowed.clone().filter(|(member, _)| member.status == MemberStatus::Alive);
+    let nodes = live.map(|(member, _)| (&member.name, &member.tags));
+    if allowed.count() > 0 && !nodes.clone().any(|(_, tags)| fits(&spec.tags, tags)) {
         let tags: Vec<_> = spec.tags.iter().map(|(key, it)| format!("{key}={it}")).collect();
         warnings.push(format!("no live node has the tags {}", tags.join(", ")));
     }
-    let nodes = context.nodes.iter().map(|(name, tags)| (name, tags));
     warnings.extend(crate::older_nodes::warning(spec, nodes));
     let settings = &spec.executor_config;
     let usable = after.secrets_for(&spec.name, settings.iter().map(|(_, text)| text));
@@ -463,7 +486,7 @@ fn missing_secrets(
     usable: &BTreeMap<String, Vec<u8>>,
 ) -> Vec<String> {
     let names = settings.iter().flat_map(|(_, text)| secret_refs::names(text));
-    let missing = names
-        .filter(|it| context.reader.reads(DefinitionKind::Secret) && !usable.contains_key(*it));
+    let is_known = |name: &&str| secrets::is_shown(&context.state, &context.reader, name);
+    let missing = names.filter(is_known).filter(|name| !usable.contains_key(*name));
     missing.map(|name| format!("there is no secret {name:?} that it may use")).collect()
 }

@@ -14,6 +14,7 @@ use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Key};
 use cronclave_core::jobs::json::SpecError;
 use cronclave_core::jobs::run_status::{Counts, JobStatus};
 use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::jobs::teams::TEAMS_MAX;
 use cronclave_core::jobs::{json, valid};
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
@@ -22,8 +23,8 @@ use cronclave_net::trust::Vault;
 use serde_json::Value;
 
 use crate::error::ApiError;
-use crate::job_warnings;
 use crate::notifications::{self, NotifyBody};
+use crate::{job_warnings, secrets, teams};
 
 /// What a file contains.
 #[derive(Default)]
@@ -97,6 +98,7 @@ impl Content {
             "limit" => of_rule(limit(value)),
             "pause" => of_rule(pause(value)),
             "secret" => secret(value),
+            "team" => teams::of_entry(value).ok().map(|(team, _)| team),
             "role" => role(value),
             "token" => token(value),
             "expelled" => expelled(value),
@@ -117,6 +119,12 @@ impl Content {
             _ => return Ok(()),
         };
         let setting = setting.ok_or_else(|| unreadable(key, value))?;
+        if let Definition::Team(name, team) = &setting {
+            if self.backup.teams.iter().count() >= TEAMS_MAX {
+                return Err(ApiError::Payload(format!("the backup has over {TEAMS_MAX} teams")));
+            }
+            self.backup.teams = self.backup.teams.with(name, team.as_ref());
+        }
         match why_unusable(&setting, vault) {
             Some(reason) => self.unusable.push((setting.key(), reason.to_owned())),
             None => self.backup.settings.push(setting),
@@ -167,8 +175,11 @@ fn saved_job(job: &Value, plugins: &Plugins) -> Result<(SavedJob, Vec<String>), 
 
 fn secret(value: &Value) -> Option<Definition> {
     let sealed = STANDARD.decode(value["sealed"].as_str()?).ok()?;
-    let secret =
-        Secret { sealed, jobs: texts(value, "jobs")?, set: time(value, "set")?, users: None };
+    let users = match value["for"].is_null() {
+        true => None,
+        false => Some(secrets::parse_users(value["for"].as_str()?).ok()?),
+    };
+    let secret = Secret { sealed, jobs: texts(value, "jobs")?, set: time(value, "set")?, users };
     let name = text(value, "name").filter(|name| is_name(name))?;
     Some(Definition::Secret(name, Some(Arc::new(secret))))
 }

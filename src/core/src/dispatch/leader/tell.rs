@@ -37,6 +37,8 @@ pub struct OutgoingMessage {
     pub recipient: Option<String>,
     /// For each notice that was sent before, the recipients that still have to get it.
     pub remaining: BTreeMap<NoticeId, Vec<String>>,
+    /// Whether the rule belongs to a team, and so must not reach the services of the server.
+    pub is_of_team: bool,
 }
 
 impl OutgoingMessage {
@@ -50,6 +52,7 @@ impl OutgoingMessage {
             secrets: state.secrets_for_rule(name, &rule.settings),
             recipient: None,
             remaining: Remaining::new(),
+            is_of_team: state.teams().owner_of(name).is_some(),
         }
     }
 

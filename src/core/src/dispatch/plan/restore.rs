@@ -15,6 +15,7 @@ use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key, Prog
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::{Counts, JobStatus};
+use crate::jobs::teams::Teams;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::Wall;
@@ -29,6 +30,8 @@ pub struct Backup {
     pub settings: Vec<Definition>,
     /// The jobs.
     pub jobs: BTreeMap<JobName, SavedJob>,
+    /// The teams of the backup, also those that are not among the `settings` to restore.
+    pub teams: Teams,
 }
 
 /// A job in a backup.
@@ -114,7 +117,8 @@ impl Backup {
             let mut plan = Plan::empty(state, now);
             plan.make(edits, role)?;
             // A job outside of the role gets no other reason, which could show something of it.
-            let rejected = plan.rejected.iter().cloned().chain(plan.forbidden(role));
+            let rejected = self.without_team(&plan).chain(plan.rejected.iter().cloned());
+            let rejected = rejected.chain(plan.forbidden(role));
             let refused: BTreeMap<Key, String> = rejected.collect();
             if refused.is_empty() {
                 if catches_up {
@@ -127,6 +131,17 @@ impl Backup {
             edits.retain(|edit| !refused.contains_key(&edit.after.key()));
             left_out.extend(refused);
         }
+    }
+
+    /// Returns the jobs and settings of teams that a plan would save without a team, each with the
+    /// reason. What a team has written must not get the rights of the cluster.
+    fn without_team<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (Key, String)> + 'a {
+        let keys = plan.edits.iter().filter(|_| !self.teams.is_empty()).map(|it| it.after.key());
+        keys.filter(|key| key.kind.belongs_to_teams()).filter_map(move |key| {
+            let team = self.teams.owner_of(&key.name)?;
+            let text = format!("it belongs to the team {team}, which lacks its prefix here");
+            plan.after.teams().owner_of(&key.name).is_none().then_some((key, text))
+        })
     }
 
     /// Returns whether the `present` setting already is all that the `saved` one asks for, or why
@@ -157,6 +172,11 @@ impl Backup {
             }
             (Definition::Expelled(_, present), Definition::Expelled(_, saved)) => {
                 Ok(present >= saved)
+            }
+            (Definition::Team(name, Some(_)), Definition::Team(_, Some(saved)))
+                if !state.lost_by_team(name, Some(saved)).is_empty() =>
+            {
+                Err("it has got another prefix since, and would lose jobs or settings")
             }
             _ => Ok(false),
         }

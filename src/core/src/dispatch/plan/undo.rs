@@ -138,8 +138,8 @@ impl Past {
 
     fn take(&mut self, entry: Arc<AuditEntry>) {
         let item = entry.item_before();
-        let is_unknown = item.is_none() && changes_setting(&entry);
-        let item = item.filter(|item| self.state.shows(&self.role, item));
+        let is_unknown = item.is_none() && changes_setting(&entry) && !self.role.is_of_teams();
+        let item = item.filter(|item| self.state.has_in_files(&self.role, item));
         let is_credential = item.as_ref().is_some_and(|item| item.key().kind.is_credential());
         let differs = |item: &Item| !is_credential && *item != self.state.item(&item.definition);
         if self.changes == Changes::Last && (is_unknown || item.as_ref().is_some_and(differs)) {
@@ -223,7 +223,7 @@ fn undo_credential(undo: &mut Undo, earlier: &Item, present: Item, was_set_again
         (Definition::Secret(name, Some(old)), Definition::Secret(_, Some(it)))
             if old.set == it.set =>
         {
-            let secret = Arc::new(Secret { jobs: old.jobs.clone(), ..Secret::clone(it) });
+            let secret = Arc::new(Secret { sealed: it.sealed.clone(), ..Secret::clone(old) });
             return undo.wanted.push(Definition::Secret(name.clone(), Some(secret)).into());
         }
         (Definition::Expelled(..), _) => Some("it stays expelled"),
