@@ -258,6 +258,26 @@ fn confined_process_is_started_and_ended_like_any_other() {
 }
 
 #[test]
+fn confined_process_of_a_killed_agent_is_ended_after_its_restart() {
+    let mut cluster = server(true, &[]);
+    if is_unsupported(&run(&cluster, &confined(script("a", "true")))) {
+        return skip("it needs Landlock, and an account without sockets of its own");
+    }
+    cluster.put_job(0, &confined(script("a", "exec sleep 120")));
+    cluster.post(0, "/v1/jobs/a/run", "").unwrap();
+    let agent = i32::try_from(cluster.pid(0)).unwrap();
+    let process = wait("the process", || {
+        let mut all = procfs::process::all_processes().ok()?.flatten();
+        all.find(|it| it.stat().is_ok_and(|stat| stat.ppid == agent && stat.comm == "sleep"))
+    });
+    let own = process.cwd().unwrap();
+    cluster.kill(0);
+    assert!(process.is_alive() && own.exists());
+    cluster.spawn(0);
+    wait("its end", || (!process.is_alive() && !own.exists()).then_some(()));
+}
+
+#[test]
 fn rights_of_the_node_are_refused_unless_it_names_them() {
     let cluster = server(true, &[]);
     let url = cluster.url(0, "/health");
@@ -311,6 +331,13 @@ fn status_names_the_jobs_that_a_restricted_role_may_have_saved() {
     send(&cluster, Method::PUT, "/v1/roles/web", &json!({ "rank": "editor", "jobs": ["web-*"] }));
     let text = wait("the problem", || problem(&cluster, "jobs_unconfined"));
     assert!(text.ends_with(": web-old"), "{text}");
+    send(&cluster, Method::PUT, "/v1/teams/data", &json!({ "prefixes": ["data-"] }));
+    let member = token(&cluster, "member", "data:admin");
+    for path in ["/v1/problems", "/health?verbose"] {
+        let seen = Http::new().call_as(Some(&member), Method::GET, &cluster.url(0, path), vec![]);
+        let seen = seen.unwrap();
+        assert!(seen.status == 200 && !seen.text.contains("unconfined"), "{seen:?}");
+    }
     cluster.put_job(0, &confined(script("web-old", "true")));
     assert_eq!(problem(&cluster, "jobs_unconfined"), None);
 }

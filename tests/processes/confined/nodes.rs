@@ -144,7 +144,11 @@ fn agent_that_joined_by_token_cannot_open_stored_secrets() {
     let (backup, sealed) = stored(&cluster);
     let old = STANDARD.encode(vault(&cluster, agent).close("db", "hunter2"));
     send(&cluster, Method::DELETE, "/v1/secrets/db", &Value::Null);
-    let restored = cluster.post(0, "/v1/restore", &backup.replace(&sealed, &old)).unwrap();
+    let (lines, _) = backup.split_once("{\"end\":").unwrap();
+    let lines = lines.replace(&sealed, &old);
+    let checksum = format!("{:08x}", crc32c::crc32c(lines.as_bytes()));
+    let end = json!({ "end": { "lines": lines.lines().count(), "crc32c": checksum } });
+    let restored = cluster.post(0, "/v1/restore", &format!("{lines}{end}\n")).unwrap();
     assert!(restored.status == 200 && opens(agent).is_some(), "{restored:?}");
     assert!(problem(&cluster, "secrets_old_key").is_some());
     assert_eq!(run_saved(&cluster, "a")["outcome"], "succeeded");
