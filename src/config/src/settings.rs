@@ -187,6 +187,9 @@ settings! {
     /// How long executions are stored after their end.
     /// Set the same value on all servers.
     history_age: Duration<SECOND> = "2160h";
+    /// Run jobs on this node.
+    /// Set it to false on servers, so that no job runs beside the keys and the data of the cluster.
+    run_jobs: Switch = "true";
     /// Account that jobs can use on this node; repeatable (default: all).
     /// For a job without `su`, this is the account of the agent.
     allow_users: AllowList;
@@ -196,6 +199,10 @@ settings! {
     /// Command that jobs can run on this node; * matches any text; repeatable (default: all).
     /// The pattern has to match the whole command.
     allow_commands: AllowList;
+    /// Right of this node that confined jobs can use; repeatable (default: none).
+    /// docker, kubernetes, ecs, gcppubsub, files, syslog, secrets, a plugin, or an absolute path.
+    /// See security.md.
+    allow_confined: List;
 
     // Secrets
     /// Directory with secrets for jobs on this node, one file each.
@@ -337,7 +344,8 @@ settings! {
     /// One character, or the word space. No group may contain it.
     oidc_claim_separator: Separator;
     /// Role of a group, as group=role; * matches all users; repeatable.
-    /// The first matching entry counts. Users without one are rejected.
+    /// The first matching entry counts; if it has a role in a team, such as devs=web:editor, so do
+    /// all later ones with roles in teams. Users without one are rejected.
     oidc_role: List;
     /// Certificate for connections between nodes (PEM).
     /// Needs tls-key-file and tls-ca-file. Set encrypt as well, for the gossip. Read again on
