@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::bench::Late;
 use super::cluster::Cluster;
-use super::{calls, jobs};
+use super::{calls, jobs, load};
 
 /// The runs that the busy team starts in a second.
 const RATE: usize = 1_000;
@@ -22,8 +22,13 @@ const LEAD: TimeDelta = TimeDelta::seconds(8);
 
 /// Prints how late a job is on an idle cluster, and beside two kinds of floods.
 pub(crate) fn measure() {
-    let cluster = Cluster::start(3, 2);
+    let mut cluster = Cluster::start(3, 2);
     let leader = cluster.leader();
+    // Jobs of teams do not run in a cluster without tokens.
+    let made = cluster.post(leader, "/v1/tokens", r#"{"name":"bench","role":"admin"}"#);
+    let token = made.expect("it answers").json()["token"].as_str().map(str::to_owned);
+    load::TOKEN.set(token.expect("it has a token"));
+    cluster.is_admin = true;
     // The names of the busy team sort first, which is the worse case.
     for (team, node) in [("busy", "a0"), ("quiet", "a1")] {
         let body = json!({ "prefixes": [format!("{team}-")], "nodes": [node] }).to_string();
@@ -37,6 +42,7 @@ pub(crate) fn measure() {
     beside(addr, "even", "  beside 1,000 runs a second, evenly", (5 * RATE, "@every 5s"), spread);
     let at_once = (RATE, "* * * * * *");
     beside(addr, "burst", "  beside 1,000 runs at its own instants", at_once, Duration::ZERO);
+    load::TOKEN.take();
 }
 
 /// Measures a job that runs every second beside `count` jobs that are stored `pause` apart.

@@ -200,6 +200,12 @@ impl Http {
              Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         )?;
+        TOKEN.with_borrow(|token| {
+            if !token.is_empty() {
+                let at = method.len() + path.len() + "  HTTP/1.1\r\n".len();
+                self.request.splice(at..at, format!("Authorization: Bearer {token}\r\n").bytes());
+            }
+        });
         self.stream.write_all(&self.request).await?;
         let mut len = 0;
         loop {
@@ -216,6 +222,11 @@ impl Http {
             }
         }
     }
+}
+
+thread_local! {
+    /// The token that the calls of this thread send; empty for none.
+    pub(crate) static TOKEN: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 impl Client for Http {

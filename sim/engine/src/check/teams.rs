@@ -1,7 +1,8 @@
 //! The checker `teams`: what teams that share a cluster expect of it.
 //!
 //! - A member changes nothing of another team, and gives nobody more rights than it has.
-//! - A job runs on its team's nodes, without the rights of the node, and with no other team's secret.
+//! - A job runs on its team's nodes, without the rights of the node, and with no other team's
+//!   secret.
 //! - A job follows one of another team only while that is shared with it.
 //! - A team's notification rule hears only of the team's jobs.
 //! - No team exceeds its quotas, and teams take turns at a limit that they share.

@@ -120,8 +120,8 @@ pub struct Options {
     /// Number of jobs with steps. Clients write only about these, and about one job that goes
     /// through its nodes in turns. The checkers that need the reference model do not run.
     pub steps: u8,
-    /// Number of teams, of which every other one needs an agent. Clients write only as their members
-    /// and as the cluster's admin, and the same checkers run as with steps.
+    /// Number of teams, of which every other one needs an agent. Clients write only as their
+    /// members and as the cluster's admin, and the same checkers run as with steps.
     pub teams: u8,
     /// Number of jobs in a hundred that use secrets. Clients also set and delete secrets and
     /// restrict their use, and notifications are sent.

@@ -270,7 +270,8 @@ pub struct Job {
 }
 
 impl Job {
-    /// Returns a job that is created by the entry `created` at `now`, and has no scheduled time yet.
+    /// Returns a job that is created by the entry `created` at `now`, and has no scheduled time
+    /// yet.
     pub(crate) fn new(spec: Arc<JobSpec>, created: LogIndex, now: Wall) -> Self {
         Self {
             spec,

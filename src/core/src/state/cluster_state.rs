@@ -44,12 +44,12 @@ use crate::state::level::Level;
 use crate::state::limits::Limits;
 use crate::state::outlet::NotificationQueue;
 use crate::state::pauses::Pauses;
-use crate::state::quotas::{Accounts, Spent};
 use crate::state::request_ids::RequestIds;
 use crate::state::run_counts::{DailyCounts, Day};
 use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
 use crate::state::staged_parts::Staged;
+use crate::state::team_accounts::{Accounts, Spent};
 use crate::state::write_dedup::{ClientImage, Seen, WriteDedup};
 use crate::time::Wall;
 

@@ -74,6 +74,7 @@ mod schedule_lag;
 pub mod secrets;
 mod staged_parts;
 pub mod step_runs;
+mod team_accounts;
 mod teams;
 #[cfg(test)]
 mod tests;

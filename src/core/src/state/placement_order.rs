@@ -1,6 +1,7 @@
 //! The order in which due and waiting runs get nodes: [`State::next_to_place`].
 //!
-//! Teams take turns, and the jobs without a team count as one. Within a team the oldest run is first.
+//! Teams take turns, and the jobs without a team count as one. Within a team the oldest run is
+//! first.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -97,8 +98,8 @@ impl State {
         self.teams().owner_of(label).is_none()
     }
 
-    /// Returns whether a new run of a job has to get in line behind runs that wait. What other teams
-    /// wait for holds a team up only if they have a limit in common.
+    /// Returns whether a new run of a job has to get in line behind runs that wait. What other
+    /// teams wait for holds a team up only if they have a limit in common.
     pub(super) fn others_wait_for_limits(&self, spec: &JobSpec) -> bool {
         if self.teams().of_job(&spec.name).is_none() {
             return !self.waiting.is_empty();

@@ -1,21 +1,16 @@
 //! What each team uses, and its [quotas](crate::jobs::teams::Quotas): [`Usage`].
 //!
 //! A run beyond a quota waits, as for a [limit](super::limits). Retries belong to their run.
-//!
-//! **Invariants**
-//! - `held` is derived from the jobs and the open executions, and has no empty entries.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use imbl::{OrdMap, OrdSet};
-use serde::{Deserialize, Serialize};
+use imbl::OrdMap;
 
 use super::command_result::Reject;
-use super::run_counts::{DailyCounts, Day};
+use super::run_counts::{DAYS_MAX, DailyCounts};
+use super::team_accounts::{Accounts, Spent};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Outcome};
-use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::JobSpec;
 use crate::jobs::text_ends::tail;
 use crate::planted::stress::{Limit, limit};
@@ -46,46 +41,6 @@ pub struct Usage {
     pub runs_this_minute: u32,
     /// The bytes of its output that were stored today.
     pub output_today: u64,
-}
-
-/// What all teams use, by their names. The empty name has the turns of the jobs without a team.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Accounts {
-    pub(super) spent: OrdMap<String, Spent>,
-    held: OrdMap<String, Held>,
-}
-
-/// What a team has used.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Spent {
-    /// The number of a minute, and the runs that have started in it.
-    starts: (i64, u32),
-    /// The number of a day, and the bytes of output that were stored in it.
-    output: (i64, u64),
-    /// When the team has last got a place in each limit: the entry, and the number in it.
-    pub(super) turns: BTreeMap<String, ExecutionId>,
-    pub(super) days: Vec<Day>,
-    pub(super) totals: Totals,
-}
-
-/// What a team uses now.
-#[derive(Clone, Debug, Default, PartialEq)]
-struct Held {
-    jobs: u32,
-    /// The open executions of each run in progress.
-    runs: OrdMap<ExecutionId, OrdSet<ExecutionId>>,
-    /// The first attempts that have no node yet.
-    waiting: OrdSet<ExecutionId>,
-}
-
-impl Accounts {
-    fn change_held(&mut self, team: &str, change: impl FnOnce(&mut Held)) {
-        let held = self.held.entry(team.to_owned()).or_default();
-        change(held);
-        if held.jobs == 0 && held.runs.is_empty() && held.waiting.is_empty() {
-            self.held.remove(team);
-        }
-    }
 }
 
 fn minute_of(at: Wall) -> i64 {
@@ -217,7 +172,7 @@ impl State {
             let mut last = DailyCounts::from(last);
             change(&mut last);
             spent.days.extend(last.days());
-            spent.days.drain(..spent.days.len().saturating_sub(super::run_counts::DAYS_MAX));
+            spent.days.drain(..spent.days.len().saturating_sub(DAYS_MAX));
         }
     }
 

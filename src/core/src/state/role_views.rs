@@ -58,8 +58,8 @@ impl Role {
 }
 
 impl State {
-    /// Returns whether a job is outside of a role. For a role in teams the name decides. For another
-    /// one, the job has to exist.
+    /// Returns whether a job is outside of a role. For a role in teams the name decides. For
+    /// another one, the job has to exist.
     pub fn hides(&self, role: &Role, job: &JobName) -> bool {
         match role.is_of_teams() {
             true => role.rank_for_name(job.as_str()).is_none(),

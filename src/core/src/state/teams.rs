@@ -39,9 +39,9 @@ impl State {
         jobs.chain(settings).map(|(kind, name)| Key { kind, name: name.to_owned() })
     }
 
-    /// Returns the jobs and settings that the team `name` loses if it is saved as `team` or deleted.
-    /// Such jobs run with the rights of their nodes afterwards, and such rules and secrets are for
-    /// the jobs of everybody.
+    /// Returns the jobs and settings that the team `name` loses if it is saved as `team` or
+    /// deleted. Such jobs run with the rights of their nodes afterwards, and such rules and secrets
+    /// are for the jobs of everybody.
     pub fn lost_by_team(&self, name: &str, team: Option<&Team>) -> Vec<Key> {
         let Some(old) = self.teams().get(name) else { return Vec::new() };
         let stays = |key: &Key| team.is_some_and(|team| team.owns(&key.name));

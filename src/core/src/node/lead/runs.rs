@@ -20,7 +20,8 @@ use crate::state::command::{Command, Placement};
 use crate::state::delivery::DeliveryResult;
 use crate::time::{Now, Wall};
 
-/// The nodes that can run jobs, and the version of the peers and the teams for which this list was made.
+/// The nodes that can run jobs, and the version of the peers and the teams for which this list was
+/// made.
 #[derive(Debug, Default)]
 pub(super) struct Nodes(Option<(u64, Teams, Arc<[NodeView]>)>);
 

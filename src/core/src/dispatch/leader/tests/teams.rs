@@ -35,7 +35,8 @@ fn denied(denial: Denial) -> Applied {
     Applied::Rejected(Reject::Denied(denial))
 }
 
-/// A cluster with the teams `web` and `data`, a node of each, and a shared one that only `data` uses.
+/// A cluster with the teams `web` and `data`, a node of each, and a shared one that only `data`
+/// uses.
 fn two_teams() -> Bench {
     let mut bench = Bench::new(&[("web-1", &[]), ("data-1", &[]), ("shared", &[])]);
     bench.set_team("web", |_| {});
@@ -341,7 +342,8 @@ fn owner_can_delete_or_unshare_a_parent_and_the_child_of_another_team_says_so() 
         assert!(!matches!(applied, Applied::Rejected(_)), "{applied:?}");
         let child = &bench.state.job(&name("web-b")).unwrap().spec;
         assert!(child.disabled && !child.is_child());
-        let says = |it: &Change| matches!(it, Change::Put(it) if it.reason.starts_with("its parent data-a"));
+        let why = "its parent data-a";
+        let says = |it: &Change| matches!(it, Change::Put(it) if it.reason.starts_with(why));
         assert!(changes.iter().any(says), "{changes:?}");
     }
 }
