@@ -178,9 +178,10 @@ impl Lead {
         if !self.is_fresh() {
             return;
         }
-        // The state is up to date, so it contains the claim of this execution. If the execution is
-        // not open, its end is already recorded.
-        if has_ended && !context.state.awaits_end(execution) {
+        // If an execution was claimed and is not open, its end is already recorded. A later claim
+        // may be that of a successor of this leader, so only a committed entry acknowledges it.
+        let is_claimed = Some(execution.claim) <= context.state.applied();
+        if has_ended && is_claimed && !context.state.awaits_end(execution) {
             return self.send_dispatch(from, Dispatch::Ack(execution));
         }
         if has_ended && !self.has_room(context, bytes) {

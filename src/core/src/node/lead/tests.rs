@@ -8,7 +8,9 @@ use super::*;
 use crate::codec::decode;
 use crate::codec::record::Recovered;
 use crate::consensus;
-use crate::id::{Boot, ClusterId, JobName};
+use crate::dispatch::agent::lost;
+use crate::dispatch::message::{Message as Dispatch, Progress, Report};
+use crate::id::{Boot, ClusterId, ExecutionId, JobName};
 use crate::node::peers::message::Refusal;
 use crate::node::request::{RequestError, Write};
 use crate::node::tests::config;
@@ -182,4 +184,26 @@ fn the_only_voter_is_not_let_go() {
     };
     let needed = bench.effects().into_iter().find_map(needed);
     assert_eq!(needed, Some((me, "n1 is the only voter".to_owned())));
+}
+
+#[test]
+fn a_result_with_an_unknown_claim_is_acknowledged_only_after_a_commit() {
+    let mut bench = Bench::lead();
+    let report = |bench: &mut Bench, claim: u64| {
+        let execution = ExecutionId { claim: LogIndex(claim), slot: 0 };
+        let report = Report { execution, progress: Progress::Finished(lost("")) };
+        bench.ask(|lead, context| lead.on_report(context, OTHER, report));
+    };
+    let is_ack = |effect: Option<LeadEffect>| {
+        matches!(effect, Some(LeadEffect::Dispatch { to: OTHER, message: Dispatch::Ack(_) }))
+    };
+    let applied = bench.index.0;
+    report(&mut bench, applied);
+    assert!(is_ack(bench.lead.poll_effect()));
+    // A successor may have claimed this one.
+    report(&mut bench, applied + 1);
+    let Some(LeadEffect::Propose { id, .. }) = bench.lead.poll_effect() else { panic!() };
+    assert!(bench.lead.poll_effect().is_none());
+    bench.lead.on_proposed(id, Ok(()));
+    assert!(is_ack(bench.lead.poll_effect()));
 }
