@@ -115,8 +115,8 @@ impl Level {
     pub const DEFERRED_MAIL: Self = Self(9);
 
     /// The first level at which a lost execution that has succeeded after all causes a notification
-    /// only if its whole run has succeeded with it.
-    pub(super) const QUIET_CORRECTIONS: Self = Self(9);
+    /// or deletes an ephemeral job only if its whole run has succeeded with it.
+    pub const QUIET_CORRECTIONS: Self = Self(9);
 
     /// The first level at which a retry waits for its lost attempt also after the history of their
     /// job was deleted.

@@ -188,7 +188,7 @@ impl State {
         let last = job.last_group;
         let succeeds = over && before != JobStatus::Success && job.status == JobStatus::Success;
         turn.put_row(record.clone());
-        self.settle(turn, job, over);
+        self.settle(turn, job, succeeds || (over && self.level < Level::QUIET_CORRECTIONS));
         if let (true, Some(group)) = (succeeds, last) {
             self.follow_late(turn, &record, group);
         }

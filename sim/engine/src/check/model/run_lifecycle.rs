@@ -371,21 +371,20 @@ impl Model {
             }
             return;
         }
-        if result.outcome == Outcome::Succeeded && !is_news {
-            return;
-        }
         let was_well = job.is_well();
         let last = job.last_group.as_mut().filter(|last| last.0 == row.group);
         let is_last = last.is_some();
-        self.executions.correct_group(row.group, last.map(|last| &mut last.1), result);
-        if is_last {
-            let is_well = job.is_well();
+        if is_news {
+            self.executions.correct_group(row.group, last.map(|last| &mut last.1), result);
+        }
+        let succeeds = job.is_well() && !was_well;
+        if succeeds || (is_last && self.level < Level::QUIET_CORRECTIONS) {
             self.settle(context, &row.job);
-            if is_well && !was_well {
-                match self.level >= Level::JOINS {
-                    true => self.on_late_success(row),
-                    false => self.follow_late(context, &row.job, row.group),
-                }
+        }
+        if succeeds {
+            match self.level >= Level::JOINS {
+                true => self.on_late_success(row),
+                false => self.follow_late(context, &row.job, row.group),
             }
         }
     }

@@ -122,6 +122,29 @@ fn after_the_last_attempt_one_late_success_makes_the_run_succeed_once() {
 }
 
 #[test]
+fn a_late_result_deletes_an_ephemeral_job_only_if_the_run_succeeds_with_it() {
+    let ephemeral = || JobSpec { ephemeral: true, ..spec("a") };
+    for (level, stays) in [(Level::BATCHES, false), (Level::QUIET_CORRECTIONS, true)] {
+        let mut bench = Bench::default();
+        bench.run(Command::Raise { level, by: String::new() });
+        bench.put(JobSpec { retries: 1, ..spec("a") });
+        let run = bench.at(3).fire("a", &["n1"])[0];
+        let retry = bench.at(70).finish(run, Outcome::Lost).unwrap();
+        bench.place_on(retry, "n2");
+        bench.finish(retry, Outcome::Succeeded);
+        bench.put(ephemeral());
+        bench.finish(run, Outcome::Succeeded);
+        assert_eq!(bench.state.job(&name("a")).is_some(), stays, "{level:?}");
+    }
+    let mut bench = Bench::retrying(0, Retry::default());
+    bench.put(ephemeral());
+    let run = bench.at(3).fire("a", &["n1"])[0];
+    bench.at(70).finish(run, Outcome::Lost);
+    bench.finish(run, Outcome::Succeeded);
+    assert_eq!(bench.state.job_count(), 0);
+}
+
+#[test]
 fn a_lost_run_that_goes_on_keeps_its_retry_waiting() {
     let mut bench = Bench::retrying(1, Retry::default());
     let run = bench.at(3).fire("a", &["n1"])[0];
