@@ -73,10 +73,10 @@ impl Model {
             Command::Settings { timezone } => {
                 if self.zone != *timezone {
                     self.zone.clone_from(timezone);
-                    match self.level >= Level::CLOCK {
-                        true => self.follow_zone(context),
-                        false => self.follow_zone_some_day(context.steps),
+                    if self.level >= Level::CLOCK {
+                        self.follow_zone(context);
                     }
+                    self.follow_zone_some_day(context.steps);
                 }
                 true
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cronclave_core::id::{JobName, Revision};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::state::command::Timing;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::executions::{NotRun, alone};
@@ -31,12 +32,14 @@ impl Model {
         }
     }
 
-    /// Servers of the first release continued with the next time of the old zone, and with the one
-    /// after it if its claim was in progress. The schedule below is one that the model cannot read,
-    /// so these jobs are not checked until they are saved again.
+    /// At old levels, jobs continue with the next time of the old zone, and with the one after it
+    /// if its claim was in progress: all at level 1, and intervals with calendars before level 4.
+    /// The schedule below is one that the model cannot read, so these jobs are not checked until
+    /// they are saved again.
     pub(super) fn follow_zone_some_day(&self, steps: &mut Vec<Step>) {
-        let has_zone = |job: &&Job| !job.spec.disabled && job.has_cluster_zone(self.level);
-        for job in self.jobs.values().filter(has_zone) {
+        let follows = |job: &Job| self.level >= Level::CLOCK && job.has_cluster_zone(self.level);
+        let has_zone = |job: &&Job| !job.spec.disabled && job.has_cluster_zone(Level::KNOWN);
+        for job in self.jobs.values().filter(|job| has_zone(job) && !follows(job)) {
             let schedule = "of the zone before".to_owned();
             let spec = Arc::new(JobSpec { schedule, ..(*job.spec).clone() });
             let (anchor, from, served) = (job.anchor, job.cursor, Served::default());
