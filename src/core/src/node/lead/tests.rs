@@ -8,10 +8,13 @@ use super::*;
 use crate::codec::decode;
 use crate::codec::record::Recovered;
 use crate::consensus;
-use crate::id::{Boot, ClusterId, JobName};
+use crate::dispatch::agent::lost;
+use crate::dispatch::message::{Message as Dispatch, Progress, Report};
+use crate::id::{Boot, ClusterId, ExecutionId, JobName};
 use crate::node::peers::message::Refusal;
 use crate::node::request::{RequestError, Write};
 use crate::node::tests::config;
+use crate::state::command::ClusterRule;
 use crate::state::command::Stamped;
 use crate::state::command_result::Applied;
 
@@ -194,10 +197,32 @@ fn new_cluster_lets_reads_and_newer_writes_wait_until_it_has_its_level() {
     while bench.lead.poll_effect().is_some() {}
     assert!(bench.ask(Lead::leads));
     let id = CommandId { node: OTHER, boot: Boot(1), seq: 1 };
-    let rule = crate::state::command::ClusterRule::Secret { name: "a".to_owned(), secret: None };
+    let rule = ClusterRule::Secret { name: "a".to_owned(), secret: None };
     bench.ask(|lead, context| lead.on_forward(context, OTHER, id, &Write::Rule(rule), None));
     assert_eq!(bench.refusal(), Refusal::NotYet);
     bench.ask(|lead, context| lead.on_read_index(context, OTHER, 1));
     let waits = |it: &Message| matches!(it, Message::ReadIndexIs { index: None, .. });
     assert!(matches!(&bench.effects()[..], [LeadEffect::Send { message, .. }] if waits(message)));
+}
+
+#[test]
+fn a_result_with_an_unknown_claim_is_acknowledged_only_after_a_commit() {
+    let mut bench = Bench::lead();
+    let report = |bench: &mut Bench, claim: u64| {
+        let execution = ExecutionId { claim: LogIndex(claim), slot: 0 };
+        let report = Report { execution, progress: Progress::Finished(lost("")) };
+        bench.ask(|lead, context| lead.on_report(context, OTHER, report));
+    };
+    let is_ack = |effect: Option<LeadEffect>| {
+        matches!(effect, Some(LeadEffect::Dispatch { to: OTHER, message: Dispatch::Ack(_) }))
+    };
+    let applied = bench.index.0;
+    report(&mut bench, applied);
+    assert!(is_ack(bench.lead.poll_effect()));
+    // A successor may have claimed this one.
+    report(&mut bench, applied + 1);
+    let Some(LeadEffect::Propose { id, .. }) = bench.lead.poll_effect() else { panic!() };
+    assert!(bench.lead.poll_effect().is_none());
+    bench.lead.on_proposed(id, Ok(()));
+    assert!(is_ack(bench.lead.poll_effect()));
 }
