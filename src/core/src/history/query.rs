@@ -98,6 +98,20 @@ pub enum Select {
         /// The most executions to return.
         limit: u64,
     },
+    /// As [`Self::During`], for the jobs whose names begin with the name in the query.
+    DuringByPrefix {
+        /// The period in which they ran.
+        period: Period,
+        /// The most executions to return.
+        limit: u64,
+    },
+    /// As [`Self::OnNode`], for the jobs whose names begin with the name in the query.
+    OnNodeByPrefix {
+        /// The node.
+        node: NodeId,
+        /// The most executions to return.
+        limit: u64,
+    },
 }
 
 /// The period in which executions ended.

@@ -209,7 +209,11 @@ fn add_rows(query: &mut Query, held: &[&[(LogIndex, Change)]]) -> bool {
     let is_of_deeds = matches!(query.select, Select::Deeds { .. });
     let is_of_all = matches!(
         query.select,
-        Select::Ended { .. } | Select::During { .. } | Select::OnNode { .. }
+        Select::Ended { .. }
+            | Select::During { .. }
+            | Select::DuringByPrefix { .. }
+            | Select::OnNode { .. }
+            | Select::OnNodeByPrefix { .. }
     );
     for (_, change) in held.iter().copied().flatten() {
         match change {

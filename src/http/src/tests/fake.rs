@@ -80,7 +80,9 @@ impl FakeNode {
         if let Select::Deeds { .. }
         | Select::Ended { .. }
         | Select::During { .. }
+        | Select::DuringByPrefix { .. }
         | Select::OnNode { .. }
+        | Select::OnNodeByPrefix { .. }
         | Select::Scheduled { .. } = select
         {
             let page = self.history.page(&Query { job, open: Vec::new(), select }).unwrap();

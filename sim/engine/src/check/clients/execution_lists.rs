@@ -179,6 +179,8 @@ fn is_page_of(
         | Select::WithoutSteps { .. }
         | Select::StepsOf { .. }
         | Select::OnNode { .. }
+        | Select::DuringByPrefix { .. }
+        | Select::OnNodeByPrefix { .. }
         | Select::Scheduled { .. } => return None,
         Select::One(id) => rows.retain(|row| row.id == id),
         Select::Part { sort, order, skip, limit, .. } => {

@@ -1,34 +1,64 @@
 //! Queries for the executions of all jobs, in the order of their ends and without their output.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use redb::{ReadTransaction, ReadableTable};
 
 use super::error::HistoryError;
-use super::tables::{BareRow, ENDS, ROWS, read_sort_value};
+use super::page::PAGE_ROWS_MAX;
+use super::tables::{BareRow, ENDS, JOBS, JobRecord, ROWS, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
-use crate::id::NodeId;
+use crate::id::{JobName, NodeId};
 use crate::planted::{Fault, is_planted};
 
 /// The most records that a query reads to find out whether they match. Writes wait meanwhile.
 const EXAMINED_MAX: usize = 20_000;
 
+/// The most keys that a query looks at, including those of jobs without its prefix.
+const KEYS_MAX: usize = 2_000_000;
+
+/// Returns whether the job with a number has a name that begins with `prefix`. Without a prefix,
+/// all jobs do.
+fn has_prefix(
+    txn: &ReadTransaction,
+    prefix: Option<&JobName>,
+) -> Result<impl Fn(u64) -> bool + use<>, HistoryError> {
+    let (is_any, mut numbers) = (prefix.is_none(), BTreeSet::new());
+    if let Some(prefix) = prefix.map(JobName::as_str) {
+        let jobs = txn.open_table(JOBS)?;
+        for item in jobs.range(prefix..)? {
+            let (name, job) = item?;
+            if !name.value().starts_with(prefix) {
+                break;
+            }
+            numbers.insert(JobRecord::from(job.value()).number);
+        }
+    }
+    Ok(move |number| is_any || numbers.contains(&number))
+}
+
 /// Returns the first `limit` executions of a period, and the number of all.
 pub(super) fn during(
     txn: &ReadTransaction,
+    prefix: Option<&JobName>,
     period: Period,
     limit: u64,
 ) -> Result<Page, HistoryError> {
+    let (is_wanted, limit) = (has_prefix(txn, prefix)?, limit.min(PAGE_ROWS_MAX));
     let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
     let (mut page, to) = (Page::default(), period.to.as_micros());
     let mut examined = 0;
-    for item in ends.range((period.from.as_micros(), 0, 0, 0)..)? {
+    for item in ends.range((period.from.as_micros(), 0, 0, 0)..)?.take(KEYS_MAX) {
         let (end, job, claim, slot) = item?.0.value();
         let key = (job, claim, slot);
         let ends_later = if is_planted(Fault::PeriodIncludesItsEnd) { end > to } else { end >= to };
         let is_over = ends_later && (!period.has_later_ends || examined >= EXAMINED_MAX);
         if is_over || page.total >= COUNTED_MAX {
             break;
+        }
+        if !is_wanted(job) {
+            continue;
         }
         if ends_later {
             examined += 1;
@@ -51,16 +81,22 @@ pub(super) fn during(
 /// Returns the last `limit` executions of a node, the newest first.
 pub(super) fn on_node(
     txn: &ReadTransaction,
+    prefix: Option<&JobName>,
     node: NodeId,
     limit: u64,
 ) -> Result<Page, HistoryError> {
+    let (is_wanted, limit) = (has_prefix(txn, prefix)?, limit.min(PAGE_ROWS_MAX));
     let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
-    let mut page = Page::default();
-    for item in ends.iter()?.rev().take(EXAMINED_MAX) {
-        if page.rows.len() as u64 >= limit {
+    let (mut page, mut examined) = (Page::default(), 0);
+    for item in ends.iter()?.rev().take(KEYS_MAX) {
+        if page.rows.len() as u64 >= limit || examined >= EXAMINED_MAX {
             break;
         }
         let (_, job, claim, slot) = item?.0.value();
+        if !is_wanted(job) {
+            continue;
+        }
+        examined += 1;
         let Some(value) = rows.get((job, claim, slot))? else { continue };
         let row = BareRow::decode((job, claim, slot), value.value())?.execution;
         if row.node.as_ref().is_some_and(|target| target.id == node) {

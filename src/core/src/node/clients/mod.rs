@@ -257,7 +257,9 @@ impl Clients {
             Select::Deeds { .. }
             | Select::Ended { .. }
             | Select::During { .. }
+            | Select::DuringByPrefix { .. }
             | Select::OnNode { .. }
+            | Select::OnNodeByPrefix { .. }
             | Select::Scheduled { .. } => Vec::new(),
             Select::One(_)
             | Select::Part { .. }
