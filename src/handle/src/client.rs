@@ -2,7 +2,9 @@
 
 use std::future::Future;
 
+use chrono::Utc;
 use cronclave_core::node::request::{Reply, Request, RequestError};
+use cronclave_core::time::Wall;
 use tokio::sync::{mpsc, oneshot};
 
 /// Capacity of each channel to the node. When it is full, its senders wait.
@@ -18,6 +20,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// The future may be dropped before it is ready, if the client disconnects or the node is late.
     /// The request may still be carried out.
     fn request(&self, request: Request) -> impl Future<Output = Reply> + Send;
+
+    /// Returns the time by the node's wall clock. A simulated node has its own.
+    fn now(&self) -> Wall {
+        Wall::from_micros(Utc::now().timestamp_micros())
+    }
 }
 
 /// Sends requests to the node, from any task.

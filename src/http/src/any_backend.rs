@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use cronclave_core::node::request::{Reply, Request};
+use cronclave_core::time::Wall;
 use cronclave_handle::client::Backend;
 use futures_util::future::BoxFuture;
 
@@ -17,11 +18,16 @@ pub(crate) struct AnyBackend(Arc<dyn Boxed>);
 /// [`Backend`] in a form that can be a trait object.
 trait Boxed: Send + Sync {
     fn boxed_request(&self, request: Request) -> BoxFuture<'_, Reply>;
+    fn wall(&self) -> Wall;
 }
 
 impl<B: Backend> Boxed for B {
     fn boxed_request(&self, request: Request) -> BoxFuture<'_, Reply> {
         Box::pin(self.request(request))
+    }
+
+    fn wall(&self) -> Wall {
+        self.now()
     }
 }
 
@@ -34,5 +40,9 @@ impl AnyBackend {
 impl Backend for AnyBackend {
     fn request(&self, request: Request) -> impl Future<Output = Reply> + Send {
         self.0.boxed_request(request)
+    }
+
+    fn now(&self) -> Wall {
+        self.0.wall()
     }
 }

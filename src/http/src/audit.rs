@@ -9,9 +9,12 @@ use cronclave_core::history::audit_entry::{AuditEntry, Versions};
 use cronclave_core::history::query::{Select, Subject};
 use cronclave_core::history::store::DEEDS_PAGE_MAX;
 use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::definitions::{DefinitionKind, Key};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::node::request::{Reply, Request};
+use cronclave_core::state::State;
 use cronclave_formats::job_definition::bare;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -100,7 +103,7 @@ impl ApiCall {
     }
 
     /// Returns the versions of a job, newest first: each change and the definition after it. `now`
-    /// is the current definition.
+    /// is the current definition. Definitions that the caller's role does not cover are left out.
     pub(super) async fn versions(
         &self,
         job: &JobName,
@@ -109,11 +112,14 @@ impl ApiCall {
         let deeds = self.deeds(Some(job), None, DEEDS_PAGE_MAX).await?;
         let changes = deeds.into_iter().filter(|entry| entry.is_version());
         let mut versions = Versions::new(now);
-        let changes = changes.take(VERSIONS_MAX).map(|entry| {
-            let after = versions.after(&entry);
-            (entry, after)
+        let role = &self.caller.role;
+        let changes = changes.filter_map(|entry| {
+            let after = versions.after(&entry).filter(|spec| role.covers(spec));
+            let entry = without_hidden_version(role, entry);
+            (!role.is_narrow() || after.is_some() || entry.before.is_some())
+                .then_some((entry, after))
         });
-        Ok(changes.collect())
+        Ok(changes.take(VERSIONS_MAX).collect())
     }
 
     /// Returns the entries that the call asks for with `job`, `by`, `before` and `limit`.
@@ -127,17 +133,26 @@ impl ApiCall {
             id.parse().map_err(|_| invalid("before", id, "the id of an entry, such as 42-0"))
         });
         let mut before: Option<ExecutionId> = before.take().transpose()?;
+        let role = &self.caller.role;
+        let view = match role.is_narrow() {
+            true => Some(self.view(Self::deadline()).await?),
+            false => None,
+        };
+        let is_wanted = |entry: &Arc<AuditEntry>| {
+            by.is_none_or(|by| entry.by.name == by)
+                && view.as_ref().is_none_or(|view| is_managed(role, entry, &view.state))
+        };
         let mut found = Vec::new();
         let mut looked = 0;
         while (found.len() as u64) < limit && looked < LOOK_MAX {
-            let step = if by.is_some() { DEEDS_PAGE_MAX } else { limit };
+            let step = if by.is_some() || role.is_narrow() { DEEDS_PAGE_MAX } else { limit };
             let page = self.deeds(job.as_ref(), before, step).await?;
             looked += page.len() as u64;
             before = page.last().map(|entry| entry.id);
             let is_last = (page.len() as u64) < step;
             let room = usize::try_from(limit).unwrap_or(usize::MAX) - found.len();
-            let wanted = page.into_iter().filter(|entry| by.is_none_or(|by| entry.by.name == by));
-            found.extend(wanted.take(room));
+            let wanted = page.into_iter().filter(is_wanted);
+            found.extend(wanted.take(room).map(|entry| without_hidden_version(role, entry)));
             if is_last {
                 break;
             }
@@ -146,7 +161,36 @@ impl ApiCall {
     }
 }
 
-/// `GET /v1/audit`: the audit log.
+/// Returns whether an entry is about something that a restricted role manages as an admin. `state`
+/// is the role's view.
+fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool {
+    if !role.is_of_teams() {
+        let is_covered = entry.before.as_ref().is_some_and(|spec| role.covers(spec));
+        return is_covered || entry.job.as_ref().is_some_and(|job| state.job(job).is_some());
+    }
+    let rank = match (&entry.job, entry.setting.as_ref().map(|setting| setting.key())) {
+        (Some(job), _) => role.rank_for_name(job.as_str()),
+        (None, Some(Key { kind: DefinitionKind::Team | DefinitionKind::Token, name })) => {
+            name.split('/').next().and_then(|team| role.rank_in(team))
+        }
+        (None, Some(Key { kind: DefinitionKind::Pause, name })) => {
+            name.strip_prefix("label ").and_then(|label| role.rank_for_name(label))
+        }
+        (None, Some(Key { name, .. })) => role.rank_for_name(&name),
+        (None, None) => None,
+    };
+    rank == Some(Rank::Admin)
+}
+
+/// Removes the earlier definition of a job from an entry, unless the role covers it.
+fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) -> Arc<AuditEntry> {
+    if entry.before.as_ref().is_some_and(|spec| !role.covers(spec)) {
+        Arc::make_mut(&mut entry).before = None;
+    }
+    entry
+}
+
+/// `GET /v1/audit`: the audit log. A restricted role reads the part that it manages.
 pub(super) async fn all(asked: ApiCall) -> Result<Response, ApiError> {
     let deeds = asked.audit(LIMIT).await?;
     let views: Vec<AuditEntryView<'_>> =

@@ -1,8 +1,9 @@
 //! Authentication of calls to the API.
 //!
 //! Each call in `calls` declares the least role that it requires, so that others are refused before
-//! their bodies are read. What a role may do with which job is decided by the
-//! [core](cronclave_core::state::permissions): each request goes to the node with its caller.
+//! their bodies are read. A restricted role can make only the calls in `restricted_calls`. What a
+//! role may do with which job is decided by the [core](cronclave_core::state::permissions): each
+//! request goes to the node with its caller.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,15 +12,14 @@ use std::sync::Arc;
 use axum::extract::MatchedPath;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
-use chrono::Utc;
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::jobs::access::{AccessChange, Rank};
 use cronclave_core::node::request::{Reply, Request, Write};
-use cronclave_core::time::Wall;
 use cronclave_handle::http_auth::{Caller, Origin};
 
 use super::error::ApiError;
 use super::local_callers::{Peer, is_forwarded};
+use super::restricted_calls::is_open_to;
 use super::{Api, Backend};
 
 /// The cookie with the token of a user who has signed in to the web UI.
@@ -38,9 +38,11 @@ pub struct Remote {
 /// needed.
 pub(super) type Needs = BTreeMap<(&'static str, Method), Option<Rank>>;
 
-/// Returns the wall clock time.
-pub(super) fn now() -> Wall {
-    Wall::from_micros(Utc::now().timestamp_micros())
+/// Returns the value of a cookie.
+pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let cookies = headers.get(header::COOKIE)?.to_str().ok()?.split(';');
+    let mut cookies = cookies.filter_map(|cookie| cookie.trim().split_once('='));
+    cookies.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 /// Returns the token of a call: a bearer token, or from the header of Dkron Pro, or from the cookie
@@ -51,10 +53,7 @@ pub(super) fn token(headers: &HeaderMap) -> Option<&str> {
         let (scheme, token) = value.split_once(' ')?;
         scheme.eq_ignore_ascii_case("bearer").then_some(token)
     });
-    let cookies = text(header::COOKIE.as_str()).unwrap_or_default().split(';');
-    let mut cookies = cookies.filter_map(|cookie| cookie.trim().split_once('='));
-    let in_cookie = || cookies.find(|(name, _)| *name == COOKIE).map(|(_, token)| token);
-    let found = bearer.or_else(|| text("x-dkron-token")).or_else(in_cookie)?;
+    let found = bearer.or_else(|| text("x-dkron-token")).or_else(|| cookie(headers, COOKIE))?;
     Some(found.trim()).filter(|token| !token.is_empty())
 }
 
@@ -68,8 +67,9 @@ fn origin(parts: &Parts) -> Origin {
 }
 
 impl Api {
-    /// Authenticates the caller, and checks that they are allowed to make this call.
-    pub(super) async fn admit(&self, parts: &Parts) -> Result<Caller, ApiError> {
+    /// Authenticates the caller, and checks that they are allowed to make this call. `job` is
+    /// the one in its path.
+    pub(super) async fn admit(&self, parts: &Parts, job: Option<&str>) -> Result<Caller, ApiError> {
         let path = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let method = if is_read { Method::GET } else { parts.method.clone() };
@@ -78,7 +78,7 @@ impl Api {
         let needs = known.map_or(Some(by_default), |(_, needs)| *needs);
         let (token, origin) = (token(&parts.headers), origin(parts));
         let auth = &self.config.auth;
-        let mut admitted = auth.check(token, origin, now(), needs.unwrap_or_default());
+        let mut admitted = auth.check(token, origin, self.now(), needs.unwrap_or_default());
         // The search for a proxy's process is slow, so it is done only where it decides.
         if token.is_none()
             && admitted.is_ok()
@@ -87,13 +87,21 @@ impl Api {
             && peer.is_proxy().await
         {
             let origin = Origin { is_here: false, ..origin };
-            admitted = auth.check(token, origin, now(), needs.unwrap_or_default());
+            admitted = auth.check(token, origin, self.now(), needs.unwrap_or_default());
         }
         let Some(needs) = needs else {
             return Ok(admitted.unwrap_or_else(|_| Caller::nobody()));
         };
         let caller = admitted?;
-        if caller.role.rank < needs {
+        if !is_open_to(&caller.role, &method, path) {
+            return Err(ApiError::Forbidden(format!(
+                "this call needs the role {} for the whole cluster, but the role of the caller is \
+                 {}",
+                needs.as_str(),
+                caller.role
+            )));
+        }
+        if job.and_then(|job| caller.role.rank_for_name(job)).unwrap_or(caller.role.rank) < needs {
             return Err(ApiError::Forbidden(format!(
                 "this call needs the role {}, but the role of the caller is {}",
                 needs.as_str(),
@@ -101,7 +109,7 @@ impl Api {
             )));
         }
         if caller.is_news {
-            let change = AccessChange::Used { name: caller.name.clone(), at: now() };
+            let change = AccessChange::Used { name: caller.name.clone(), at: self.now() };
             let (backend, write) = (self.backend.clone(), Write::Access(change));
             // If this fails, it is tried again after an hour.
             tokio::spawn(async move { backend.request(Request::Write(write)).await });
@@ -109,26 +117,20 @@ impl Api {
         Ok(caller)
     }
 
-    /// Sends a request to the node on behalf of `caller`. A role for some jobs only gets a state
-    /// without the others.
+    /// Sends a request to the node on behalf of `caller`. A restricted role gets only what it
+    /// may see.
     pub(super) async fn request_for(&self, caller: &Caller, request: Request) -> Reply {
-        let is_narrow = caller.role.is_narrow();
-        let request = if let Request::Write(write) = request {
-            match author(caller) {
+        if let Request::Write(write) = request {
+            let request = match author(caller) {
                 Some(by) => Request::WriteBy(by, write),
                 None => Request::Write(write),
-            }
-        } else if is_narrow && let Request::Executions { job, select, consistency } = request {
-            Request::ExecutionsAs(Arc::clone(&caller.role), job, select, consistency)
+            };
+            self.backend.request(request).await
+        } else if caller.role.is_narrow() {
+            // Boxed, so that the futures of all handlers do not grow by it.
+            Box::pin(self.read_as(&caller.role, request)).await
         } else {
-            request
-        };
-        let reply = self.backend.request(request).await;
-        if is_narrow && let Reply::View(mut view) = reply {
-            view.state = view.state.seen_by(&caller.role);
-            Reply::View(view)
-        } else {
-            reply
+            self.backend.request(request).await
         }
     }
 }

@@ -5,6 +5,7 @@
 //! limit is over. It may get an answer without a change, for example from a server that has just
 //! started.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::id::{JobName, LogIndex};
@@ -13,6 +14,7 @@ use cronclave_core::node::request::{Consistency, Reply, Request};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::error::ApiError;
+use super::visibility::is_own;
 use super::{ApiCall, mismatch};
 
 /// Default time for which a client waits.
@@ -36,7 +38,9 @@ impl ApiCall {
         let Some(index) = self.params.number("index")? else { return Ok(()) };
         let patience = self.params.duration("wait", WAIT_MAX)?.unwrap_or(WAIT_DEFAULT);
         let after = LogIndex(index as u64);
-        let concerns = |event: &Event| concerns(event, job);
+        let role = Arc::clone(&self.caller.role);
+        let is_seen = |job: &JobName| !role.is_of_teams() || is_own(&role, job);
+        let concerns = |event: &Event| concerns(event, job) && about(event).is_some_and(is_seen);
         let feed = self.api.config.feed.clone();
         // Subscribed before the state is read, so that no change is missed.
         let mut listener = feed.listen(None);

@@ -23,7 +23,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::authorization::now;
 use super::error::ApiError;
 use super::query::invalid;
 use super::{ApiCall, mismatch, with_total};
@@ -147,7 +146,7 @@ pub(super) async fn expel(
         }
         Some(Role::Agent) => {}
     }
-    let write = Write::Access(AccessChange::Expel { node, at: now() });
+    let write = Write::Access(AccessChange::Expel { node, at: asked.api.now() });
     if let Applied::Rejected(reject) = asked.write(ApiCall::deadline(), write).await? {
         return Err(ApiError::Conflict(reject.to_string()));
     }
@@ -204,7 +203,7 @@ pub(super) async fn stats(asked: ApiCall) -> Result<Response, ApiError> {
         Some(days) => return Err(invalid("days", &days.to_string(), "a number from 1 to 365")),
     };
     let view = asked.view(ApiCall::deadline()).await?;
-    let today = now().as_secs().div_euclid(86_400);
+    let today = asked.api.now().as_secs().div_euclid(86_400);
     let counted: BTreeMap<_, _> = view.state.tally().days().map(|day| (day.number, *day)).collect();
     let recent = (today + 1 - i64::try_from(days).unwrap_or(0)..=today)
         .map(|number| counted.get(&number).copied().unwrap_or(Day { number, ..Day::default() }));
@@ -349,6 +348,9 @@ pub(super) struct MemberView<'a> {
     peer_addr: &'a str,
     /// Role in Raft: `leader`, `voter`, `learner` or `none`.
     raft: &'static str,
+    /// The team of the node. Missing for a node that teams share.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    team: Option<&'a str>,
     /// Warning if the servers have formed several clusters instead of one. Only for the server that
     /// answers.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -391,6 +393,7 @@ impl<'a> MemberView<'a> {
                 RaftRole::Voter => "voter",
                 RaftRole::Leader => "leader",
             },
+            team: member.audience.team(),
             warning: None,
         }
     }

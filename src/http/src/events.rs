@@ -12,6 +12,7 @@ use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::view::ExecutionView;
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_core::planted::{Fault, is_planted};
 use cronclave_handle::event_feed::{FeedEvent, Listener};
 use futures_util::stream;
 use serde_json::{Value, json};
@@ -19,9 +20,11 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::ApiCall;
 use super::changes::{about, concerns};
+use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::open_calls::UNBUFFERED;
 use super::query::Params;
+use super::visibility::is_own;
 
 /// Interval of comments on a quiet stream, so that proxies keep it open.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -75,14 +78,39 @@ impl Wanted {
 }
 
 /// Whether the caller is allowed to see an event. Events of a job require a role that includes the
-/// job.
+/// job. Of the others, a team gets those about the servers and about its nodes.
 async fn is_for(asked: &ApiCall, event: &Event) -> bool {
-    let Some(job) = about(event).filter(|_| asked.caller.role.is_narrow()) else { return true };
-    let request = Request::Read(Consistency::Stale);
-    match asked.ask(ApiCall::deadline(), request).await {
-        Ok(Reply::View(view)) => view.state.job(job).is_some(),
-        Ok(_) | Err(_) => false,
+    let role = &asked.caller.role;
+    if !role.is_narrow() {
+        return true;
     }
+    if let Some(job) = about(event) {
+        if role.is_of_teams() {
+            return is_own(role, job) || is_planted(Fault::EventsOfAllTeamsSent);
+        }
+        let reply = asked.ask(ApiCall::deadline(), Request::Read(Consistency::Stale)).await;
+        return matches!(reply, Ok(Reply::View(view)) if view.state.job(job).is_some());
+    }
+    if !role.is_of_teams() {
+        // Its text can name any job.
+        return !matches!(event, Event::JobTrouble(_));
+    }
+    if let Event::MemberUp { name, .. } | Event::MemberDown { name } | Event::MemberLeft { name } =
+        event
+    {
+        let members = fetch_members(asked, ApiCall::deadline()).await.unwrap_or_default();
+        return members.iter().any(|member| member.name == *name);
+    }
+    matches!(
+        event,
+        Event::LeaderKnown { .. }
+            | Event::LeadershipWon(_)
+            | Event::LeadershipLost(_)
+            | Event::NoLeader(_)
+            | Event::VotersChanged { .. }
+            | Event::LevelRaised { .. }
+            | Event::ClockSet { .. }
+    )
 }
 
 async fn next(

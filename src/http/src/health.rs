@@ -17,7 +17,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, no_leader, status};
 use super::error::ApiError;
 use super::{ApiCall, NO_ANSWER};
@@ -165,7 +164,7 @@ pub(super) async fn problems(
     let view = fetch_stale(asked, until, status).await?;
     let state = view.as_ref().map(|view| &view.state);
     let upkeep = &asked.api.config.resources.measure();
-    Ok(find(&Known { status, members, state, upkeep, now: now() }))
+    Ok(find(&Known { status, members, state, upkeep, now: asked.api.now() }))
 }
 
 fn parts(status: &NodeStatus) -> BTreeMap<&'static str, Part> {

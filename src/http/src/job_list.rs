@@ -4,7 +4,6 @@
 //! serialized while it is sent, so it needs no more memory than a short one.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -17,6 +16,7 @@ use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::jobs::view::JobView;
+use cronclave_core::node::request::Member;
 use cronclave_core::state::State;
 use cronclave_net::url::escape;
 use futures_util::stream;
@@ -143,8 +143,8 @@ pub(super) struct Narrow {
     pub(super) label: String,
     /// A part of the owner's name or email address.
     pub(super) owner: String,
-    /// The tags of a node on which the job can run.
-    pub(super) node: Option<BTreeMap<String, String>>,
+    /// A node on which the job can run.
+    pub(super) node: Option<Member>,
 }
 
 impl Narrow {
@@ -155,9 +155,12 @@ impl Narrow {
             && (self.owner.is_empty() || owns(&spec.owner) || owns(&spec.owner_email))
             && mentions(spec, &self.text)
             && self.condition.is_none_or(|holds| holds(state, job))
-            && self.node.as_ref().is_none_or(|tags| match spec.is_workflow() {
-                true => steps_of(spec).any(|(_, step)| fits(&step.tags, tags)),
-                false => fits(&spec.tags, tags),
+            && self.node.as_ref().is_none_or(|Member { tags, audience, .. }| {
+                match spec.is_workflow() {
+                    _ if !audience.takes(&spec.name) => false,
+                    true => steps_of(spec).any(|(_, step)| fits(&step.tags, tags)),
+                    false => fits(&spec.tags, tags),
+                }
             })
     }
 }

@@ -212,6 +212,7 @@ async fn put(
     if spec.kill_grace().is_some() {
         let members = fetch_members(&asked, until).await?;
         let present = members.iter().filter(|member| member.status != MemberStatus::Left);
+        let present = present.filter(|member| member.audience.takes(&spec.name));
         warnings.extend(older_nodes::warning(&spec, present.map(|it| (&it.name, &it.tags))));
     }
     let name = spec.name.clone();

@@ -10,7 +10,8 @@
 //! All calls accept `?pretty`, have the header `X-Whom` in their answers, and return errors as JSON
 //! (`error`, `code`). Reads see every write that was acknowledged before them. `?stale` reads the
 //! state of this server, which may be old, and sets `X-Cronclave-Stale`. Each read returns an
-//! `X-Cronclave-Index`, with which a client can [wait](changes) for the next change.
+//! `X-Cronclave-Index`, with which a client can [wait](changes) for the next change, and accepts
+//! [`?team=`](team_filter).
 //!
 //! **Invariants**
 //! - A call is answered within [`ANSWER_TIMEOUT`] after its body has arrived, with or without a
@@ -60,6 +61,7 @@ mod problems;
 mod query;
 mod report;
 mod restore;
+mod restricted_calls;
 mod routing;
 mod rules;
 mod run_calls;
@@ -71,10 +73,12 @@ mod schedules;
 mod secrets;
 mod selection;
 mod shared_reads;
+mod team_filter;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod transactions;
+mod visibility;
 mod zone_rules;
 
 use std::borrow::Cow;
@@ -85,7 +89,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::{DefaultBodyLimit, FromRequestParts, Request as HttpCall, State};
+use axum::extract::{
+    DefaultBodyLimit, FromRequestParts, RawPathParams, Request as HttpCall, State,
+};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
@@ -121,6 +127,7 @@ use self::openapi::Call;
 use self::query::{Layout, Params};
 use self::routing::get;
 use self::shared_reads::Reads;
+use self::team_filter::TeamFilter;
 
 /// Time limit for an answer after the body has arrived. The node answers within
 /// [`REQUEST_TIMEOUT`](cronclave_core::node::request::REQUEST_TIMEOUT); this limit holds even if it
@@ -290,6 +297,13 @@ impl Deref for Api {
     }
 }
 
+impl Api {
+    /// Returns the time by the node's wall clock.
+    fn now(&self) -> Wall {
+        self.backend.now()
+    }
+}
+
 /// The content of [`Api`].
 struct Common {
     backend: AnyBackend,
@@ -309,8 +323,8 @@ struct Common {
 }
 
 /// The caller, passed on to the code that runs after the handler.
-#[derive(Clone, Debug, Default)]
-struct Admitted(Arc<OnceLock<Caller>>);
+#[derive(Clone, Default)]
+struct Admitted(Arc<OnceLock<(Api, Caller)>>);
 
 fn reads() -> [Arc<Reads>; 2] {
     let kinds = [Consistency::Linearizable, Consistency::Stale];
@@ -325,7 +339,12 @@ struct ApiCall {
     is_yaml: bool,
     /// The index of the last log entry that was read, or 0.
     seen: AtomicU64,
+    /// The caller. With a `team`, its role is the one in that team.
     caller: Caller,
+    /// The caller as it was authenticated.
+    admitted: Caller,
+    /// The team that the call has selected.
+    team: Option<String>,
     /// The time at which the call arrived.
     begun: Wall,
     /// The `traceparent` header of the caller (W3C Trace Context).
@@ -336,18 +355,28 @@ impl FromRequestParts<Api> for ApiCall {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        let caller = api.admit(parts).await?;
+        let in_path = RawPathParams::from_request_parts(parts, api).await.ok();
+        let job = in_path.iter().flatten().find(|(key, _)| *key == "job").map(|(_, job)| job);
+        let mut caller = api.admit(parts, job).await?;
         if let Some(Admitted(admitted)) = parts.extensions.get() {
             // Fails only if another extractor of this call has already set it.
-            let _ = admitted.set(caller.clone());
+            let _ = admitted.set((api.clone(), caller.clone()));
         }
         let params = Params::from_request_parts(parts, api).await?;
+        let (admitted, mut team) = (caller.clone(), None);
+        // A caller without a token must not learn which teams exist.
+        let is_known = !(api.config.auth.asks() && caller.from.is_none() && caller.name.is_empty());
+        if is_known
+            && let Some(it) = TeamFilter::read(api, (&*parts, &params), &caller, job).await?
+        {
+            (caller.role, team) = (it.role, Some(it.team));
+        }
         let kind = parts.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         let is_yaml = kind.is_some_and(|kind| kind.contains("yaml"));
         let parent = parts.headers.get("traceparent").and_then(|parent| parent.to_str().ok());
-        let (begun, parent) = (authorization::now(), parent.map(str::to_owned));
+        let (begun, parent) = (api.now(), parent.map(str::to_owned));
         let (api, seen) = (api.clone(), AtomicU64::new(0));
-        Ok(Self { api, params, is_yaml, seen, caller, begun, parent })
+        Ok(Self { api, params, is_yaml, seen, caller, admitted, team, begun, parent })
     }
 }
 
@@ -562,8 +591,8 @@ async fn around(State(config): State<Arc<HttpConfig>>, mut call: HttpCall, next:
     } else {
         next.run(call).await
     };
-    if let Some(caller) = admitted.0.get() {
-        response = end_in_time(response, &config.auth, caller);
+    if let Some((api, caller)) = admitted.0.get() {
+        response = end_in_time(response, api, caller);
     }
     let headers = response.headers_mut();
     if let Ok(name) = HeaderValue::from_bytes(config.node_name.as_str().as_bytes()) {

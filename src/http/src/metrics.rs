@@ -8,7 +8,6 @@ use cronclave_telemetry::{Metrics, Sources};
 use tokio::task::spawn_blocking;
 
 use super::ApiCall;
-use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
 
@@ -34,7 +33,11 @@ pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response,
         resources: &config.resources,
         has_dkron_names: config.has_dkron_names,
     };
-    let metrics = Metrics::of(sources, now());
+    let is_of_teams = asked.caller.role.is_of_teams();
+    let metrics = match is_of_teams {
+        true => Metrics::without_process(sources, asked.api.now()),
+        false => Metrics::of(sources, asked.api.now()),
+    };
     let is_plain =
         quality(&headers, "text/plain") > quality(&headers, "application/openmetrics-text");
     // In OpenMetrics a metric is a counter only if its name ends in `_total`.
@@ -42,7 +45,7 @@ pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response,
         true => (PLAIN, "counter", metrics.into_plain_text()),
         false => (OPEN_METRICS, "unknown", metrics.into_text()),
     };
-    if config.has_dkron_names {
+    if config.has_dkron_names && !is_of_teams {
         let limited = view.filter(|_| asked.caller.role.is_narrow());
         let is_shown =
             move |job: &JobName| limited.as_ref().is_none_or(|view| view.state.job(job).is_some());

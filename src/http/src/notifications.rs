@@ -20,7 +20,6 @@ use cronclave_notify as notify;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::authorization::now;
 use super::cluster::Done;
 use super::error::ApiError;
 use super::rules::set;
@@ -207,8 +206,8 @@ pub(super) async fn test(
         occasion: rule.on.first().copied().unwrap_or(Occasion::Failure),
         job: JobName::new("test").map_err(|error| ApiError::BadRequest(error.to_string()))?,
         execution: ExecutionId { claim: LogIndex(0), slot: 0 },
-        at: now(),
-        due: now(),
+        at: asked.api.now(),
+        due: asked.api.now(),
         started: None,
         node: String::new(),
         reason: "this is a test, no job has failed".to_owned(),

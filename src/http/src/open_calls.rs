@@ -13,16 +13,15 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::http::header;
 use axum::response::Response;
-use cronclave_handle::http_auth::{AuthError, Caller, HttpAuth, includes};
+use cronclave_handle::http_auth::{AuthError, Caller, includes};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::ApiCall;
-use super::authorization::now;
 use super::error::ApiError;
+use super::{Api, ApiCall};
 
 /// A stream that has sent no data for this long can be ended in favour of a new one.
 const QUIET_MIN: Duration = Duration::from_secs(60);
@@ -130,11 +129,12 @@ impl Drop for Counted {
 }
 
 /// Waits until the caller loses access to the answer of their call, and returns the reason.
-pub(super) async fn lost_access(auth: &HttpAuth, caller: &Caller) -> AuthError {
+pub(super) async fn lost_access(api: &Api, caller: &Caller) -> AuthError {
+    let auth = &api.config.auth;
     let Some(mut changes) = auth.changes() else { return pending().await };
     loop {
         changes.mark_unchanged();
-        let now = now();
+        let now = api.now();
         match auth.check_again(caller, now) {
             Ok(again) if includes(&again.role, &caller.role) => {}
             Ok(_) => return AuthError::OtherRole,
@@ -170,9 +170,15 @@ impl ApiCall {
             () = change => {}
             () = sleep(patience) => {}
             () = open.ended() => {}
-            _ = lost_access(&self.api.config.auth, &self.caller) => {}
+            _ = lost_access(&self.api, &self.admitted) => {}
         }
-        self.caller = self.api.config.auth.check_again(&self.caller, now())?;
+        let again = self.api.config.auth.check_again(&self.admitted, self.api.now())?;
+        if self.team.is_none() {
+            self.caller = again.clone();
+        } else if !includes(&again.role, &self.admitted.role) {
+            return Err(AuthError::OtherRole.into());
+        }
+        self.admitted = again;
         Ok(())
     }
 }
@@ -197,7 +203,7 @@ pub(super) const UNBUFFERED: [(&str, &str); 2] =
 
 /// Aborts a streamed answer when the `caller` loses access to it, or when it has to make room for
 /// another call.
-pub(super) fn end_in_time(response: Response, auth: &Arc<HttpAuth>, caller: &Caller) -> Response {
+pub(super) fn end_in_time(response: Response, api: &Api, caller: &Caller) -> Response {
     let (mut parts, body) = response.into_parts();
     let open = parts.extensions.remove::<Open>();
     if body.size_hint().exact().is_some() {
@@ -206,7 +212,7 @@ pub(super) fn end_in_time(response: Response, auth: &Arc<HttpAuth>, caller: &Cal
     let kind = parts.headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     let is_kind = |wanted| kind.is_some_and(|kind| kind.starts_with(wanted));
     let (is_events, is_text) = (is_kind("text/event-stream"), is_kind("text/plain"));
-    let (auth, caller, held) = (Arc::clone(auth), caller.clone(), open.clone());
+    let (api, caller, held) = (api.clone(), caller.clone(), open.clone());
     let end = async move {
         let room = async {
             match &held {
@@ -215,7 +221,7 @@ pub(super) fn end_in_time(response: Response, auth: &Arc<HttpAuth>, caller: &Cal
             }
         };
         tokio::select! {
-            error = lost_access(&auth, &caller) => {
+            error = lost_access(&api, &caller) => {
                 let error = ApiError::from(error);
                 (error.class().1, error.to_string())
             }

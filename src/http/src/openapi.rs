@@ -11,6 +11,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::error::ErrorBody;
+use super::restricted_calls::is_open_to_teams;
 use super::routing::{Answering, on};
 use super::{Api, ApiCall};
 
@@ -154,7 +155,11 @@ impl Call {
             json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } })
         });
         let pretty = Param::flag("pretty", "Indent the answer.");
-        let in_query = self.query.iter().chain([&pretty]).map(Param::describe);
+        let is_for_teams = is_open_to_teams(&self.method, self.path);
+        let team = Param::text("team", "Only what the members of this team see.");
+        let has_team = is_for_teams && self.method == Method::GET;
+        let common = has_team.then_some(&team).into_iter().chain([&pretty]);
+        let in_query = self.query.iter().chain(common).map(Param::describe);
         let parameters: Vec<Value> = in_path.chain(in_query).collect();
         let mut answers = Map::new();
         for (status, shape) in &self.answers {
@@ -174,6 +179,7 @@ impl Call {
         });
         if let Some(needs) = self.needs {
             described["x-role"] = json!(needs.as_str());
+            described["x-teams"] = json!(is_for_teams);
         } else {
             described["security"] = json!([]);
         }

@@ -11,7 +11,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::ApiCall;
-use super::authorization::now;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
 use super::health::ProblemView;
@@ -46,7 +45,7 @@ pub(super) fn list(
     max: usize,
 ) -> Problems {
     let upkeep = &asked.api.config.resources.measure();
-    let known = Known { status, members, state, upkeep, now: now() };
+    let known = Known { status, members, state, upkeep, now: asked.api.now() };
     let mut cluster = find(&known);
     cluster.retain(|problem| !SUMMARIES.contains(&problem.name));
     let of_jobs = |state| job_problems::find(state, members, known.right_time());

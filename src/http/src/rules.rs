@@ -27,7 +27,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::ApiCall;
-use super::authorization::now;
 use super::error::ApiError;
 use super::job_in_path::named;
 use super::query::{Params, invalid};
@@ -136,7 +135,7 @@ pub(super) async fn pause(asked: ApiCall) -> Result<Response, ApiError> {
     // The pause has begun, so a read that fails is no error: this server's clock gives the end.
     let view = asked.view(ApiCall::deadline()).await.ok();
     let stored = view.and_then(|view| view.state.pauses().get(&scope)?.until);
-    let until = Some(stored.unwrap_or_else(|| end.time(now())).to_string());
+    let until = Some(stored.unwrap_or_else(|| end.time(asked.api.now())).to_string());
     Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until }))
 }
 
@@ -157,7 +156,7 @@ async fn pause_end(asked: &ApiCall) -> Result<Option<PauseEnd>, ApiError> {
                     or later, and none has upgrade-hold set";
         return Err(ApiError::BadRequest(text.to_owned()));
     }
-    let (now, zone) = (now(), view.state.default_zone());
+    let (now, zone) = (asked.api.now(), view.state.default_zone());
     let end = match asked.params.time("until", now, &zone)? {
         Some(time) => PauseEnd::At(time),
         None => PauseEnd::After(

@@ -99,7 +99,7 @@ impl Given {
         let of_earlier = earlier.as_ref().and_then(|record| record.course.with.clone());
         // The settings can contain another command, so they require the role that can change jobs.
         if options.settings.as_ref().or(of_earlier.as_ref()).is_some()
-            && asked.caller.role.rank < Rank::Editor
+            && asked.caller.role.rank_for(&job.spec) < Some(Rank::Editor)
         {
             let text = "running a job with other settings needs the role editor";
             return Err(ApiError::Forbidden(text.to_owned()));

@@ -23,7 +23,6 @@ use serde_json::Value;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, timeout};
 
-use super::authorization::now;
 use super::changes::WAIT_MAX;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
@@ -68,7 +67,8 @@ pub(super) async fn run(
     let is_known = rows.is_some_and(|rows| rows.fate == Fate::Known);
     if let Some(Rows { first, .. }) = rows.filter(|_| !is_known) {
         let (begun, parent) = (asked.begun, asked.parent.clone());
-        let called = RunCall { job: name.clone(), run: first, parent, begun, ended: now() };
+        let called =
+            RunCall { job: name.clone(), run: first, parent, begun, ended: asked.api.now() };
         asked.api.config.feed.publish_call(called);
     }
     let mut location = format!("/v1/jobs/{}/executions", escape(name.as_str()));
@@ -86,7 +86,7 @@ pub(super) async fn run(
         let ended = tokio::select! {
             ended = timeout(patience, end) => ended.ok(),
             // The run continues, but a caller who has lost access sees no more of it.
-            _ = lost_access(&asked.api.config.auth, &asked.caller) => None,
+            _ = lost_access(&asked.api, &asked.admitted) => None,
         };
         if let Some(ended) = ended {
             let answer = asked.answer(StatusCode::OK, &Answer::Ended(ended?));

@@ -1,6 +1,6 @@
 //! Calls for schedules: why a job ran or did not run, and which runs are next.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
@@ -20,7 +20,6 @@ use super::ApiCall;
 use super::cluster::fetch_members;
 use super::error::ApiError;
 use super::job_in_path::{find, named};
-use super::query::Params;
 
 /// Maximum number of scheduled times in a forecast.
 const DUE_MAX: usize = 10_000;
@@ -37,14 +36,9 @@ const ROWS_MAX: u64 = 100_000;
 /// Number of future times that are returned for a schedule.
 const NEXT_COUNT: usize = 10;
 
-fn now() -> Wall {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Wall::from_micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
-}
-
 /// Parses a time parameter. Without an offset it is in UTC.
-pub(super) fn time(params: &Params, key: &str) -> Result<Option<Wall>, ApiError> {
-    params.time(key, now(), &Zone::UTC)
+pub(super) fn time(asked: &ApiCall, key: &str) -> Result<Option<Wall>, ApiError> {
+    asked.params.time(key, asked.api.now(), &Zone::UTC)
 }
 
 /// Why a job ran or did not run at a certain time.
@@ -74,7 +68,7 @@ pub(super) async fn explain(
     asked: ApiCall,
 ) -> Result<Response, ApiError> {
     let name = named(path)?;
-    let at = time(&asked.params, "at")?;
+    let at = time(&asked, "at")?;
     let until = ApiCall::deadline();
     let select = Select::Part {
         sort: Sort::Due,
@@ -90,7 +84,7 @@ pub(super) async fn explain(
         page = asked.executions(until, &name, select).await?;
     }
     let view = asked.view(until).await?;
-    let now = now();
+    let now = asked.api.now();
     let job = find(&view.state, &name)?;
     let waits = job.late.spans.last().map(|span| span.last);
     let at = at.or(waits).or(job.next).unwrap_or(now);
@@ -141,8 +135,8 @@ pub(super) struct ForecastView {
 /// `GET /v1/forecast`: returns up to `?limit=` scheduled times from `?from=` (default: now) to
 /// `?to=` (default: one day later).
 pub(super) async fn forecast(asked: ApiCall) -> Result<Response, ApiError> {
-    let from = time(&asked.params, "from")?.unwrap_or_else(now);
-    let to = time(&asked.params, "to")?.unwrap_or(from + FORECAST);
+    let from = time(&asked, "from")?.unwrap_or(asked.begun);
+    let to = time(&asked, "to")?.unwrap_or(from + FORECAST);
     if to < from {
         return Err(ApiError::BadRequest(format!("to {to} is before from {from}")));
     }
@@ -198,7 +192,7 @@ pub(super) async fn schedule(asked: ApiCall) -> Result<Response, ApiError> {
     if let Some(text) = Schedule::ambiguity(text, &job) {
         return Err(ApiError::BadRequest(text));
     }
-    let from = now();
+    let from = asked.api.now();
     let upcoming = schedule.upcoming(from, from, Wall::from_micros(i64::MAX), NEXT_COUNT);
     let shown = |Upcoming { at, change }| DueView {
         job: job.to_string(),

@@ -19,7 +19,6 @@ use cronclave_net::trust::Vault;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::authorization::now;
 use super::error::ApiError;
 use super::rules::set;
 use super::tokens::{Gone, all_checked};
@@ -88,8 +87,12 @@ pub(super) async fn put(
     let with_stored_jobs = |state: &State| {
         let stored = || state.secret(&name).map(|stored| stored.jobs.clone());
         let jobs = jobs.clone().or_else(stored).unwrap_or_default();
-        let secret =
-            Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now(), users: None });
+        let secret = Arc::new(Secret {
+            sealed: vault.close(&name, value),
+            jobs,
+            set: asked.api.now(),
+            users: None,
+        });
         Ok((vec![Definition::Secret(name.clone(), Some(Arc::clone(&secret)))], secret))
     };
     let secret = asked.update(with_stored_jobs).await?;

@@ -21,7 +21,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::authorization::now;
 use super::error::ApiError;
 use super::{ApiCall, HttpConfig, selection};
 
@@ -196,7 +195,7 @@ async fn has_admin(asked: &ApiCall) -> Option<bool> {
     let read = Request::Read(Consistency::Stale);
     let Ok(Reply::View(view)) = asked.ask(ApiCall::deadline(), read).await else { return None };
     let access = view.state.access();
-    Some(!admins(access, now()).is_empty() || lets_admins_in(&asked.api.config, access))
+    Some(!admins(access, asked.api.now()).is_empty() || lets_admins_in(&asked.api.config, access))
 }
 
 /// Returns the warning for a caller who has just changed a token or a role, if there is one.
@@ -204,7 +203,8 @@ async fn warning(asked: &ApiCall) -> Option<&'static str> {
     // A linearizable read, because this server may not have applied the change yet.
     let view = asked.view(ApiCall::deadline()).await.ok()?;
     let access = view.state.access();
-    let has_admin = !admins(access, now()).is_empty() || lets_admins_in(&asked.api.config, access);
+    let has_admin =
+        !admins(access, asked.api.now()).is_empty() || lets_admins_in(&asked.api.config, access);
     (!has_admin).then_some(NO_ADMIN)
 }
 
@@ -221,7 +221,7 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     let NewToken { name, role, expires_in } = read(&asked, body).await?;
     let name = checked("name", &name)?;
     let secret = draw_token();
-    let created = now();
+    let created = asked.api.now();
     let expires = expires_in.as_deref().map(str::trim).filter(|text| !text.is_empty());
     let expires = expires.map(valid_for).transpose()?.map(|valid| created + valid);
     let token = Token { hash: hash_of(&secret), role, created, expires, used: None };
@@ -230,7 +230,8 @@ pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     // Waits until this server accepts the token, so that the caller can use it at once.
     let until = Instant::now() + KNOWN_WITHIN;
     let auth = &asked.api.config.auth;
-    let is_known = || auth.check(Some(&secret), Origin::default(), now(), Rank::Viewer).is_ok();
+    let is_known =
+        || auth.check(Some(&secret), Origin::default(), asked.api.now(), Rank::Viewer).is_ok();
     while !is_known() && Instant::now() < until {
         sleep(Duration::from_millis(5)).await;
     }

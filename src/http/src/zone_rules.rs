@@ -15,12 +15,12 @@ use cronclave_core::schedule::{
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
 use cronclave_core::state::moved_runs::{MovedRun, MovedRuns};
+use cronclave_core::time::Wall;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::authorization::now;
 use super::error::ApiError;
 use super::{ApiCall, BODY_TIMEOUT, read_body};
 
@@ -91,7 +91,9 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
 pub(super) async fn update(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let body = timeout(BODY_TIMEOUT, read_body(body, BODY_LEN_MAX)).await;
     let body = body.map_err(|_| ApiError::BodyTimeout(BODY_TIMEOUT))??;
-    let rules = spawn_blocking(move || read(&body)).await.expect("rules are only ever read")?;
+    let now = asked.begun;
+    let rules =
+        spawn_blocking(move || read(&body, now)).await.expect("rules are only ever read")?;
     let replaces = if asked.params.flag("force") { Replaces::Any } else { Replaces::NotNewer };
     let source = "an update by a client".to_owned();
     let update = Arc::new(ZoneUpdate::new(Arc::new(rules), source, replaces));
@@ -112,7 +114,7 @@ pub(super) async fn update(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     if let Some(present) = view.state.zones().rules() {
         preview.rules = preview.rules.completed_by(present).map_err(ApiError::BadRequest)?;
     }
-    let moved = spawn_blocking(move || moved_runs(&view.state, &preview, now()));
+    let moved = spawn_blocking(move || moved_runs(&view.state, &preview, now));
     let moved = moved.await.expect("the state is only ever read");
     let saved = is_new && !asked.params.flag("dry_run");
     if saved {
@@ -124,11 +126,11 @@ pub(super) async fn update(asked: ApiCall, body: Body) -> Result<Response, ApiEr
     Ok(asked.answer(StatusCode::OK, &view))
 }
 
-fn read(body: &[u8]) -> Result<ZoneRules, ApiError> {
+fn read(body: &[u8], now: Wall) -> Result<ZoneRules, ApiError> {
     let json = serde_json::from_slice::<ZoneRulesJson>(&text_encoding::plain(body));
     let json = json.map_err(|error| ApiError::Payload(error.to_string()))?;
     let rules = ZoneRules::try_from(json).map_err(ApiError::BadRequest)?;
-    rules.check_year(Zone::UTC.local(now()).year()).map_err(ApiError::BadRequest)?;
+    rules.check_year(Zone::UTC.local(now).year()).map_err(ApiError::BadRequest)?;
     Ok(rules)
 }
 

@@ -135,6 +135,13 @@ impl From<Duration> for Value {
 impl Metrics {
     /// Returns the metrics of a node at the time `now`.
     pub fn of(sources: Sources<'_>, now: Wall) -> Self {
+        let mut metrics = Self::without_process(sources, now);
+        metrics.of_process(sources.counters);
+        metrics
+    }
+
+    /// Returns the metrics without the counters of the process, which count the work of all teams.
+    pub fn without_process(sources: Sources<'_>, now: Wall) -> Self {
         let mut metrics = Self(Vec::new());
         metrics.of_node(&sources);
         metrics.of_members(&sources);
@@ -148,7 +155,6 @@ impl Metrics {
                 metrics.of_jobs_for_dkron(state);
             }
         }
-        metrics.of_process(sources.counters);
         metrics
     }
 

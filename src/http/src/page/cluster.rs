@@ -19,6 +19,7 @@ const OWN: [&str; 8] =
 struct Cluster {
     frame: Frame,
     members: Vec<Shown>,
+    has_teams: bool,
     term: u64,
     applied: String,
     cluster: String,
@@ -32,6 +33,7 @@ pub(super) struct Shown {
     pub(super) addr: String,
     pub(super) status: &'static str,
     pub(super) part: &'static str,
+    pub(super) team: Option<String>,
     pub(super) version: String,
     pub(super) place: String,
     pub(super) tags: Vec<String>,
@@ -58,6 +60,7 @@ impl Shown {
                 RaftRole::Voter => "voter",
                 RaftRole::Leader => "leader",
             },
+            team: member.audience.team().map(str::to_owned),
             version: tag("version"),
             place: format!("{}, {}", tag("dc"), tag("region")),
             tags: member
@@ -81,6 +84,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let members = look.members.iter().map(|member| Shown::new(&look, member));
     page(&Cluster {
         members: members.collect(),
+        has_teams: !state.teams().is_empty(),
         term: look.status.term.0,
         applied: look.view.applied.map_or_else(String::new, |index| index.to_string()),
         cluster: state.cluster().map_or_else(String::new, |id| id.to_string()),

@@ -13,7 +13,6 @@ use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_net::url::escape;
 
-pub(super) use crate::authorization::now;
 use crate::error::ApiError;
 use crate::query::{Page, Params};
 

@@ -20,6 +20,9 @@ pub(super) struct Frame {
     pub(super) leader: Option<String>,
     /// Name of the signed-in user, or empty.
     pub(super) who: String,
+    /// The teams that the user can select, and the selected one or an empty text.
+    pub(super) teams: Vec<String>,
+    pub(super) team: String,
     /// Messages that are shown on every page.
     pub(super) notices: Vec<String>,
     /// The pauses that have a banner, and the number of the others.
@@ -36,13 +39,16 @@ pub(super) struct Needs {
     pub(super) operator_of_all: String,
     pub(super) editor: String,
     pub(super) admin: String,
+    /// For the audit log.
+    pub(super) any_admin: String,
 }
 
 impl Needs {
-    pub(super) fn of(role: &Role) -> Self {
-        let needs = |rank: Rank, is_for_all: bool| {
-            let reason = if role.rank < rank {
-                format!("Needs the role {}; yours is {}", rank.as_str(), role.rank.as_str())
+    /// Returns the attributes for a role that has the rank `own` for the jobs on the page.
+    pub(super) fn of(role: &Role, own: Rank) -> Self {
+        let needs_of = |own: Rank, rank: Rank, is_for_all: bool| {
+            let reason = if own < rank {
+                format!("Needs the role {}; yours is {}", rank.as_str(), own.as_str())
             } else if is_for_all && role.is_narrow() {
                 "Needs a role for all jobs; yours covers only some".to_owned()
             } else {
@@ -50,7 +56,9 @@ impl Needs {
             };
             denied(&reason)
         };
+        let needs = |rank, is_for_all| needs_of(own, rank, is_for_all);
         Self {
+            any_admin: needs_of(role.rank, Rank::Admin, false),
             operator: needs(Rank::Operator, false),
             operator_of_all: needs(Rank::Operator, true),
             editor: needs(Rank::Editor, false),

@@ -14,7 +14,6 @@ use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 
 use super::formatting::Duration;
-use crate::authorization::now;
 use crate::{ANSWER_TIMEOUT, ApiCall, mismatch};
 
 /// Number of executions from which the usual duration of a job is calculated.
@@ -26,7 +25,7 @@ const LAST_STEPS_MAX: u64 = 2 * PAGE_ROWS_MAX;
 
 async fn read(asked: &ApiCall, job: JobName, select: Select) -> Page {
     // A page makes many reads. With a disk that hangs, their timeouts must not add up.
-    if now().saturating_since(asked.begun) > 2 * ANSWER_TIMEOUT {
+    if asked.api.now().saturating_since(asked.begun) > 2 * ANSWER_TIMEOUT {
         return Page::default();
     }
     let request = Request::Executions { job, select, consistency: Consistency::Stale };
@@ -80,7 +79,7 @@ pub(super) async fn scheduled(
     to: Wall,
 ) -> Result<Vec<Page>, String> {
     let (mut pages, mut after) = (Vec::new(), None);
-    while now().saturating_since(asked.begun) <= ANSWER_TIMEOUT {
+    while asked.api.now().saturating_since(asked.begun) <= ANSWER_TIMEOUT {
         let (select, consistency) = (Select::Scheduled { from, to, after }, Consistency::Stale);
         let request = Request::Executions { job: job.clone(), select, consistency };
         let reply = asked.ask(ApiCall::deadline(), request).await.map_err(|it| it.to_string())?;
@@ -95,6 +94,30 @@ pub(super) async fn scheduled(
         }
     }
     Err("the history of the job takes too long to read: use cronclave job backfill".to_owned())
+}
+
+/// Reads executions of the caller's teams. Those of other teams take no places in the pages.
+async fn of_teams(asked: &ApiCall, select: Select) -> Page {
+    let prefixes = asked.caller.role.teams.iter().flat_map(|team| &team.prefixes);
+    let prefixes: Vec<JobName> = prefixes.filter_map(|it| JobName::new(it).ok()).collect();
+    let mut all = Page::default();
+    for prefix in prefixes {
+        let mut page = read(asked, prefix, select).await;
+        all.rows.append(&mut page.rows);
+        all.total += page.total;
+    }
+    all.rows.sort_by_key(|row| row.finished_at.unwrap_or(row.claimed_at));
+    all
+}
+
+/// Reads the first `limit` executions of a period, and counts all.
+async fn of_period(asked: &ApiCall, state: &State, period: Period, limit: u64) -> Page {
+    if !asked.caller.role.is_of_teams() {
+        return of_all_jobs(asked, state, limit, |limit| Select::During { period, limit }).await;
+    }
+    let mut page = of_teams(asked, Select::DuringByPrefix { period, limit }).await;
+    page.rows.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+    page
 }
 
 /// Reads executions of all jobs, and leaves out those of jobs outside of the caller's role.
@@ -117,13 +140,13 @@ async fn of_all_jobs(
 /// Returns the ended executions that ran at any time from `from` to `to`.
 pub(super) async fn during(asked: &ApiCall, state: &State, from: Wall, to: Wall) -> Page {
     let period = Period { from, to, has_later_ends: true };
-    of_all_jobs(asked, state, PAGE_ROWS_MAX, |limit| Select::During { period, limit }).await
+    of_period(asked, state, period, PAGE_ROWS_MAX).await
 }
 
 /// Returns the number of executions that ended from `from` to `to`.
 pub(super) async fn ended(asked: &ApiCall, state: &State, from: Wall, to: Wall) -> u64 {
     let period = Period { from, to, has_later_ends: false };
-    of_all_jobs(asked, state, 0, |limit| Select::During { period, limit }).await.total
+    of_period(asked, state, period, 0).await.total
 }
 
 /// Returns the executions that ended last on a node.
@@ -133,6 +156,10 @@ pub(super) async fn on_node(
     node: NodeId,
     limit: u64,
 ) -> Vec<Arc<Execution>> {
+    if asked.caller.role.is_of_teams() {
+        let rows = of_teams(asked, Select::OnNodeByPrefix { node, limit }).await.rows;
+        return rows.into_iter().rev().take(usize::try_from(limit).unwrap_or(usize::MAX)).collect();
+    }
     of_all_jobs(asked, state, limit, |limit| Select::OnNode { node, limit }).await.rows
 }
 

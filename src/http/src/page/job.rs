@@ -151,7 +151,7 @@ pub(super) async fn show(
     let (state, now) = (&look.view.state, look.now);
     let job = find(state, &name)?;
     let spec = &job.spec;
-    let (wanted, is_long) = (time(&asked.params, "at")?, asked.params.flag("runs"));
+    let (wanted, is_long) = (time(&asked, "at")?, asked.params.flag("runs"));
     // The record of a run with steps can be large.
     let is_short = spec.is_workflow() && wanted.is_none() && !is_long;
     let rows = newest(&asked, &name, if is_short { STRIP_LEN as u64 } else { LOOK_MAX }).await;

@@ -185,8 +185,7 @@ fn filters(params: &Params, look: &Look) -> Result<Narrow, ApiError> {
     let text = |key: &str| params.value(key).unwrap_or_default().trim().to_owned();
     let node = params.value("node").map(|name| {
         let node = look.members.iter().find(|member| member.name.as_str() == name.trim());
-        node.map(|node| node.tags.clone())
-            .ok_or_else(|| invalid("node", name, "the name of a node"))
+        node.cloned().ok_or_else(|| invalid("node", name, "the name of a node"))
     });
     let condition = params.value("is").map(|name| {
         let known = STATES.iter().find(|(known, ..)| *known == name);

@@ -14,7 +14,7 @@ use cronclave_net::url::escape;
 use serde::Deserialize;
 
 use crate::Api;
-use crate::authorization::{COOKIE, now};
+use crate::authorization::COOKIE;
 use crate::error::ApiError;
 
 /// Maximum time for which a user stays signed in, in seconds. A token can expire earlier.
@@ -85,7 +85,7 @@ pub(super) async fn sign_in(
     let Form(entry) = form.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let token = entry.token.trim();
     let is_text = token.bytes().all(|byte| byte.is_ascii_graphic() && byte != b';');
-    let admitted = api.config.auth.check(Some(token), Origin::default(), now(), Rank::Viewer);
+    let admitted = api.config.auth.check(Some(token), Origin::default(), api.now(), Rank::Viewer);
     match admitted.map_err(|error| error.to_string()) {
         Ok(_) if is_text => {
             let cookie = cookie(token, STAY_SECS, &headers);

@@ -65,7 +65,7 @@ use cronclave_core::node::request::{
 use cronclave_core::state::pauses::Pause;
 use cronclave_core::time::Wall;
 
-use self::formatting::{Run, now};
+use self::formatting::Run;
 use self::frame::{Frame, Needs, Paused};
 use self::login::Login;
 use super::error::ApiError;
@@ -179,7 +179,12 @@ struct Look {
     members: Vec<Member>,
     problems: Problems,
     who: String,
+    /// The role by which the page is filtered, and the one that the user has for actions.
     role: Role,
+    whole_role: Arc<Role>,
+    /// The teams that the user can select, and the selected one.
+    teams: Vec<String>,
+    team: Option<String>,
     /// Whether `who` is the name of a token of the cluster.
     has_token: bool,
     now: Wall,
@@ -210,7 +215,21 @@ impl Look {
         let problems = problems::list(asked, &status, &members, Some(&view.state), max);
         let (who, role) = (asked.caller.name.clone(), Role::clone(&asked.caller.role));
         let has_token = matches!(asked.caller.credential, Some(Credential::Token(_)));
-        Ok(Self { view, status, members, problems, who, role, has_token, now: now() })
+        let (whole_role, team) = (Arc::clone(&asked.admitted.role), asked.team.clone());
+        let (teams, now) = (selectable_teams(asked, &view).await, asked.api.now());
+        Ok(Self {
+            view,
+            status,
+            members,
+            problems,
+            who,
+            role,
+            whole_role,
+            teams,
+            team,
+            has_token,
+            now,
+        })
     }
 
     /// Returns an execution as pages show it.
@@ -242,6 +261,8 @@ impl Look {
         // A job that is paused without an end has a banner on its own page only.
         let mut pauses =
             self.pauses().filter(|it| it.until.is_some() || !matches!(it.scope, Scope::Job(_)));
+        let job = here.strip_prefix("jobs/").and_then(|rest| rest.split(['/', '?']).next());
+        let rank = job.and_then(|job| self.role.rank_for_name(job)).unwrap_or(self.role.rank);
         let mut notices = Vec::new();
         if status.leader.is_none() {
             let missing = status.waiting_for.clone().unwrap_or_else(|| "no leader".to_owned());
@@ -259,13 +280,29 @@ impl Look {
             server: status.name.to_string(),
             leader: status.leader.as_ref().map(ToString::to_string),
             who: self.who.clone(),
+            teams: self.teams.clone(),
+            team: self.team.clone().unwrap_or_default(),
             notices,
             pauses: pauses.by_ref().take(BANNERS_MAX).map(Paused::new).collect(),
             more_pauses: pauses.count(),
             problems: self.problems.count,
-            needs: Needs::of(&self.role),
+            needs: Needs::of(&self.whole_role, rank),
         }
     }
+}
+
+/// Returns the teams that a user can select. A member of one team has no choice.
+async fn selectable_teams(asked: &ApiCall, view: &View) -> Vec<String> {
+    let role = &asked.admitted.role;
+    if role.is_narrow() {
+        let teams = role.teams.iter().map(|it| it.team.clone());
+        return teams.filter(|_| role.teams.len() > 1).collect();
+    }
+    let teams = match asked.team {
+        Some(_) => asked.api.local_state().await.teams().clone(),
+        None => view.state.teams().clone(),
+    };
+    teams.iter().map(|(name, _)| name.to_owned()).collect()
 }
 
 fn page(template: &impl Template) -> Result<Response, ApiError> {

@@ -29,6 +29,8 @@ struct Node {
     frame: Frame,
     node: Shown,
     usage: Option<Usage>,
+    /// Whether the user may see the load of the node.
+    shows_usage: bool,
     /// The effect on the quorum if the node is switched off.
     quorum: Option<&'static str>,
     /// The open executions, each with what happens to it if the node dies.
@@ -79,6 +81,11 @@ fn if_lost(state: &State, row: &Execution) -> &'static str {
     }
 }
 
+/// Returns whether the user may see the load of a node. That of a shared one shows other teams.
+fn shows_usage(look: &Look, member: &Member) -> bool {
+    !look.role.is_of_teams() || member.audience.team().is_some()
+}
+
 fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> Node {
     let (state, node) = (&look.view.state, Shown::new(look, member));
     let is_other = |other: &&Member| other.id != member.id && other.status == MemberStatus::Alive;
@@ -88,9 +95,12 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         let steps = job.spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
         let steps: Vec<JobSpec> = steps.map(|step| job.spec.of_step(step)).collect();
         let all = steps.iter().chain((!job.spec.is_workflow()).then_some(&*job.spec));
-        let here = all.filter(|spec| fits(&spec.tags, &member.tags));
+        let can_run = |node: &Member, spec: &JobSpec| {
+            node.audience.takes(&job.spec.name) && fits(&spec.tags, &node.tags)
+        };
+        let here = all.filter(|spec| can_run(member, spec));
         // One step that needs this node makes the whole job depend on it.
-        match here.map(|spec| others.iter().any(|other| fits(&spec.tags, &other.tags))).min() {
+        match here.map(|spec| others.iter().any(|other| can_run(other, spec))).min() {
             Some(true) => shared += 1,
             Some(false) => only.push(job),
             None => {}
@@ -110,6 +120,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         only_count: only.len(),
         only: only.iter().take(ROWS).map(|job| Only::new(state, job)).collect(),
         shared: (shared > 0).then(|| counted(shared, "job")),
+        shows_usage: shows_usage(look, member),
         node,
         usage,
         runs,
@@ -129,10 +140,12 @@ pub(super) async fn show(
         member.ok_or_else(|| ApiError::NotFound(format!("node {name:?} is not in the cluster")))?;
     let rows = history::on_node(&asked, &look.view.state, member.id, ROWS as u64).await;
     let request = Request::Output { node: member.id, question: machine_usage::QUESTION };
-    let usage = match asked.ask(ApiCall::deadline(), request).await {
-        Ok(Reply::Output(answer)) => Usage::read(&answer),
-        Ok(_) | Err(_) => None,
-    };
+    let mut usage = None;
+    if shows_usage(&look, &member)
+        && let Ok(Reply::Output(answer)) = asked.ask(ApiCall::deadline(), request).await
+    {
+        usage = Usage::read(&answer);
+    }
     let runs = rows.iter().map(|row| look.run(row)).collect();
     aside(move || page(&node(&look, &member, usage, runs))).await
 }

@@ -22,7 +22,7 @@ use cronclave_providers::oidc::{NotSignedIn, Person, Provider, Trip};
 use tokio::time::{Instant, sleep};
 
 use super::login::{Login, cookie_of, place};
-use crate::authorization::{COOKIE, now};
+use crate::authorization::COOKIE;
 use crate::error::ApiError;
 use crate::{ANSWER_TIMEOUT, Api, Backend};
 
@@ -145,7 +145,7 @@ async fn grant(api: &Api, person: Person) -> Result<String, NotSignedIn> {
     let Reply::View(view) = reply else {
         return Err(NotSignedIn("this server does not answer: try another one".to_owned()));
     };
-    let (secret, created) = (draw_token(), now());
+    let (secret, created) = (draw_token(), api.now());
     let name = free_name(&view.state, &person.name, created);
     let author = Author::trusted(name.clone(), String::new());
     let expires = Some(created + VALID_FOR);
@@ -164,7 +164,7 @@ async fn grant(api: &Api, person: Person) -> Result<String, NotSignedIn> {
     }
     let until = Instant::now() + ANSWER_TIMEOUT;
     let auth = &api.config.auth;
-    let is_known = || auth.check(Some(&secret), Origin::default(), now(), Rank::Viewer).is_ok();
+    let is_known = || auth.check(Some(&secret), Origin::default(), api.now(), Rank::Viewer).is_ok();
     while !is_known() && Instant::now() < until {
         sleep(Duration::from_millis(10)).await;
     }
@@ -174,7 +174,7 @@ async fn grant(api: &Api, person: Person) -> Result<String, NotSignedIn> {
 /// Revokes the token of a user who signs out, if they got it through the provider. A token that was
 /// created for them by name stays valid, because it may be in use elsewhere.
 pub(super) async fn end_session(api: &Api, token: &str) {
-    let caller = api.config.auth.check(Some(token), Origin::default(), now(), Rank::Viewer);
+    let caller = api.config.auth.check(Some(token), Origin::default(), api.now(), Rank::Viewer);
     let Ok(caller) = caller else { return };
     let reply = api.backend.request(Request::Read(Consistency::Stale)).await;
     let Reply::View(view) = reply else { return };

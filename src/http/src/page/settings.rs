@@ -1,14 +1,15 @@
-//! The page with the settings of the cluster: time zone, late runs, pauses, limits, calendars,
-//! tokens, secrets and notifications.
+//! The page with the settings of the cluster: teams, time zone, late runs, pauses, limits,
+//! calendars, tokens, secrets and notifications.
 
 use askama::Template;
 use axum::response::Response;
 use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::view::MisfireView;
+use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_net::url::escape;
 use cronclave_notify::CHANNELS;
 
-use super::formatting::{Moment, now};
+use super::formatting::{Moment, number};
 use super::frame::Paused;
 use super::{Frame, Look, page};
 use crate::ApiCall;
@@ -32,8 +33,15 @@ struct Settings {
     left_out: usize,
     limits: Vec<Limit>,
     calendars: Vec<Calendar>,
-    /// Whether tokens and roles are shown.
+    teams: Vec<Team>,
+    /// Whether roles are shown, and all settings can be changed.
     is_admin: bool,
+    /// Whether tokens, secrets and notification rules are shown: also to the admin of a team.
+    manages: bool,
+    /// The prefix of the first team that the user manages, for the examples of names.
+    prefix: String,
+    /// The roles that a new token can have.
+    token_roles: Vec<String>,
     is_closed: bool,
     /// Whether no caller over HTTP could have the role admin as soon as tokens are required.
     lacks_admin: bool,
@@ -43,6 +51,70 @@ struct Settings {
     rules: Vec<Rule>,
     /// Each channel with the name of its required setting.
     channels: Vec<(&'static str, &'static str)>,
+}
+
+/// A team, with its usage and its quotas in words.
+struct Team {
+    name: String,
+    prefixes: String,
+    nodes: String,
+    account: String,
+    /// Jobs, simultaneous runs, waiting runs, runs in this minute, and output of today.
+    usage: [String; 5],
+}
+
+fn teams(look: &Look) -> Vec<Team> {
+    let state = &look.view.state;
+    let of = |used: String, most: Option<String>| match most {
+        Some(most) => format!("{used} of {most}"),
+        None => used,
+    };
+    let count =
+        |used: u32, most: Option<u32>| of(number(used.into()), most.map(|it| number(it.into())));
+    let size = |bytes: u64| match bytes {
+        0..1_048_576 => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        _ => format!("{} MiB", number(bytes.div_ceil(1 << 20))),
+    };
+    let teams = state.teams().iter().map(|(name, team)| {
+        let (used, quotas) = (state.usage(name, look.now), team.quotas);
+        Team {
+            name: name.to_owned(),
+            prefixes: team.prefixes.join(", "),
+            nodes: team.nodes.join(", "),
+            account: team.account.clone(),
+            usage: [
+                count(used.jobs, quotas.jobs),
+                count(used.runs, quotas.runs),
+                count(used.waiting, None),
+                count(used.runs_this_minute, quotas.runs_per_minute),
+                of(size(used.output_today), quotas.output_per_day.map(size)),
+            ],
+        }
+    });
+    teams.collect()
+}
+
+/// Returns the roles that the user can give to a token.
+fn token_roles(look: &Look) -> Vec<String> {
+    let (state, ranks) = (&look.view.state, Rank::ALL.map(Rank::as_str));
+    let is_whole = !look.role.is_narrow();
+    let common = ranks.map(str::to_owned).into_iter().chain(state.access().roles.keys().cloned());
+    let teams = state.teams().iter().map(|(team, _)| team);
+    let teams = teams.filter(|team| is_whole || look.role.rank_in(team) == Some(Rank::Admin));
+    let in_teams = teams.flat_map(|team| ranks.map(|rank| format!("{team}:{rank}")));
+    common.filter(|_| is_whole).chain(in_teams).collect()
+}
+
+fn rule(name: &str, outlet: &NotificationQueue) -> Rule {
+    let NotifyView { channel, on, jobs, waiting, told, trouble, .. } =
+        NotifyView::new(name, outlet);
+    let jobs = match jobs.is_empty() {
+        true => String::new(),
+        false => format!(", jobs {}", jobs.join(", ")),
+    };
+    let on = on.join(", ");
+    let text = format!("{channel} on {on}{jobs}; {told} sent, {waiting} queued");
+    Rule { name: name.to_owned(), path: escape(name), text, trouble }
 }
 
 struct Token {
@@ -83,12 +155,14 @@ struct Limit {
     path: String,
     max: u32,
     running: u32,
+    is_managed: bool,
 }
 
 struct Calendar {
     name: String,
     path: String,
     days: String,
+    is_managed: bool,
 }
 
 fn role(name: &str, text: String, is_own: bool) -> Role {
@@ -98,35 +172,29 @@ fn role(name: &str, text: String, is_own: bool) -> Role {
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let state = &look.view.state;
+    let is_admin = look.role.rank == Rank::Admin && !look.role.is_narrow();
+    let managed = look.role.teams.iter().find(|it| it.rank == Rank::Admin);
+    let manages = |name: &str| is_admin || look.role.rank_for_name(name) == Some(Rank::Admin);
     let misfire = MisfireView::from(state.misfire());
     let limits = state.limits().iter().map(|(label, max, running)| {
         let (label, path) = (label.to_owned(), escape(label));
-        Limit { label, path, max, running }
+        Limit { is_managed: manages(&label), label, path, max, running }
     });
     let calendars = state.calendars().map(|(name, calendar)| Calendar {
         name: name.clone(),
         path: escape(name),
         days: days(calendar).join(", "),
+        is_managed: manages(name),
     });
-    let secrets = state.secrets().map(|(name, secret)| Secret {
+    let secrets = state.secrets().filter(|(name, _)| manages(name)).map(|(name, secret)| Secret {
         name: name.clone(),
         path: escape(name),
         jobs: secret.jobs.join(", "),
         set: Moment(secret.set),
     });
-    let rules = state.outlets().map(|(name, outlet)| {
-        let NotifyView { channel, on, jobs, waiting, told, trouble, .. } =
-            NotifyView::new(name, outlet);
-        let jobs = match jobs.is_empty() {
-            true => String::new(),
-            false => format!(", jobs {}", jobs.join(", ")),
-        };
-        let on = on.join(", ");
-        let text = format!("{channel} on {on}{jobs}; {told} sent, {waiting} queued");
-        Rule { name: name.clone(), path: escape(name), text, trouble }
-    });
+    let rules = state.outlets().filter(|(name, _)| manages(name)).map(|(name, it)| rule(name, it));
     let access = state.access();
-    let admins = admins(access, now());
+    let admins = admins(access, asked.api.now());
     let others_come = lets_admins_in(&asked.api.config, access);
     let tokens = access.tokens.iter().map(|(name, token)| {
         let is_last_admin = !others_come && admins.len() == 1 && admins.contains(name.as_str());
@@ -144,9 +212,13 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         left_out: look.pauses().skip(PAUSES_MAX).count(),
         limits: limits.collect(),
         calendars: calendars.collect(),
-        is_admin: asked.caller.role.rank == Rank::Admin && !asked.caller.role.is_narrow(),
+        teams: teams(&look),
+        is_admin,
+        manages: is_admin || managed.is_some(),
+        prefix: managed.and_then(|it| it.prefixes.first()).cloned().unwrap_or_default(),
+        token_roles: token_roles(&look),
         is_closed: access.is_closed,
-        lacks_admin: !others_come && admins.is_empty(),
+        lacks_admin: is_admin && !others_come && admins.is_empty(),
         tokens: tokens.collect(),
         secrets: secrets.collect(),
         rules: rules.collect(),

@@ -120,10 +120,8 @@ struct Done {
 }
 
 pub(super) async fn audit(asked: ApiCall) -> Result<Response, ApiError> {
-    if asked.caller.role.rank < Rank::Admin || asked.caller.role.is_narrow() {
-        return Err(ApiError::Forbidden(
-            "the audit log requires the role admin for all jobs".to_owned(),
-        ));
+    if asked.caller.role.rank < Rank::Admin {
+        return Err(ApiError::Forbidden("the audit log requires the role admin".to_owned()));
     }
     let look = Look::at(&asked).await?;
     let deeds = asked.audit(DEEDS).await?;

@@ -19,8 +19,9 @@ const describe = () => {
   const { main } = channel.selectedOptions[0].dataset;
   [document.getElementById("to-label").textContent, to.placeholder] = MAIN[main];
   to.required = main !== "to";
-  name.placeholder = channel.value;
-  for (let n = 2; isTaken(name.placeholder); n += 1) name.placeholder = `${channel.value}-${n}`;
+  const usual = name.dataset.prefix + channel.value;
+  name.placeholder = usual;
+  for (let n = 2; isTaken(name.placeholder); n += 1) name.placeholder = `${usual}-${n}`;
 };
 describe();
 channel.addEventListener("change", describe);

@@ -106,6 +106,20 @@ document.addEventListener("keydown", (event) => {
   }
 });
 
+// The server reads the selected team from a cookie, so it stays from page to page.
+const team = document.getElementById("team");
+const keepTeam = () => { document.cookie = `cronclave-team=${team.value}; Path=/; Max-Age=31536000; SameSite=Lax`; };
+if (team && new URLSearchParams(location.search).get("team")) keepTeam();
+team?.addEventListener("change", () => {
+  keepTeam();
+  const place = new URL(location);
+  for (const name of ["team", "node", "_start"]) place.searchParams.delete(name);
+  place.hash = "";
+  // The job or the node on this page may be one of another team.
+  const list = place.href.slice(document.baseURI.length).match(/^(jobs|nodes)\//)?.[1];
+  go({ jobs: "jobs", nodes: "cluster" }[list] ?? place);
+});
+
 const icon = document.querySelector("link[rel=icon]");
 const calm = icon.href;
 const showCount = (count = Number(document.getElementById("screens").dataset.problems)) => {
@@ -119,7 +133,7 @@ showCount();
 document.addEventListener("fresh", () => showCount());
 // Of a hidden tab, only the title and the icon can be seen.
 setInterval(() => {
-  if (document.hidden) request("GET", "v1/problems?limit=0").then(({ value }) => showCount(value.count), () => undefined);
+  if (document.hidden) request("GET", `v1/problems?limit=0&team=${team?.value ?? ""}`).then(({ value }) => showCount(value.count), () => undefined);
 }, 30_000);
 
 // The server needs the time zone to divide the timeline into days and hours.

@@ -46,7 +46,7 @@ const submit = async (fields) => {
   said("Token created");
   // The next token is no admin token by accident.
   form.elements.name.value = "";
-  form.elements.role.value = "viewer";
+  form.elements.role.selectedIndex = 0;
   refresh();
 };
 
