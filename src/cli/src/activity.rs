@@ -10,7 +10,9 @@ use cronclave_formats::job_definition::yaml;
 use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
-use crate::cluster_client::{ClusterClient, Format, plain, rows, table, text, with_steps};
+use crate::cluster_client::{
+    ClusterClient, Format, TeamFilter, plain, rows, table, text, with_steps,
+};
 use crate::complain;
 use crate::terminal::printable;
 
@@ -18,7 +20,12 @@ use crate::terminal::printable;
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ActivityCommand {
     /// List the executions that run now, longest first
-    Running(ClusterClient),
+    Running {
+        #[command(flatten)]
+        team: TeamFilter,
+        #[command(flatten)]
+        asking: ClusterClient,
+    },
     /// List the next scheduled times of all jobs that are neither disabled nor paused on their
     /// own
     Forecast(ForecastArgs),
@@ -27,6 +34,8 @@ pub(crate) enum ActivityCommand {
         /// Number of days, up to 365
         #[arg(long, default_value_t = 7)]
         days: u32,
+        #[command(flatten)]
+        team: TeamFilter,
         #[command(flatten)]
         asking: ClusterClient,
     },
@@ -69,9 +78,10 @@ pub(crate) struct EventsArgs {
 /// Runs one of the commands.
 pub(crate) fn run(command: &ActivityCommand) -> Result<(), ExitError> {
     match command {
-        ActivityCommand::Running(asking) => running(asking)?,
+        ActivityCommand::Running { team, asking } => running(&team.on(asking))?,
         ActivityCommand::Forecast(args) => forecast(args)?,
-        ActivityCommand::Stats { days, asking } => {
+        ActivityCommand::Stats { days, team, asking } => {
+            let asking = &team.on(asking);
             let stats = asking.get(&["v1", "stats"], &[("days", &days.to_string())])?;
             let rows = rows(&stats["stats"], &["date", "success_count", "failed_count"]);
             asking.show(&stats, || table(&["DAY", "SUCCEEDED", "FAILED"], rows));

@@ -34,7 +34,9 @@ use serde_json::{Value, json};
 
 use self::files::Files;
 use self::plan_text::number_of;
-use crate::cluster_client::{ANSWER_TIMEOUT, Answer, ClusterClient, Format, list, text};
+use crate::cluster_client::{
+    ANSWER_TIMEOUT, Answer, ClusterClient, Format, TeamFilter, list, text,
+};
 use crate::job_definitions::{check_owner, is_same, store, stored};
 use crate::terminal::{Goal, Progress};
 use crate::{complain, confirm, say};
@@ -62,6 +64,8 @@ pub(crate) enum ApplyCommand {
     Export {
         #[command(flatten)]
         args: export::ExportArgs,
+        #[command(flatten)]
+        team: TeamFilter,
         #[command(flatten)]
         asking: ClusterClient,
     },
@@ -148,7 +152,9 @@ pub(super) fn reserves_code_2(args: &[OsString]) -> bool {
 pub(super) fn run(command: &ApplyCommand) -> Result<u8, ExitError> {
     match command {
         ApplyCommand::Apply { args, asking } => cluster(args, asking),
-        ApplyCommand::Export { args, asking } => export::run(args, asking).map(|()| 0),
+        ApplyCommand::Export { args, team, asking } => {
+            export::run(args, &team.on(asking)).map(|()| 0)
+        }
         ApplyCommand::Diff { at, asking } => diff(at, asking).map(|()| 0),
         ApplyCommand::Undo { args, asking } => undo(args, asking),
     }

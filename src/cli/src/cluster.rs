@@ -17,18 +17,19 @@ use crate::terminal::{Tone, paint};
 pub(crate) fn members(asking: &ClusterClient) -> Result<(), ExitError> {
     let members = asking.get(&["v1", "members"], &[])?;
     asking.show(&members, || {
-        let rows = members.as_array().into_iter().flatten().map(|member| {
+        let members = members.as_array().into_iter().flatten();
+        let has_teams = members.clone().any(|member| member["team"].is_string());
+        let rows = members.map(|member| {
             let addr = format!("{}:{}", text(member, "Addr"), text(member, "Port"));
             let version = text(&member["Tags"], "version");
-            vec![
-                text(member, "Name"),
-                addr,
-                text(member, "statusText"),
-                text(member, "raft"),
-                version,
-            ]
+            let (name, status) = (text(member, "Name"), text(member, "statusText"));
+            let mut row = vec![name, addr, status, text(member, "raft"), version];
+            row.extend(has_teams.then(|| member["team"].as_str().unwrap_or("-").to_owned()));
+            row
         });
-        table(&["NAME", "ADDRESS", "STATUS", "RAFT", "VERSION"], rows)
+        let mut headings = vec!["NAME", "ADDRESS", "STATUS", "RAFT", "VERSION"];
+        headings.extend(has_teams.then_some("TEAM"));
+        table(&headings, rows)
     });
     Ok(())
 }

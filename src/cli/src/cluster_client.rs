@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use comfy_table::{ContentArrangement, Table, presets};
 use cronclave_formats::job_definition::yaml;
@@ -47,6 +48,24 @@ pub(crate) struct ClusterClient {
     /// Same as --output json
     #[arg(long, global = true)]
     json: bool,
+    /// The team to which reads are restricted.
+    #[arg(skip)]
+    only_team: Option<String>,
+}
+
+/// The flag of the commands that list things of all teams.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct TeamFilter {
+    /// Only what the members of this team see
+    #[arg(long, value_name = "TEAM", value_parser = NonEmptyStringValueParser::new())]
+    team: Option<String>,
+}
+
+impl TeamFilter {
+    /// Returns a client whose reads have this filter.
+    pub(super) fn on(&self, asking: &ClusterClient) -> ClusterClient {
+        ClusterClient { only_team: self.team.clone(), ..asking.clone() }
+    }
 }
 
 /// The output formats.
@@ -157,6 +176,7 @@ impl ClusterClient {
         let is_read = method == Method::GET;
         let mut query = query.to_vec();
         query.extend((is_read && self.stale).then_some(("stale", "true")));
+        query.extend(self.only_team.as_deref().filter(|_| is_read).map(|team| ("team", team)));
         let mut candidates = Candidates::new(self.servers()?);
         let mut refusal = None;
         while let Some(addr) = candidates.take_best()? {

@@ -11,7 +11,9 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::versions::changes_since;
-use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, rows, table, text, with_steps};
+use crate::cluster_client::{
+    ANSWER_TIMEOUT, ClusterClient, TeamFilter, plain, rows, table, text, with_steps,
+};
 use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress, Tone, paint};
 use crate::{apply, backfill};
@@ -35,6 +37,8 @@ pub(crate) enum JobCommand {
         /// Only jobs with this status: success, failed, partially_failed, untriggered or running
         #[arg(long, value_name = "STATUS")]
         status: Option<String>,
+        #[command(flatten)]
+        team: TeamFilter,
     },
     /// Show the definition of a job, in a form that `apply` accepts
     Show {
@@ -169,7 +173,9 @@ pub(crate) fn run(
     code: &mut u8,
 ) -> Result<(), ExitError> {
     match command {
-        JobCommand::List { query, label, status } => list(asking, query, label, status),
+        JobCommand::List { query, label, status, team } => {
+            list(&team.on(asking), query, label, status)
+        }
         JobCommand::Show { job } => {
             let stored = job_definition::bare(asking.get(&["v1", "jobs", job], &[])?);
             asking.show(&stored, || job_definition::yaml(&stored));

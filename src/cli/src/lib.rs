@@ -197,10 +197,14 @@ enum Command {
         #[arg(long)]
         check: bool,
         #[command(flatten)]
+        team: cluster_client::TeamFilter,
+        #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
     /// List the members of the cluster
     Members {
+        #[command(flatten)]
+        team: cluster_client::TeamFilter,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -257,6 +261,8 @@ enum Command {
     Audit {
         #[command(flatten)]
         args: access::AuditArgs,
+        #[command(flatten)]
+        team: cluster_client::TeamFilter,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -341,8 +347,8 @@ fn carry_out(
         Command::Restore { args, asking } => backup::restore(&args, &asking),
         Command::Rehearse(args) => Err(rehearse::start(&args)),
         Command::Import { command, asking } => import::run(&command, &asking),
-        Command::Status { check, asking } => cluster::status(check, &asking),
-        Command::Members { asking } => cluster::members(&asking),
+        Command::Status { check, team, asking } => cluster::status(check, &team.on(&asking)),
+        Command::Members { team, asking } => cluster::members(&team.on(&asking)),
         Command::Expel { agent, asking } => access::expel(&agent, &asking),
         Command::Pause { args, asking } => cluster::pause(&args, &asking),
         Command::Resume { scope, asking } => cluster::resume(&scope, &asking),
@@ -351,7 +357,7 @@ fn carry_out(
         Command::Role { command, asking } => access::role(&command, &asking),
         Command::Secret { command, asking } => secret::run(&command, &asking),
         Command::Notify { command, asking } => notify::run(&command, &asking),
-        Command::Audit { args, asking } => access::audit(&args, &asking),
+        Command::Audit { args, team, asking } => access::audit(&args, &team.on(&asking)),
         Command::Report(args) => report::run(&args),
         Command::Activity(command) => activity::run(&command),
         Command::Rules(command) => rules::run(&command),

@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::cluster_client::{ClusterClient, Format, plain, table};
+use crate::cluster_client::{ClusterClient, Format, TeamFilter, plain, table};
 use crate::terminal::{Goal, Progress};
 use crate::{complain, say};
 
@@ -59,6 +59,8 @@ pub(crate) struct ReportArgs {
     #[arg(long, value_name = "VERDICT,...", value_delimiter = ',', requires = "check")]
     allow: Vec<Verdict>,
     #[command(flatten)]
+    team: TeamFilter,
+    #[command(flatten)]
     asking: ClusterClient,
 }
 
@@ -104,7 +106,8 @@ fn fetch(args: &ReportArgs) -> Result<Value, ExitError> {
     }
     let _progress = Progress::start("reading the history", Goal::Unknown);
     Ok(args
-        .asking
+        .team
+        .on(&args.asking)
         .call(&Method::GET, &["v1", "report"], &query, None, REPORT_TIMEOUT)?
         .good()?
         .body)
