@@ -13,6 +13,8 @@ mod quorum;
 mod seeds;
 #[cfg(feature = "sim")]
 mod soak;
+#[cfg(feature = "sim")]
+mod teams;
 mod transcripts;
 
 /// With the default allocator, a run takes twice as long.

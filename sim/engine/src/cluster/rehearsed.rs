@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use cronclave_core::consensus::LogBounds;
 use cronclave_core::id::RequestId;
 use cronclave_core::node::Node;
@@ -17,7 +18,8 @@ use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 
 use super::running_node::AfterStop;
-use super::{Detail, Event, Sim};
+use super::sessions::Packet;
+use super::{Detail, Event, Sent, Sim};
 use crate::heap::Heap;
 use crate::plan::{Action, Options, Plan, Target};
 use crate::run::Look;
@@ -59,6 +61,23 @@ pub struct Cluster {
     heap: Heap,
     /// How far the wall clocks are ahead of those of other simulations, in microseconds.
     shift: i64,
+    /// The recorded machines, and what they have received.
+    recorded: Vec<usize>,
+    received: Vec<Received>,
+}
+
+/// A frame of a session, or a datagram of the gossip, that a machine has received.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Received {
+    /// The machine that has sent it.
+    pub from: usize,
+    /// The machine that has received it.
+    pub to: usize,
+    /// Whether it is a datagram.
+    pub is_gossip: bool,
+    /// Its content.
+    pub payload: Bytes,
 }
 
 impl Cluster {
@@ -81,7 +100,7 @@ impl Cluster {
             machine.clock.shift(shift);
         }
         (0..sim.machines.len()).for_each(|host| sim.boot(host));
-        Self { sim, heap: Heap::default(), shift }
+        Self { sim, heap: Heap::default(), shift, recorded: Vec::new(), received: Vec::new() }
     }
 
     /// Returns the true time.
@@ -91,6 +110,7 @@ impl Cluster {
 
     /// Handles the next event, or lets time pass, but not beyond `until`.
     pub fn advance(&mut self, until: Wall, may_skip: bool) {
+        self.record_packets();
         let (now, left) = (self.sim.now, until.saturating_since(self.now()));
         let (next, mut events) = self.heap.pending(&mut self.sim);
         let is_idle = may_skip && !events.any(|(at, event)| is_work(event, at <= now + AT_ONCE));
@@ -102,6 +122,29 @@ impl Cluster {
             self.heap.advance(&mut self.sim);
         } else {
             self.sim.now = now + left;
+        }
+    }
+
+    /// Records from now on everything that is sent to a machine.
+    pub fn record(&mut self, host: usize) {
+        self.recorded.push(host);
+    }
+
+    /// Returns what was sent to the recorded machines since the last call.
+    pub fn take_received(&mut self) -> Vec<Received> {
+        std::mem::take(&mut self.received)
+    }
+
+    fn record_packets(&mut self) {
+        let sent = self.sim.sent.iter().filter(|sent| self.recorded.contains(&sent.to));
+        for Sent { from, to, packet } in sent {
+            let (payloads, is_gossip) = match packet {
+                Packet::Datagram { payload } => (std::slice::from_ref(payload), true),
+                Packet::Data { frames, .. } => (frames.as_slice(), false),
+                Packet::Open { .. } | Packet::Reset { .. } => continue,
+            };
+            let received = |payload| Received { from: *from, to: *to, is_gossip, payload };
+            self.received.extend(payloads.iter().cloned().map(received));
         }
     }
 
@@ -190,13 +233,19 @@ impl Cluster {
 
     /// Sends a request to the leader. Its answer is among the [outputs](Self::take_outputs).
     pub fn ask(&mut self, request: Request) -> RequestId {
+        self.ask_at(self.leader().unwrap_or(0), request)
+    }
+
+    /// Sends a request to the node of a machine.
+    pub fn ask_at(&mut self, host: usize, request: Request) -> RequestId {
         self.sim.serial += 1;
         let id = RequestId(FIRST_REQUEST + self.sim.serial);
-        self.give(self.leader().unwrap_or(0), Input::Request { id, request });
+        self.give(host, Input::Request { id, request });
         id
     }
 
-    /// Returns the outputs about processes, the execution history and requests since the last call.
+    /// Returns the outputs since the last call that the caller carries out: those about processes,
+    /// the execution history, notifications and requests, and the events.
     pub fn take_outputs(&mut self) -> Vec<(usize, Output)> {
         self.sim.diverted.as_mut().map(std::mem::take).unwrap_or_default()
     }
@@ -218,9 +267,12 @@ impl Sim {
     pub(super) fn divert(&mut self, host: usize, output: Output) -> Option<Output> {
         let Some(diverted) = &mut self.diverted else { return Some(output) };
         match &output {
-            Output::Event(_) => return None,
             Output::Reply { id, .. } if id.0 >= FIRST_REQUEST => {}
             Output::History { .. }
+            | Output::ReadHistory { .. }
+            | Output::ReadOutput { .. }
+            | Output::Tell(_)
+            | Output::Event(_)
             | Output::Launch(_)
             | Output::Kill { .. }
             | Output::EndLeftover(_) => {}
@@ -235,9 +287,6 @@ impl Sim {
             | Output::Resolve { .. }
             | Output::Persist { .. }
             | Output::Snapshot { .. }
-            | Output::ReadHistory { .. }
-            | Output::ReadOutput { .. }
-            | Output::Tell(_)
             | Output::Reply { .. }
             | Output::Stopped
             | Output::Reincarnate { .. } => return Some(output),
