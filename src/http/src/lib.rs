@@ -74,8 +74,10 @@ mod secrets;
 mod selection;
 mod shared_reads;
 mod team_filter;
+mod teams;
 #[cfg(test)]
 mod tests;
+mod token_names;
 mod tokens;
 mod transactions;
 mod visibility;

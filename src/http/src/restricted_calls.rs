@@ -63,6 +63,8 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/v1/secrets", "GET"),
     ("/v1/secrets/{name}", "PUT DELETE"),
     ("/v1/stats", "GET"),
+    ("/v1/teams", "GET"),
+    ("/v1/teams/{name}", "GET"),
     ("/v1/timezone", "GET"),
     ("/v1/timezone/rules", "GET"),
     ("/v1/tokens", "GET POST"),

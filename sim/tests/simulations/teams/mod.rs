@@ -2,6 +2,7 @@
 //! other team differs. Whatever differs in the bytes that the team `web` receives is a leak.
 
 mod calls;
+mod filters;
 mod plan;
 mod world;
 
@@ -31,7 +32,7 @@ struct Difference {
 fn run_twice(part: &Part) -> [Vec<Seen>; 2] {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime can be built").block_on(async {
-        let common = Common::new().await;
+        let common = Common::new();
         let (first, ids) = plan::run(&common, &OTHER_TEAMS[0], part, None).await;
         let (second, _) = plan::run(&common, &OTHER_TEAMS[1], part, Some(ids)).await;
         [first, second]
@@ -73,6 +74,8 @@ fn a_team_receives_the_same_bytes_whatever_another_team_has() {
         ("notifications", "web-failing"),
         ("node", "echo web"),
         ("viewer: GET /v1/busy", "web-long"),
+        ("viewer: GET /runs", "web-failing"),
+        ("viewer: GET /nodes/shared", "web-failing"),
         ("admin: GET /v1/audit", "(another team)"),
     ] {
         let has_it = |it: &Seen| it.subject == subject && it.text.contains(text);

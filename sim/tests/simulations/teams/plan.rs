@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::BodyDataStream;
 use cronclave_core::jobs::access::{AccessChange, Rank, Token};
 use cronclave_core::jobs::secrets::Secret;
@@ -22,7 +21,6 @@ use cronclave_net::trust::Vault;
 use cronclave_sim_engine::plan::{Action, Target};
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 
 use super::calls::{Expect, Line, lines};
 use super::world::{HttpAnswer, OTHER_NODES, OWN_SECRET, SERVER, Seen, World};
@@ -35,7 +33,7 @@ const TURN: Duration = Duration::from_secs(17);
 const TURN_ENTRIES: u64 = 400;
 
 /// The tokens of the admins of the cluster and of `web`. Each token is its own name.
-const ROOT: &str = "root";
+pub(super) const ROOT: &str = "root";
 const ADMIN: &str = "web/admin";
 
 /// A viewer of `web` that is an admin of a third team.
@@ -67,7 +65,7 @@ pub(super) const OTHER_TEAMS: [Names; 2] = [
         nodes: ["b-north", "b-east"],
         more: 0,
     },
-    Names { team: "dwh", prefix: "dwh-cherry-", word: "cherry", nodes: ["b-s", "b-w"], more: 3 },
+    Names { team: "dwh", prefix: "data-cherry-", word: "cherry", nodes: ["b-s", "b-w"], more: 3 },
 ];
 
 const OWN: Names =
@@ -87,19 +85,14 @@ pub(super) struct Common {
     vault: Vault,
     /// The secrets of `web`, by name. Each encryption gives other bytes.
     sealed: BTreeMap<String, Vec<u8>>,
-    /// The address of a webhook that accepts everything.
-    webhook: String,
 }
 
 impl Common {
-    pub(super) async fn new() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let webhook = format!("http://{}/", listener.local_addr().expect("an address"));
-        tokio::spawn(async { axum::serve(listener, Router::new().fallback(async || ())).await });
+    pub(super) fn new() -> Self {
         let vault = Vault::draw();
         let sealed =
             ["web-main", "web-temp"].map(|it| (it.to_owned(), vault.close(it, OWN_SECRET)));
-        Self { vault, sealed: sealed.into(), webhook }
+        Self { vault, sealed: sealed.into() }
     }
 }
 
@@ -120,6 +113,15 @@ pub(super) async fn openapi() -> String {
     world.call("", ("GET", "/v1/openapi.json"), "").await.body
 }
 
+/// Returns the cluster after the first turn of the first other team.
+pub(super) async fn with_two_teams() -> World {
+    let common = Common::new();
+    let mut run = Run::new(&common, &OTHER_TEAMS[0]);
+    run.found().await;
+    run.first_turn().await;
+    run.world
+}
+
 /// Runs the plan. Returns all that `web` has received, and the ids of the other team, which `web`
 /// also tries in the second run.
 pub(super) async fn run(
@@ -128,9 +130,7 @@ pub(super) async fn run(
     part: &Part,
     ids: Option<Ids>,
 ) -> (Vec<Seen>, Ids) {
-    let world = World::start(other.nodes, other.word, &common.vault);
-    let (own_ids, other_ids, seen) = (Ids::new(), Ids::new(), Vec::new());
-    let mut run = Run { world, common, other, own_ids, other_ids, seen };
+    let mut run = Run::new(common, other);
     run.found().await;
     let events = run.world.request("web/viewer", ("GET", "/v1/events"), "");
     let mut events = run.world.poll(events).expect("a stream").into_body().into_data_stream();
@@ -158,7 +158,7 @@ pub(super) async fn run(
     (run.seen, run.other_ids)
 }
 
-fn job(name: &str, command: &str, pool: &str, more: &Value) -> Value {
+pub(super) fn job(name: &str, command: &str, pool: &str, more: &Value) -> Value {
     let mut job = json!({
         "name": name, "schedule": "@manually", "tags": { "pool": pool },
         "metadata": { "common": "x" },
@@ -208,7 +208,13 @@ fn jobs(Names { prefix, word, more, .. }: &Names) -> Vec<Value> {
     jobs
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(common: &'a Common, other: &'a Names) -> Self {
+        let world = World::start(other.nodes, other.word, &common.vault);
+        let (own_ids, other_ids, seen) = (Ids::new(), Ids::new(), Vec::new());
+        Self { world, common, other, own_ids, other_ids, seen }
+    }
+
     fn write(&mut self, write: Write) {
         let reply = self.world.ask(Request::Write(write));
         let is_done = matches!(&reply, Reply::Written(it) if !matches!(**it, Applied::Rejected(_)));
@@ -251,7 +257,7 @@ impl Run<'_> {
         self.set_team("web", &["web-"], "web-*", "web");
         self.set_team("shop", &["shop-"], "shop-*", "");
         let Names { team, prefix, word, .. } = self.other;
-        self.set_team(team, &[prefix, "b-"], "b-*", word);
+        self.set_team(team, &["data-", "b-"], "b-*", word);
         self.grant(ROOT, "admin");
         self.grant(IN_TWO_TEAMS, "web:viewer,shop:admin");
         for rank in Rank::ALL.map(Rank::as_str) {
@@ -313,9 +319,9 @@ impl Run<'_> {
                 name: name.clone(),
                 secret: Some(Arc::new(secret)),
             }));
+            let to = format!("https://hooks.invalid/{word}");
             let on = ["failure", "recovery", "missed", "approval"];
-            let rule =
-                json!({ "channel": "webhook", "to": self.common.webhook, "on": on, "gap": "0s" });
+            let rule = json!({ "channel": "webhook", "to": to, "on": on, "gap": "0s" });
             for (kind, body) in [
                 ("notifications", rule),
                 ("calendars", json!({ "days": [format!("12-2{more}")] })),
@@ -440,18 +446,22 @@ impl Run<'_> {
             self.try_call(caller, line, &OWN, &other).await;
         }
         let answer = self.try_call(caller, line, &OWN, &self.own_ids.clone()).await;
-        let has_worked = answer.status < 400;
+        // The server is a follower, and sends no notifications.
+        let has_worked = answer.status < 400
+            || (line.target == "/v1/isleader" && answer.status == 404)
+            || answer.body.contains("this server cannot send notifications");
         let rank = caller.strip_prefix("web/").and_then(Rank::of);
         let is_right = match (line.expect, rank) {
             (Expect::From(least), Some(rank)) => has_worked == (rank >= least),
             // The rank in the third team counts for no change in `web`.
             (Expect::From(Rank::Viewer), None) => has_worked,
-            (Expect::From(_), None) => !has_worked || line.method == "GET" || line.has("dry_run"),
+            (Expect::From(_), None) => {
+                !has_worked || line.method == "GET" || answer.body.contains("\"saved\":false")
+            }
             (Expect::Forbidden, _) => answer.status == 403,
             (Expect::Error, _) => !has_worked,
         };
-        let is_follower = line.target == "/v1/isleader" && answer.status == 404;
-        if let Some(seen) = self.seen.last_mut().filter(|_| !is_right && !is_follower) {
+        if let Some(seen) = self.seen.last_mut().filter(|_| !is_right) {
             let body: String = answer.body.chars().take(300).collect();
             seen.wrong = Some(format!("{} {}: {} {body}", seen.subject, line.body, answer.status));
         }

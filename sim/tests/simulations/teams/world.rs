@@ -19,7 +19,7 @@ use cronclave_core::dispatch::output::{Answer, Part, Stage};
 use cronclave_core::history::memory_backend::MemoryBackend;
 use cronclave_core::history::retention::Limits;
 use cronclave_core::history::store::Store;
-use cronclave_core::id::{ExecutionId, NodeName, RequestId};
+use cronclave_core::id::{ExecutionId, LogIndex, NodeName, RequestId};
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::node::io::{Event, Input, Output};
 use cronclave_core::node::message::Envelope;
@@ -29,14 +29,12 @@ use cronclave_handle::client::{Backend, Call, Client};
 use cronclave_handle::http_auth::HttpAuth;
 use cronclave_http::{HttpConfig, Remote, router};
 use cronclave_net::trust::Vault;
-use cronclave_notify::Notifier;
 use cronclave_sim_engine::plan::{Options, Range};
 use cronclave_sim_engine::rehearsed::Cluster;
 use futures_util::FutureExt as _;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use tempfile::TempDir;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::unconstrained;
 
@@ -131,20 +129,10 @@ impl World {
         let data_dir = tempfile::tempdir().expect("a temporary directory");
         let (sender, calls) = mpsc::channel(1_024);
         let (client, clock) = (Client::new(sender), Arc::new(AtomicI64::new(BEGIN.as_micros())));
-        let (vault, results) = (Some(vault.clone()), mpsc::channel(1).0);
-        let notifier = Notifier::of_server(
-            name(SERVER),
-            None,
-            vault.clone(),
-            client.clone(),
-            results,
-            Handle::current(),
-        );
         let config = HttpConfig {
             life: 1,
             auth: Arc::new(HttpAuth::guarded(data_dir.path()).expect("a directory to write")),
-            vault,
-            notifier: Some(notifier.expect("TLS can be set up")),
+            vault: Some(vault.clone()),
             has_dkron_names: true,
             ..HttpConfig::new(name(SERVER))
         };
@@ -245,7 +233,7 @@ impl World {
             self.config.auth.learn(access);
         }
         self.config.feed.publish(event);
-        self.config.feed.note(cronclave_core::id::LogIndex(self.applied()));
+        self.config.feed.note(LogIndex(self.applied()));
     }
 
     /// Starts a process. Its output is its command, whose first word says how it ends.

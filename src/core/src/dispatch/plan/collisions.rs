@@ -21,6 +21,7 @@ use crate::id::{JobName, NodeName};
 use crate::jobs::calendars::{Calendar, Days};
 use crate::jobs::definitions::Definition;
 use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::teams::Audience;
 use crate::schedule::ClockChange;
 use crate::state::State;
 use crate::time::{TICK, Wall};
@@ -94,13 +95,25 @@ pub fn timed_jobs(plan: &Plan) -> Vec<JobName> {
     jobs
 }
 
-/// Returns the collisions of a plan up to `until`. `runs` are those that it changes.
+/// As [`find_with_teams`], with nodes that run the jobs of all teams.
 pub fn find(
     plan: &Plan,
     runs: &[JobRuns],
     until: Wall,
     usual: &Durations,
     nodes: &Nodes,
+) -> Vec<Collision> {
+    find_with_teams(plan, runs, until, usual, (nodes, &[]))
+}
+
+/// Returns the collisions of a plan up to `until`. `runs` are those that it changes. `nodes` has
+/// the audience of each node at the same position.
+pub fn find_with_teams(
+    plan: &Plan,
+    runs: &[JobRuns],
+    until: Wall,
+    usual: &Durations,
+    nodes: (&Nodes, &[Audience]),
 ) -> Vec<Collision> {
     let search = Search { plan, runs, until, usual };
     let mut found = search.limits();
@@ -297,7 +310,7 @@ impl Search<'_> {
     }
 
     /// Finds nodes that get many more runs at once. Runs are spread evenly over the nodes that fit.
-    fn nodes(&self, nodes: &Nodes) -> Vec<Collision> {
+    fn nodes(&self, (nodes, audiences): (&Nodes, &[Audience])) -> Vec<Collision> {
         let Plan { before, after, .. } = self.plan;
         let mut steps: BTreeMap<Wall, i64> = BTreeMap::new();
         for runs in self.runs {
@@ -319,7 +332,7 @@ impl Search<'_> {
         }
         let mut found: BTreeMap<&NodeName, Collision> = BTreeMap::new();
         for (at, _) in highest(steps) {
-            let [old, new] = [before, after].map(|state| self.loads(state, at, nodes));
+            let [old, new] = [before, after].map(|state| self.loads(state, at, nodes, audiences));
             for (((node, _), old), count) in nodes.iter().zip(old).zip(new) {
                 if is_many_more(old, count) {
                     let (name, cause) = (node.to_string(), Cause::Node(old));
@@ -331,15 +344,19 @@ impl Search<'_> {
     }
 
     /// Returns the number of runs that each node has at `at`.
-    fn loads(&self, state: &State, at: Wall, nodes: &Nodes) -> Vec<usize> {
-        let mut by_tags: BTreeMap<Vec<(&str, &str)>, (&StringMap, usize)> = BTreeMap::new();
+    fn loads(&self, state: &State, at: Wall, nodes: &Nodes, audiences: &[Audience]) -> Vec<usize> {
+        let mut by_tags: BTreeMap<_, (&StringMap, usize)> = BTreeMap::new();
         for (Job { spec, .. }, count) in self.started(state, at, |it| duration(self.usual, it)) {
             let count = if spec.concurrency == Concurrency::Allow { count } else { 1 };
-            by_tags.entry(spec.tags.iter().collect()).or_insert((&spec.tags, 0)).1 += count;
+            let key =
+                (state.teams().owner_of(spec.name.as_str()), Vec::from_iter(spec.tags.iter()));
+            by_tags.entry(key).or_insert((&spec.tags, 0)).1 += count;
         }
         let mut loads = vec![0; nodes.len()];
-        for (tags, runs) in by_tags.into_values() {
-            let fit: Vec<usize> = (0..nodes.len()).filter(|at| fits(tags, &nodes[*at].1)).collect();
+        for ((team, _), (tags, runs)) in by_tags {
+            let serving =
+                (0..nodes.len()).filter(|at| audiences.get(*at).is_none_or(|it| it.serves(team)));
+            let fit: Vec<usize> = serving.filter(|at| fits(tags, &nodes[*at].1)).collect();
             let executions = runs * node_count(tags).unwrap_or(usize::MAX).min(fit.len());
             fit.iter().for_each(|node| loads[*node] += executions.div_ceil(fit.len()));
         }
