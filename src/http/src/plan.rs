@@ -160,7 +160,8 @@ pub(super) async fn with_runs(
     let compare = move || {
         let until = plan.now + Duration::from_secs(days as u64 * 86_400);
         let runs = runs::compare(&plan, until, &usual);
-        let collisions = collisions::find(&plan, &runs, until, &usual, &nodes);
+        let collisions =
+            collisions::find_with_teams(&plan, &runs, until, &usual, (&nodes.0, &nodes.1));
         report.add_runs(&plan, until, &runs, &collisions);
         report
     };
@@ -201,7 +202,7 @@ pub(super) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiErr
 /// Returns those of the members that are alive and run jobs, with their tags.
 pub(super) fn live_nodes(members: Vec<Member>) -> Nodes {
     let runs = |it: &Member| it.status == MemberStatus::Alive && it.audience.runs_jobs();
-    members.into_iter().filter(runs).map(|member| (member.name, member.tags)).collect()
+    members.into_iter().filter(runs).map(|it| ((it.name, it.tags), it.audience)).unzip()
 }
 
 /// Reads the body and the cluster, and plans the changes.

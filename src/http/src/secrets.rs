@@ -21,7 +21,6 @@ use cronclave_net::trust::Vault;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::authorization::now;
 use super::error::ApiError;
 use super::query::invalid;
 use super::rules::set;
@@ -132,8 +131,12 @@ pub(super) async fn put(
             return Err(ApiError::BadRequest(text.to_owned()));
         }
         let jobs = jobs.clone().or_else(|| Some(stored?.jobs.clone())).unwrap_or_default();
-        let secret =
-            Arc::new(Secret { sealed: vault.close(&name, value), jobs, set: now(), users });
+        let secret = Arc::new(Secret {
+            sealed: vault.close(&name, value),
+            jobs,
+            set: asked.api.now(),
+            users,
+        });
         Ok((vec![Definition::Secret(name.clone(), Some(Arc::clone(&secret)))], secret))
     };
     let secret = asked.update(with_stored_jobs).await?;

@@ -75,8 +75,8 @@ pub(crate) struct PlanBody {
     pub(super) undo: Option<Undo>,
 }
 
-/// Nodes with their tags.
-pub(crate) type Nodes = Vec<(NodeName, BTreeMap<String, String>)>;
+/// Nodes with their tags, and the audience of each.
+pub(crate) type Nodes = (Vec<(NodeName, BTreeMap<String, String>)>, Vec<Audience>);
 
 /// The cluster and the caller of a request.
 pub(super) struct Context {
