@@ -42,6 +42,8 @@ mod steps_api;
 mod stopping;
 mod streams;
 mod sudden;
+mod team_calls;
+mod teams;
 mod trust;
 mod upgrade;
 mod voters;
