@@ -142,6 +142,11 @@ fn show_entries(role: &Role, entries: &mut Vec<Arc<AuditEntry>>, state: &State) 
         (None, Some(setting)) => state.shows(role, setting),
         (None, None) => false,
     });
+    hide_names(role, entries, state);
+}
+
+/// Removes the names of tokens and jobs of other teams from entries about the teams of a role.
+pub(super) fn hide_names(role: &Role, entries: &mut [Arc<AuditEntry>], state: &State) {
     for entry in entries {
         if is_of_other_teams(role, &entry.by, state) {
             Arc::make_mut(entry).by = Author::trusted(ANOTHER_TEAM.to_owned(), String::new());

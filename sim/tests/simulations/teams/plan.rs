@@ -25,11 +25,14 @@ use serde_json::{Value, json};
 use super::calls::{Expect, Line, lines};
 use super::world::{HttpAnswer, OTHER_NODES, OWN_SECRET, SERVER, Seen, World};
 
-/// The job `web-tick` runs at these intervals, in seconds. A turn of the other team lies between.
+/// A turn of the other team ends 1.5 s after a multiple of these seconds, just before `web-tick` runs.
 const TICK_SECS: i64 = 20;
 
-/// The length of a turn of the other team, and its number of log entries.
-const TURN: Duration = Duration::from_secs(17);
+/// The time that `web` has for its calls. After it, running executions report again, which moves
+/// the log by their number.
+const OWN_TURN: Duration = Duration::from_millis(2_400);
+
+/// The number of log entries in a turn of the other team.
 const TURN_ENTRIES: u64 = 400;
 
 /// The tokens of the admins of the cluster and of `web`. Each token is its own name.
@@ -146,10 +149,12 @@ pub(super) async fn run(
         return (run.seen, run.other_ids);
     }
     for callers in [&["web/viewer", "web/operator", "web/editor"][..], &[IN_TWO_TEAMS, ADMIN]] {
+        let end = run.world.cluster.now() + OWN_TURN;
         for (caller, line) in callers.iter().flat_map(|it| lines().map(move |line| (it, line))) {
             run.try_all_names(caller, &line).await;
             run.take_events(&mut events);
         }
+        assert!(run.world.cluster.now() < end, "the calls need a further turn");
         if !callers.contains(&ADMIN) {
             run.second_turn().await;
         }
@@ -280,7 +285,7 @@ impl<'a> Run<'a> {
                 "web-tick",
                 "echo web",
                 "own",
-                &json!({ "schedule": format!("*/{TICK_SECS} * * * * *") }),
+                &json!({ "schedule": format!("2/{TICK_SECS} * * * * *") }),
             ),
         ] {
             self.must(ADMIN, "POST", "/v1/jobs", &job).await;
@@ -360,22 +365,22 @@ impl<'a> Run<'a> {
         self.start_job(token, &format!("{prefix}{job}")).await
     }
 
-    /// Waits for the next turn of the other team. Returns its end, and its last log entry.
-    fn begin_turn(&mut self) -> (Wall, u64) {
-        let tick = (self.world.cluster.now().as_secs() / TICK_SECS + 1) * TICK_SECS;
-        self.world.until(Wall::from_secs(tick + 1));
-        (self.world.cluster.now() + TURN, self.world.applied() + TURN_ENTRIES)
+    /// Returns the end of a turn of the other team that begins now, and its last log entry.
+    fn begin_turn(&self) -> (Wall, u64) {
+        let next = (self.world.cluster.now().as_secs() / TICK_SECS + 1) * TICK_SECS;
+        (Wall::from_secs(next) + Duration::from_millis(1_500), self.world.applied() + TURN_ENTRIES)
     }
 
-    /// Fills the turn up with entries that change nothing.
+    /// Fills the turn up with entries that change nothing, and lets `web-tick` run.
     fn end_turn(&mut self, (end, last): (Wall, u64)) {
-        self.world.until(end - Duration::from_secs(1));
+        self.world.until(end - Duration::from_millis(300));
         for _ in self.world.applied()..last {
             let used = AccessChange::Used { name: ROOT.to_owned(), at: Wall::EPOCH };
             self.world.cluster.ask_at(SERVER, Request::Write(Write::Access(used)));
         }
         self.world.until(end);
         assert_eq!(self.world.applied(), last, "the turn has another number of log entries");
+        self.world.until(end + Duration::from_secs(1));
     }
 
     /// The other team starts its nodes, saves all that it has, and runs its jobs.
@@ -388,6 +393,8 @@ impl<'a> Run<'a> {
             assert!(self.world.poll(&mut read).is_none(), "{target} does not wait");
             (target, read)
         });
+        // So their reports come at the same times as those of the other nodes.
+        self.world.until(Wall::from_secs((self.world.cluster.now().as_secs() / 5 + 1) * 5));
         for host in OTHER_NODES.into_iter().take(1 + names.more) {
             self.world.cluster.act(&Action::Restart(Target::Host(host)));
         }
@@ -406,12 +413,12 @@ impl<'a> Run<'a> {
         self.must(&token, "POST", &pause, &Value::Null).await;
         self.must(ROOT, "POST", &format!("/v1/pause?label={}temp", names.prefix), &Value::Null)
             .await;
-        self.end_turn(turn);
         for (target, read) in waiting {
             let has_ended = self.world.poll(read).is_some();
             let wrong = has_ended.then(|| format!("{target} ends by a change of the other team"));
             self.seen.push(Seen { subject: target, text: String::new(), wrong });
         }
+        self.end_turn(turn);
     }
 
     /// The leader dies, and another one takes over. The other team loses a node in one of the runs.

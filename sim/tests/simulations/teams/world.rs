@@ -49,7 +49,7 @@ const OWN_NODE: usize = 3;
 pub(super) const OTHER_NODES: [usize; 2] = [5, 6];
 
 /// The time after a write in which the cluster does all that follows from it.
-const SETTLE: Duration = Duration::from_millis(20);
+const SETTLE: Duration = Duration::from_millis(5);
 
 /// The secret with which `web` proves its deliveries to hooks.
 pub(super) const OWN_SECRET: &str = "secret of web";

@@ -145,6 +145,8 @@ impl State {
             state.outlets = only(&self.outlets, |name| is_own(name));
             state.calendars = only(&self.calendars, |name| is_own(name));
             state.limits = self.limits.only(is_own, |_| true);
+            let is_shown = |scope: &Scope| !matches!(scope, Scope::Label(it) if !is_own(it));
+            state.pauses = state.pauses.only(is_shown);
         }
         state
     }

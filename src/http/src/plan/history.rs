@@ -18,6 +18,7 @@ use tokio::time::timeout;
 use super::entries::wrong;
 use crate::error::ApiError;
 use crate::query::invalid;
+use crate::visibility::hide_names;
 use crate::{ANSWER_TIMEOUT, ApiCall, Backend, NO_ANSWER, mismatch};
 
 /// The changes to undo.
@@ -52,7 +53,11 @@ pub(super) async fn read(
     };
     let mut past = Past::new(state, &asked.caller.role, changes);
     while let Some(before) = past.next_page() {
-        past.read(page(asked, before).await?).map_err(ApiError::Conflict)?;
+        let mut page = page(asked, before).await?;
+        if asked.caller.role.is_of_teams() {
+            hide_names(&asked.caller.role, &mut page, state);
+        }
+        past.read(page).map_err(ApiError::Conflict)?;
     }
     Ok((at, past))
 }
