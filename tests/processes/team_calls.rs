@@ -167,7 +167,10 @@ fn files_and_backups_of_a_member_have_nothing_of_other_teams() {
     admin.ok("calendar set holidays SUN");
     for line in ["export -", "backup --history", "diff --at 2020-01-01", "team list"] {
         let said = web.ok(line);
-        assert!(said.contains("web-") && !said.replace("metadata", "").contains("data"), "{line}: {said}");
+        assert!(
+            said.contains("web-") && !said.replace("metadata", "").contains("data"),
+            "{line}: {said}"
+        );
     }
     web.says("undo --yes", "limit web-l will be deleted");
     web.ok("export files");

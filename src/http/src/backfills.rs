@@ -81,7 +81,7 @@ pub(super) struct BackfillView {
     options: OptionsView,
     /// `running`, `paused`, `done` or `cancelled`.
     status: &'static str,
-    /// Why it is paused or cancelled.
+    /// Why the backfill is paused or cancelled.
     reason: String,
     /// Number of all its times.
     total: u64,
@@ -99,9 +99,9 @@ pub(super) struct BackfillView {
     reached: Option<String>,
     /// The times of the first 100 runs that have not succeeded.
     failed_times: Vec<String>,
-    /// When it was created.
+    /// When the backfill was created.
     created_at: String,
-    /// When it ended.
+    /// When the backfill ended.
     finished_at: Option<String>,
 }
 

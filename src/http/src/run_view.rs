@@ -66,15 +66,15 @@ struct StepView<'a> {
     parents: Vec<&'a str>,
     /// `pending`, `active`, `succeeded`, `failed`, `left_out` or `blocked`.
     status: &'static str,
-    /// Why it has failed or did not run.
+    /// Why the step has failed or did not run.
     reason: &'a str,
     /// Whether its failure counts as a success for its children and for the run.
     may_fail: bool,
     /// The round in which it was decided; 0 if it is pending.
     round: u32,
-    /// When it was decided.
+    /// When the step was decided.
     started_at: Option<String>,
-    /// When it ended.
+    /// When the step ended.
     finished_at: Option<String>,
     /// Its results, if it has succeeded.
     results: Value,

@@ -135,7 +135,7 @@ pub struct Backfill {
     pub total: u64,
     /// Its state or result.
     pub status: BackfillStatus,
-    /// Why it is paused or cancelled.
+    /// Why the backfill is paused or cancelled.
     pub reason: String,
     /// Its runs that have not ended.
     pub active: BTreeSet<ExecutionId>,
@@ -151,9 +151,9 @@ pub struct Backfill {
     pub(crate) failed_in_row: u32,
     /// The run that has ended last.
     pub(crate) last_run: Option<ExecutionId>,
-    /// When it was created.
+    /// When the backfill was created.
     pub created_at: Wall,
-    /// When it ended.
+    /// When the backfill ended.
     pub ended_at: Option<Wall>,
 }
 

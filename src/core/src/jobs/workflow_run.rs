@@ -102,13 +102,13 @@ impl StepStatus {
 pub struct StepProgress {
     /// Its state or result.
     pub status: StepStatus,
-    /// Why it has failed or did not run.
+    /// Why the step has failed or did not run.
     pub reason: String,
     /// The round in which it was decided; 0 if it is pending.
     pub round: u32,
-    /// When it was decided.
+    /// When the step was decided.
     pub began_at: Option<Wall>,
-    /// When it ended.
+    /// When the step ended.
     pub ended_at: Option<Wall>,
     /// Its parts. A repeat keeps those that have succeeded.
     pub parts: Vec<Part>,

@@ -63,7 +63,9 @@ impl Leader {
         }
         let knows_late = state.level() >= Level::LATE;
         let (mut claims, mut size, mut catch_ups) = (Vec::new(), EntrySize::default(), 0);
-        for name in state.due_in_turns(now.wall, CLAIMS_MAX) {
+        // At the first level, a job that waits for a node gets no claim.
+        let most = if knows_late { CLAIMS_MAX } else { usize::MAX };
+        for name in state.due_in_turns(now.wall, most) {
             if size.is_full(&claims) || catch_ups >= limit(Limit::CatchUps, CATCH_UPS_MAX) {
                 break;
             }
