@@ -76,7 +76,7 @@ fn a_team_receives_the_same_bytes_whatever_another_team_has() {
         ("viewer: GET /v1/busy", "web-long"),
         ("viewer: GET /runs", "web-failing"),
         ("viewer: GET /nodes/shared", "web-failing"),
-        ("admin: GET /v1/audit", "(another team)"),
+        ("admin: GET /v1/audit?limit=1000", "(another team)"),
     ] {
         let has_it = |it: &Seen| it.subject == subject && it.text.contains(text);
         assert!(seen[0].iter().any(has_it), "{subject} never has {text:?}, so it proves nothing");

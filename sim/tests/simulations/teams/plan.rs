@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::calls::{Expect, Line, lines};
 use super::world::{HttpAnswer, OTHER_NODES, OWN_SECRET, SERVER, Seen, World};
 
-/// A turn of the other team ends 1.5 s after a multiple of these seconds, just before `web-tick` runs.
+/// A turn of the other team ends 1.5 s after a multiple of these seconds, before `web-tick` runs.
 const TICK_SECS: i64 = 20;
 
 /// The time that `web` has for its calls. After it, running executions report again, which moves

@@ -40,8 +40,8 @@ struct Settings {
     manages: bool,
     /// The prefix of the first team that the user manages, for the examples of names.
     prefix: String,
-    /// The roles that a new token can have.
-    token_roles: Vec<String>,
+    /// The roles that a new token can have, each with its team or an empty text.
+    token_roles: Vec<(String, String)>,
     is_closed: bool,
     /// Whether no caller over HTTP could have the role admin as soon as tokens are required.
     lacks_admin: bool,
@@ -95,14 +95,15 @@ fn teams(look: &Look) -> Vec<Team> {
 }
 
 /// Returns the roles that the user can give to a token.
-fn token_roles(look: &Look) -> Vec<String> {
+fn token_roles(look: &Look) -> Vec<(String, String)> {
     let (state, ranks) = (&look.view.state, Rank::ALL.map(Rank::as_str));
     let is_whole = !look.role.is_narrow();
     let common = ranks.map(str::to_owned).into_iter().chain(state.access().roles.keys().cloned());
     let teams = state.teams().iter().map(|(team, _)| team);
     let teams = teams.filter(|team| is_whole || look.role.rank_in(team) == Some(Rank::Admin));
-    let in_teams = teams.flat_map(|team| ranks.map(|rank| format!("{team}:{rank}")));
-    common.filter(|_| is_whole).chain(in_teams).collect()
+    let in_teams =
+        teams.flat_map(|team| ranks.map(|rank| (format!("{team}:{rank}"), team.to_owned())));
+    common.filter(|_| is_whole).map(|role| (role, String::new())).chain(in_teams).collect()
 }
 
 fn rule(name: &str, outlet: &NotificationQueue) -> Rule {
@@ -197,8 +198,11 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     });
     let rules = state.outlets().filter(|(name, _)| manages(name)).map(|(name, it)| rule(name, it));
     let access = state.access();
-    let admins = admins(access, asked.api.now());
-    let others_come = lets_admins_in(&asked.api.config, access);
+    // A filter must not hide that the first token would lock the user out.
+    let whole = asked.api.local_state().await;
+    let admins = admins(whole.access(), look.now);
+    let others_come =
+        look.whole_role.is_narrow() || lets_admins_in(&asked.api.config, whole.access());
     let tokens = access.tokens.iter().map(|(name, token)| {
         let is_last_admin = !others_come && admins.len() == 1 && admins.contains(name.as_str());
         let TokenView { name, role, created, expires, used } = TokenView::new(name, token);
@@ -221,7 +225,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         prefix: managed.and_then(|it| it.prefixes.first()).cloned().unwrap_or_default(),
         token_roles: token_roles(&look),
         is_closed: access.is_closed,
-        lacks_admin: is_admin && !others_come && admins.is_empty(),
+        lacks_admin: !others_come && admins.is_empty(),
         tokens: tokens.collect(),
         secrets: secrets.collect(),
         rules: rules.collect(),

@@ -53,5 +53,7 @@ const submit = async (fields) => {
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
   const fields = Object.fromEntries([...new FormData(form)].filter(([, value]) => value !== ""));
+  const { team } = form.elements.role.selectedOptions[0].dataset;
+  if (team) fields.team = team;
   try { await submit(fields); } catch (error) { said(error.message); }
 });

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use redb::{ReadTransaction, ReadableTable};
 
 use super::error::HistoryError;
-use super::page::PAGE_ROWS_MAX;
 use super::tables::{BareRow, ENDS, JOBS, JobRecord, ROWS, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
 use crate::id::{JobName, NodeId};
@@ -45,7 +44,7 @@ pub(super) fn during(
     period: Period,
     limit: u64,
 ) -> Result<Page, HistoryError> {
-    let (is_wanted, limit) = (has_prefix(txn, prefix)?, limit.min(PAGE_ROWS_MAX));
+    let is_wanted = has_prefix(txn, prefix)?;
     let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
     let (mut page, to) = (Page::default(), period.to.as_micros());
     let mut examined = 0;
@@ -85,7 +84,7 @@ pub(super) fn on_node(
     node: NodeId,
     limit: u64,
 ) -> Result<Page, HistoryError> {
-    let (is_wanted, limit) = (has_prefix(txn, prefix)?, limit.min(PAGE_ROWS_MAX));
+    let is_wanted = has_prefix(txn, prefix)?;
     let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
     let (mut page, mut examined) = (Page::default(), 0);
     for item in ends.iter()?.rev().take(KEYS_MAX) {

@@ -75,13 +75,17 @@ impl Store {
             Select::Ended { after } => {
                 Ok(Page { rows: ended(&txn, &query.job, after)?, ..Page::default() })
             }
-            Select::During { period, limit } => by_time::during(&txn, None, period, limit),
-            Select::DuringByPrefix { period, limit } => {
-                by_time::during(&txn, Some(&query.job), period, limit)
+            Select::During { period, limit } => {
+                by_time::during(&txn, None, period, limit.min(PAGE_ROWS_MAX))
             }
-            Select::OnNode { node, limit } => by_time::on_node(&txn, None, node, limit),
+            Select::DuringByPrefix { period, limit } => {
+                by_time::during(&txn, Some(&query.job), period, limit.min(PAGE_ROWS_MAX))
+            }
+            Select::OnNode { node, limit } => {
+                by_time::on_node(&txn, None, node, limit.min(PAGE_ROWS_MAX))
+            }
             Select::OnNodeByPrefix { node, limit } => {
-                by_time::on_node(&txn, Some(&query.job), node, limit)
+                by_time::on_node(&txn, Some(&query.job), node, limit.min(PAGE_ROWS_MAX))
             }
             Select::Scheduled { from, to, after } => {
                 self.scheduled(&txn, job, &query.open, (from, to), after)
