@@ -167,7 +167,8 @@ fn files_and_backups_of_a_member_have_nothing_of_other_teams() {
     admin.ok("calendar set holidays SUN");
     for line in ["export -", "backup --history", "diff --at 2020-01-01", "team list"] {
         let said = web.ok(line);
-        assert!(said.contains("web-") && !said.replace("metadata", "").contains("data"), "{line}: {said}");
+        let said = said.replace("metadata", "");
+        assert!(said.contains("web-") && !said.contains("data"), "{line}: {said}");
     }
     web.says("undo --yes", "limit web-l will be deleted");
     web.ok("export files");
@@ -184,7 +185,11 @@ fn files_and_backups_of_a_member_have_nothing_of_other_teams() {
     web.says("job history web-b", "was deleted");
 
     admin.ok("role set old --rank editor --job old-*");
-    let said = admin.invite("old --role old").ok("backup");
+    let old = admin.invite("old --role old");
+    old.apply(&job("old-a", ""), true, "saved");
+    admin.apply(&job("old-a", ""), true, "up to date");
+    admin.apply(&job("old-a", "confined: false"), true, "- confined: true");
+    let said = old.ok("backup").replace("metadata", "");
     assert!(["web", "data", "holidays"].iter().all(|it| !said.contains(it)), "{said}");
     admin.ok("backup all.jsonl");
     let other = Cluster::start_with(1, 0, &["--encrypt", KEY]);
