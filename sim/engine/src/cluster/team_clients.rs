@@ -63,6 +63,10 @@ impl Sim {
 
     /// Returns what the cluster's admin has to do before a member of `team` can work, or does now.
     fn admin_write(&mut self, state: &State, team: u8) -> Option<Write> {
+        // Until a team exists, its node is a shared one. So all teams come first.
+        let missing =
+            (0..self.options.teams).find(|it| state.teams().get(&format!("t{it}")).is_none());
+        let team = missing.unwrap_or(team);
         let (name, setup) = (format!("t{team}"), TeamSetup::of(team, self.options.servers));
         if state.teams().get(&name).is_none() || self.happens(3) {
             let mut it = Team::default();

@@ -133,7 +133,13 @@ impl Transactions {
         if !has_changed {
             return;
         }
-        let missing = wanted_by(&sent.edits).find(|it| state.item(&it.definition) != *it);
+        // What a client with a token has written may be confined, since its role may be restricted.
+        let has_token = entry.by.as_ref().is_some_and(|by| by.credential.is_some());
+        let is_saved = |wanted: &Item| {
+            let saved = state.item(&wanted.definition);
+            saved == *wanted || (has_token && wanted.job().map(confined) == Some(saved))
+        };
+        let missing = wanted_by(&sent.edits).find(|it| !is_saved(it));
         let earlier = sent.saved_by.replace(index);
         self.whole.check(judge, missing.is_none() && earlier.is_none(), || {
             format!("entry {index} saves a change without {missing:?}, or again after {earlier:?}")
@@ -356,6 +362,14 @@ pub(super) fn differences(before: &State, after: &State) -> Vec<Edit> {
     let all = everything(before).chain(everything(after)).filter(|item| seen.insert(item.key()));
     let edits = all.map(|it| Edit::new(before.item(&it.definition), after.item(&it.definition)));
     edits.filter(|edit| edit.before != edit.after).collect()
+}
+
+/// Returns a job with the option `confined`.
+fn confined(spec: &Arc<JobSpec>) -> Item {
+    let (mut spec, mut rules) = (JobSpec::clone(spec), spec.rules().clone());
+    rules.confined = true;
+    spec.set_rules(rules);
+    Arc::new(spec).into()
 }
 
 /// Returns the jobs and settings as these edits leave them.
