@@ -273,7 +273,7 @@ impl From<Fault> for Detection {
             }
             Fault::PruneIgnoresOwners => by(&["owners"]).plan("scenarios/several_owners"),
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 1..=1)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 18..=18)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan("scenarios/agents_later_than_the_new_leader")
