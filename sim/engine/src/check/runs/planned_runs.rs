@@ -133,9 +133,11 @@ impl PlannedRuns {
             let Change::Did(deed) = change else { return None };
             deed.item_before().filter(|item| old.iter().any(|it| it.key() == item.key()))
         });
+        // An edit changes nothing if a restricted role has only left out `confined`.
+        let replaced = old.iter().zip(&new).filter(|(old, new)| old != new).map(|it| it.0.clone());
         let is_whole = match old == new {
             true => changes.is_empty(),
-            false => edits.iter().map(|it| &it.0.after).eq(&new) && audited.eq(old.iter().cloned()),
+            false => edits.iter().map(|it| &it.0.after).eq(&new) && audited.eq(replaced),
         };
         self.count.check(judge, is_whole, || format!("entry {index} is saved or audited in part"));
         if old == new {

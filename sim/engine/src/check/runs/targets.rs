@@ -18,6 +18,7 @@ use cronclave_core::jobs::execution::{Target, Trigger};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::state::State;
 use cronclave_core::state::claim::Plan;
+use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
 use crate::check::model::state::Model;
@@ -25,6 +26,9 @@ use crate::check::model::steps::{Decision, Placed};
 use crate::check::nodes::availability::Availability;
 use crate::check::observations::NodeProfile;
 use crate::check::violations::{Count, Judge, Verdict};
+
+/// An entry of a cluster without faults is committed within this time.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Values of the tag `role` that match every node.
 const ROLES_OF_ALL: [&str; 2] = ["dkron", "cronclave"];
@@ -216,8 +220,10 @@ fn wrong_again(context: &DecisionContext<'_>, model: &Model, placed: &Placed) ->
         return wrong;
     }
     let is_taken = |id: &NodeId| {
-        let mut siblings = model.executions.open_rows().filter(|other| other.group == row.group);
-        siblings.any(|other| other.node == Some(*id))
+        let mut siblings = model.executions.all().filter(|other| other.group == row.group);
+        // The leader may have chosen before it had applied the end of a sibling.
+        let is_known = |end: Wall| model.last_stamp.saturating_since(end) > COMMITTED_WITHIN;
+        siblings.any(|other| other.node == Some(*id) && !other.finished_at.is_some_and(is_known))
     };
     let other =
         wants.surely_met(context).into_iter().find(|id| *id != target.id && !is_taken(id))?;
