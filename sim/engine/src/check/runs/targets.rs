@@ -27,9 +27,6 @@ use crate::check::nodes::availability::Availability;
 use crate::check::observations::NodeProfile;
 use crate::check::violations::{Count, Judge, Verdict};
 
-/// An entry of a cluster without faults is committed within this time.
-const COMMITTED_WITHIN: Duration = Duration::from_secs(1);
-
 /// Values of the tag `role` that match every node.
 const ROLES_OF_ALL: [&str; 2] = ["dkron", "cronclave"];
 
