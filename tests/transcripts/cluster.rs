@@ -220,6 +220,7 @@ impl Cluster {
             stopping: false,
             level: Level::KNOWN,
             audience: Default::default(),
+            limits: Default::default(),
         };
         let mut views: Vec<NodeView> = self.nodes.iter().map(view).collect();
         views.sort_by_key(|view| view.id);
@@ -284,13 +285,13 @@ impl Cluster {
                         let result = RunResult { outcome: Outcome::Failed, ..lost(&reason) };
                         node.agent.on_finished(execution, result);
                     }
-                    Effect::EndLeftover(execution) => {
+                    Effect::EndLeftover(execution) | Effect::TakeOver(execution) => {
                         node.agent.on_finished(execution, lost(LEFT_ALONE));
                     }
                     Effect::Report(report) if node.session.is_some() => {
                         reports.push((node.id, report));
                     }
-                    Effect::Report(_) | Effect::Refused { .. } => {}
+                    Effect::Report(_) | Effect::Release(_) | Effect::Refused { .. } => {}
                 }
             }
         }

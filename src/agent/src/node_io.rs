@@ -369,7 +369,8 @@ impl World for TokioWorld {
             Output::History { upto, changes } => self.ask(|archive| archive.apply(upto, changes)),
             Output::ReadHistory { id, query } => self.ask(|archive| archive.read(id, query)),
             Output::Launch(spec) => self.exec.launch(spec),
-            Output::EndLeftover(execution) => self.exec.end_leftover(execution),
+            Output::EndLeftover(id) | Output::TakeOver(id) => self.exec.end_leftover(id),
+            Output::Release(_) => {}
             Output::Kill { execution, reason } => self.exec.kill(execution, reason),
             Output::Tell(telling) => match &self.notifier {
                 Some(notifier) => notifier.tell(*telling),

@@ -266,6 +266,7 @@ fn policy(config: &AgentConfig) -> Policy {
     let mut policy = Policy::default();
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
+    policy.max_runs = config.settings().max_runs.get().ok().filter(|slots| *slots > 0);
     policy.leave_drain = patience(config.drain_timeout);
     policy.zone = config.zone_origin.clone();
     policy.notify = config.services.notify.clone();

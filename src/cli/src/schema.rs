@@ -10,7 +10,7 @@ use cronclave_core::executors::{Executor, Field, FieldKind};
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
 use cronclave_core::jobs::options::steps::{APPROVAL, STEPS};
-use cronclave_core::jobs::options::{JobOption, OptionKind};
+use cronclave_core::jobs::options::{JobOption, OptionKind, PRIORITY_MAX};
 use cronclave_core::jobs::view::JobView;
 use cronclave_core::values;
 use cronclave_core::values::ValueError;
@@ -252,8 +252,11 @@ fn job_option(option: &JobOption) -> Value {
         OptionKind::Duration => duration(),
         OptionKind::Names => list(),
         OptionKind::Choice(words) => choice(words.iter().copied()),
-        OptionKind::Object => json!({ "type": ["object", "null"] }),
+        OptionKind::Object | OptionKind::Tags => json!({ "type": ["object", "null"] }),
         OptionKind::Objects => json!({ "type": ["array", "null"] }),
+        OptionKind::Priority => {
+            json!({ "type": ["integer", "string", "null"], "minimum": -PRIORITY_MAX, "maximum": PRIORITY_MAX })
+        }
         OptionKind::Text | _ => text(),
     };
     described(schema, &format!("{} Default: {}.", option.description, option.default))

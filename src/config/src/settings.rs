@@ -190,6 +190,9 @@ settings! {
     /// Run jobs on this node.
     /// Set it to false on servers, so that no job runs beside the keys and the data of the cluster.
     run_jobs: Switch = "true";
+    /// Number of slots of this node: the most executions at once; 0 for no limit.
+    /// An execution takes one slot, or the `slots` of its job. Runs without room wait.
+    max_runs: Number<u32, 0, 1_000_000> = "0";
     /// Account that jobs can use on this node; repeatable (default: all).
     /// For a job without `su`, this is the account of the agent.
     allow_users: AllowList;

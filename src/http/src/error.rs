@@ -221,7 +221,7 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         Reject::JobNotFound => ApiError::NoJob(name.to_string()),
         Reject::Forgotten => RequestError::Unknown.into(),
         Reject::Denied(denial) => ApiError::Forbidden(denial.to_string()),
-        Reject::ParentNotFound => ApiError::NotFound(reject.to_string()),
+        Reject::ParentNotFound | Reject::NodeNotFound => ApiError::NotFound(reject.to_string()),
         Reject::TooManyDeliveries(_) => ApiError::TooOften(reject.to_string()),
         Reject::StaleRevision(_)
         | Reject::Disabled

@@ -135,6 +135,7 @@ fn member() -> Member {
         raft: RaftRole::Leader,
         disk_full: false,
         audience: Default::default(),
+        work: Default::default(),
     }
 }
 

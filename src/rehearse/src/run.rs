@@ -143,7 +143,8 @@ impl Run<'_> {
         match output {
             Output::Launch(spec) => self.launch(host, spec),
             Output::Kill { execution, reason } => self.kill(execution, reason),
-            Output::EndLeftover(execution) => self.end_leftover(host, execution),
+            Output::EndLeftover(id) | Output::TakeOver(id) => self.end_leftover(host, id),
+            Output::Release(_) => {}
             Output::History { upto, changes } => {
                 self.cluster.give_later(host, Input::HistoryKept { upto });
                 self.keep_history(upto, changes);

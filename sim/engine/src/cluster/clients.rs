@@ -393,6 +393,8 @@ fn label(request: &Request) -> String {
     match request {
         Request::Write(Write::Part(part)) => part.to_string(),
         Request::Write(Write::Run(command)) => command.to_string(),
+        Request::Write(Write::Node(name, change)) => format!("node {name}: {change}"),
+        Request::Write(Write::Acknowledge(it)) => format!("acknowledge {it}"),
         Request::Write(Write::RunAs(job, options)) => format!("run {job} with {options:?}"),
         Request::Transaction(by, transaction) => {
             let (parts, name) = (transaction.writes().len(), by.as_ref().map_or("", |by| &by.name));

@@ -275,6 +275,8 @@ impl Sim {
             | Output::Event(_)
             | Output::Launch(_)
             | Output::Kill { .. }
+            | Output::TakeOver(_)
+            | Output::Release(_)
             | Output::EndLeftover(_) => {}
             Output::Halt { reason } => {
                 diverted.push((host, Output::Halt { reason: reason.clone() }));

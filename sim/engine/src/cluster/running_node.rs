@@ -563,7 +563,8 @@ impl Sim {
             Output::Launch(spec) => {
                 (0..self.layer.starts()).for_each(|_| self.launch(index, &spec));
             }
-            Output::EndLeftover(execution) => self.end_leftover(index, execution),
+            Output::EndLeftover(id) | Output::TakeOver(id) => self.end_leftover(index, id),
+            Output::Release(_) => {}
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),
             Output::Tell(telling) => self.tell_outside((index, life), &telling),

@@ -14,7 +14,7 @@ use serde::ser::{Serialize, SerializeMap, Serializer};
 /// bytes for its first entry. A lookup takes time proportional to the number of entries.
 ///
 /// Its serialized form is that of a `BTreeMap<String, String>`.
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StringMap {
     /// The key and the value of each entry in turn, each with its length in bytes before it, as
     /// `3:abc`.

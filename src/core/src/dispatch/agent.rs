@@ -11,7 +11,10 @@
 //! - An execution is started at most once in the life of a data directory.
 //! - A result that was synced is reported until it is acknowledged, even if the leader changes.
 //! - An execution that ran when the node died has ended only when none of its processes is left,
-//!   because these may have outlived the node.
+//!   because these may have outlived the node. A driver that can take them over reports their real
+//!   result, and keeps it until it is synced here.
+//! - The executions that run take no more slots than `max-runs`. The cluster counts slots too, but
+//!   not those of executions that it has given up as lost while they still run.
 //! - An order with a lower term than the highest one seen is refused, because its leader was
 //!   replaced.
 //!
@@ -56,6 +59,9 @@ pub enum Fact {
         execution: ExecutionId,
         /// The time by the node's clock.
         at: Wall,
+        /// The slots that it takes, if its job sets a number.
+        #[serde(default, rename = "slots@2")]
+        slots: Option<u32>,
     },
     /// This execution has ended.
     Ended {
@@ -95,6 +101,11 @@ pub enum Effect {
         /// The reason.
         reason: &'static str,
     },
+    /// Supervise an execution that an earlier start of the node has launched. Call
+    /// [`Agent::on_finished`] with its result, which may be there already.
+    TakeOver(ExecutionId),
+    /// The result of this execution is durable, so nothing has to keep it for a later start.
+    Release(ExecutionId),
 }
 
 /// The agent's journal and outbox. See the [module](self).
@@ -106,6 +117,11 @@ pub struct Agent {
     term_max: Term,
     stopping: bool,
     held: bool,
+    /// Whether the node stops and leaves its executions to its next start.
+    is_detached: bool,
+    /// Whether the driver keeps executions and their results for the next start.
+    takes_over: bool,
+    max_runs: Option<u32>,
     /// Executions that were cancelled while their journal entry is being synced, with the reason.
     /// They do not start.
     cancelled: BTreeMap<ExecutionId, String>,
@@ -117,6 +133,7 @@ pub struct Agent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Entry {
     at: Wall,
+    slots: Option<u32>,
     stage: Stage,
 }
 
@@ -138,6 +155,9 @@ pub struct Checkpoint {
     term_max: Term,
     entries: Vec<(ExecutionId, Wall, Option<RunResult>)>,
     forgotten: Vec<ExecutionId>,
+    /// The slots of the entries that have a number.
+    #[serde(default, rename = "slots@2")]
+    slots: BTreeMap<ExecutionId, u32>,
 }
 
 impl Agent {
@@ -153,7 +173,8 @@ impl Agent {
                 agent.outbox.ready(execution);
             }
             let stage = result.map_or(Stage::Running, Stage::Ended);
-            agent.journal.insert(execution, Entry { at, stage });
+            let slots = checkpoint.slots.get(&execution).copied();
+            agent.journal.insert(execution, Entry { at, slots, stage });
         }
         for fact in facts {
             agent.replay(fact);
@@ -169,11 +190,32 @@ impl Agent {
         agent
     }
 
+    /// Sets the slots of the node, and whether its driver takes over what an earlier start has
+    /// launched. To be called right after [`Agent::recover`].
+    pub(crate) fn set_policy(&mut self, max_runs: Option<u32>, takes_over: bool) {
+        (self.max_runs, self.takes_over) = (max_runs, takes_over);
+        for effect in self.effects.iter_mut().filter(|_| takes_over) {
+            if let Effect::EndLeftover(execution) = *effect {
+                *effect = Effect::TakeOver(execution);
+            }
+        }
+    }
+
+    /// Returns whether an execution with this many slots can start beside those that run.
+    fn has_room(&self, slots: Option<u32>) -> bool {
+        let Some(max) = self.max_runs.filter(|_| !is_planted(Fault::AgentIgnoresMaxRuns)) else {
+            return true;
+        };
+        let runs = |entry: &&Entry| matches!(entry.stage, Stage::Starting(_) | Stage::Running);
+        let all = self.journal.values().filter(runs).map(|entry| entry.slots).chain([slots]);
+        all.map(|slots| u64::from(slots.unwrap_or(1))).sum::<u64>() <= max.into()
+    }
+
     fn replay(&mut self, fact: Fact) {
         match fact {
-            Fact::Starting { term, execution, at } => {
+            Fact::Starting { term, execution, at, slots } => {
                 self.term_max = self.term_max.max(term);
-                self.journal.insert(execution, Entry { at, stage: Stage::Running });
+                self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
             }
             Fact::Ended { execution, result } => {
                 if let Some(entry) = self.journal.get_mut(&execution) {
@@ -199,6 +241,7 @@ impl Agent {
             term_max: self.term_max,
             entries: self.journal.iter().map(entry).collect(),
             forgotten: self.forgotten.iter().copied().collect(),
+            slots: self.journal.iter().filter_map(|(id, it)| Some((*id, it.slots?))).collect(),
         }
     }
 
@@ -214,12 +257,14 @@ impl Agent {
             Some("it comes from an earlier leader")
         } else if self.forgotten.contains(&execution) {
             Some("it ended and was acknowledged")
-        } else if self.stopping {
+        } else if self.stopping || self.is_detached {
             Some("the node is stopping")
         } else if self.held {
             Some("the disk is full")
         } else if self.journal.len() >= JOURNAL_LEN_MAX {
             Some("the journal is full")
+        } else if !self.has_room(order.slots) {
+            Some("the slots are in use")
         } else if self.outbox.is_full() {
             Some("too many results wait for an acknowledgement")
         } else {
@@ -230,7 +275,8 @@ impl Agent {
             return;
         }
         self.term_max = order.term;
-        let fact = Fact::Starting { term: order.term, execution, at: now };
+        let slots = order.slots;
+        let fact = Fact::Starting { term: order.term, execution, at: now, slots };
         let stage = match is_planted(Fault::LaunchBeforeJournal) {
             true => {
                 self.effects.push_back(Effect::Launch(order.spec));
@@ -238,7 +284,7 @@ impl Agent {
             }
             false => Stage::Starting(order.spec),
         };
-        self.journal.insert(execution, Entry { at: now, stage });
+        self.journal.insert(execution, Entry { at: now, slots, stage });
         self.effects.push_back(Effect::Persist(fact));
         if is_provoked(Rare::RepeatedReports) {
             self.report_all();
@@ -278,6 +324,7 @@ impl Agent {
                 if let Stage::Ending(result) = &entry.stage {
                     entry.stage = Stage::Ended(result.clone());
                     self.outbox.ready(execution);
+                    self.effects.extend(self.takes_over.then_some(Effect::Release(execution)));
                     self.report_results();
                     if is_planted(Fault::ResultForgottenWhenTold) {
                         self.on_ack(execution);
@@ -329,6 +376,9 @@ impl Agent {
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
             entry.stage = Stage::Ending(result.clone());
+            if self.takes_over && is_planted(Fault::ResultReleasedEarly) {
+                self.effects.push_back(Effect::Release(execution));
+            }
             self.effects.push_back(Effect::Persist(Fact::Ended { execution, result }));
         }
     }
@@ -397,6 +447,17 @@ impl Agent {
         self.stopping = true;
     }
 
+    /// Refuses orders from now on, and leaves what runs to the next start of the node. What was
+    /// accepted is still launched. Nothing changes if the driver could not take it over then.
+    pub(crate) fn detach(&mut self) {
+        self.is_detached = self.takes_over;
+    }
+
+    /// Returns whether the node leaves what runs to its next start.
+    pub(crate) fn is_detached(&self) -> bool {
+        self.is_detached
+    }
+
     /// Refuses orders until [`Agent::go_on`], because they could not be written to the journal. The
     /// leader repeats them.
     pub fn hold(&mut self) {
@@ -414,9 +475,14 @@ impl Agent {
         self.journal.iter().filter(move |(_, entry)| runs(entry)).map(|(&execution, _)| execution)
     }
 
-    /// Returns whether everything that was started has a durable result.
+    /// Returns whether everything that was started has a durable result, or is left to the next
+    /// start of the node.
     pub fn is_settled(&self) -> bool {
-        self.journal.values().all(|entry| matches!(entry.stage, Stage::Ended(_)))
+        self.journal.values().all(|entry| match entry.stage {
+            Stage::Starting(_) | Stage::Ending(_) => false,
+            Stage::Running => self.is_detached,
+            Stage::Ended(_) => true,
+        })
     }
 
     /// Returns whether the journal contains executions that are not acknowledged.
@@ -458,223 +524,4 @@ pub fn lost(reason: &str) -> RunResult {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::dispatch::trace::TraceId;
-    use crate::id::{JobName, LogIndex};
-    use crate::jobs::options::Keeps;
-    use std::collections::BTreeMap;
-
-    const ID: ExecutionId = ExecutionId { claim: LogIndex(7), slot: 0 };
-
-    fn order(term: u64) -> Order {
-        let spec = LaunchSpec {
-            execution: ID,
-            job: JobName::new("backup").unwrap(),
-            due: Wall::from_secs(60),
-            attempt: 1,
-            executor: "shell".into(),
-            config: BTreeMap::new(),
-            keeps: Keeps::Tail,
-            secrets: BTreeMap::new(),
-            processors: Vec::new(),
-            trace: TraceId::default(),
-            time: String::new(),
-            run: Default::default(),
-            confinement: None,
-        };
-        Order { term: Term(term), spec }
-    }
-
-    fn done() -> RunResult {
-        RunResult { outcome: Outcome::Succeeded, exit_code: Some(0), ..lost("") }
-    }
-
-    fn drain(agent: &mut Agent) -> Vec<Effect> {
-        std::iter::from_fn(|| agent.poll_effect()).collect()
-    }
-
-    /// Returns the only fact that the agent wants to make durable.
-    fn persisted(agent: &mut Agent) -> Fact {
-        match drain(agent).as_slice() {
-            [Effect::Persist(fact)] => fact.clone(),
-            effects => panic!("{effects:?}"),
-        }
-    }
-
-    fn started(agent: &mut Agent) -> Fact {
-        agent.on_order(Wall::from_secs(61), order(3));
-        let fact = persisted(agent);
-        agent.on_persisted(fact.clone());
-        fact
-    }
-
-    #[test]
-    fn an_order_is_journaled_before_it_is_launched_and_never_launched_twice() {
-        let mut agent = Agent::default();
-        agent.on_order(Wall::from_secs(61), order(3));
-        let effects = drain(&mut agent);
-        let [Effect::Persist(fact)] = effects.as_slice() else { panic!("{effects:?}") };
-        agent.on_order(Wall::from_secs(61), order(3));
-        assert_eq!(drain(&mut agent), []);
-        agent.on_persisted(fact.clone());
-        assert!(matches!(drain(&mut agent)[..], [Effect::Launch(_)]));
-        agent.on_started(Wall::from_secs(64), ID);
-        let progress = Progress::Started(Wall::from_secs(64));
-        assert_eq!(drain(&mut agent), [Effect::Report(Report { execution: ID, progress })]);
-        agent.on_order(Wall::from_secs(62), order(4));
-        assert!(matches!(drain(&mut agent)[..], [Effect::Report(_)]));
-    }
-
-    #[test]
-    fn what_ran_when_the_node_died_is_over_when_nothing_is_left_and_not_started_again() {
-        let mut agent = Agent::default();
-        let fact = started(&mut agent);
-        let mut agent = Agent::recover(Checkpoint::default(), [fact]);
-        assert_eq!(drain(&mut agent), [Effect::EndLeftover(ID)]);
-        agent.report_all();
-        let progress = Progress::Started(Wall::from_secs(61));
-        assert_eq!(drain(&mut agent), [Effect::Report(Report { execution: ID, progress })]);
-        assert!(!agent.is_settled(), "it may still run");
-        // If the node dies again before the process is gone, the next start still knows of it.
-        let mut again = Agent::recover(agent.checkpoint(), []);
-        assert_eq!(drain(&mut again), [Effect::EndLeftover(ID)]);
-        agent.on_finished(ID, lost(LEFT_ALONE));
-        let effects = drain(&mut agent);
-        let [Effect::Persist(Fact::Ended { result, .. })] = effects.as_slice() else { panic!() };
-        assert_eq!(result.outcome, Outcome::Lost);
-        agent.on_order(Wall::from_secs(99), order(9));
-        assert!(!drain(&mut agent).iter().any(|effect| matches!(effect, Effect::Launch(_))));
-    }
-
-    #[test]
-    fn a_result_is_reported_until_it_is_acknowledged_across_a_restart() {
-        let mut agent = Agent::default();
-        started(&mut agent);
-        agent.on_finished(ID, done());
-        drain(&mut agent);
-        let ended = Fact::Ended { execution: ID, result: done() };
-        agent.on_persisted(ended);
-        assert!(matches!(drain(&mut agent)[..], [Effect::Report(_)]));
-        let mut agent = Agent::recover(agent.checkpoint(), []);
-        agent.report_all();
-        let report = Report { execution: ID, progress: Progress::Finished(done()) };
-        assert_eq!(drain(&mut agent), [Effect::Report(report)]);
-        agent.on_ack(ID);
-        assert_eq!(drain(&mut agent), [Effect::Persist(Fact::Acknowledged(ID))]);
-        agent.report_all();
-        agent.on_order(Wall::from_secs(99), order(3));
-        assert!(matches!(drain(&mut agent)[..], [Effect::Refused { .. }]));
-    }
-
-    #[test]
-    fn a_deposed_leader_is_refused() {
-        let mut agent = Agent::default();
-        started(&mut agent);
-        drain(&mut agent);
-        let mut late = order(2);
-        late.spec.execution.slot = 1;
-        agent.on_order(Wall::from_secs(62), late);
-        assert!(matches!(drain(&mut agent)[..], [Effect::Refused { .. }]));
-    }
-
-    #[test]
-    fn with_a_full_disk_nothing_is_taken_and_what_was_taken_starts_once_it_is_journaled() {
-        let mut agent = Agent::default();
-        agent.on_order(Wall::from_secs(61), order(3));
-        let fact = persisted(&mut agent);
-        agent.hold();
-        let mut second = order(3);
-        second.spec.execution.slot = 1;
-        agent.on_order(Wall::from_secs(62), second.clone());
-        assert!(matches!(drain(&mut agent)[..], [Effect::Refused { .. }]));
-        agent.on_persisted(fact);
-        assert!(matches!(drain(&mut agent)[..], [Effect::Launch(_)]));
-        agent.go_on();
-        agent.on_order(Wall::from_secs(67), second);
-        assert!(matches!(drain(&mut agent)[..], [Effect::Persist(Fact::Starting { .. })]));
-    }
-
-    #[test]
-    fn a_stopping_node_starts_nothing_more() {
-        let mut agent = Agent::default();
-        agent.on_order(Wall::from_secs(61), order(3));
-        let fact = persisted(&mut agent);
-        agent.stop();
-        agent.on_persisted(fact);
-        assert!(matches!(drain(&mut agent)[..], [Effect::Persist(Fact::Ended { .. })]));
-    }
-
-    #[test]
-    fn an_end_is_told_once_and_only_after_it_is_durable() {
-        let mut agent = Agent::default();
-        started(&mut agent);
-        drain(&mut agent);
-        assert_eq!(agent.running().collect::<Vec<_>>(), [ID]);
-        agent.on_ack(ID);
-        assert_eq!(drain(&mut agent), [], "what runs is not acknowledged");
-        agent.on_finished(ID, done());
-        let fact = persisted(&mut agent);
-        agent.on_finished(ID, lost("too late"));
-        agent.on_started(Wall::from_secs(70), ID);
-        agent.report_all();
-        agent.on_ack(ID);
-        assert_eq!(drain(&mut agent), [], "its end is not durable yet");
-        assert_eq!((agent.running().count(), agent.is_settled()), (0, false));
-        agent.on_persisted(fact.clone());
-        let report = Report { execution: ID, progress: Progress::Finished(done()) };
-        assert_eq!(drain(&mut agent), [Effect::Report(report)]);
-        assert!(agent.is_settled() && agent.has_unreported());
-        agent.on_persisted(fact);
-        assert_eq!(drain(&mut agent), []);
-        agent.on_ack(ID);
-        assert!(agent.is_settled() && !agent.has_unreported());
-    }
-
-    #[test]
-    fn what_was_acknowledged_and_whose_orders_count_is_known_after_a_restart() {
-        let mut agent = Agent::default();
-        let facts = [
-            started(&mut agent),
-            Fact::Ended { execution: ID, result: done() },
-            Fact::Acknowledged(ID),
-        ];
-        for checkpoint in [false, true] {
-            let mut agent = Agent::recover(Checkpoint::default(), facts.clone());
-            if checkpoint {
-                agent = Agent::recover(agent.checkpoint(), []);
-            }
-            assert_eq!(drain(&mut agent), []);
-            let mut refused = |order: Order| {
-                agent.on_order(Wall::from_secs(99), order);
-                match drain(&mut agent).as_slice() {
-                    [Effect::Refused { reason, .. }] => *reason,
-                    effects => panic!("{effects:?}"),
-                }
-            };
-            assert_eq!(refused(order(3)), "it ended and was acknowledged");
-            let mut other = order(2);
-            other.spec.execution.slot = 1;
-            assert_eq!(refused(other), "it comes from an earlier leader");
-        }
-    }
-
-    #[test]
-    fn a_journal_takes_so_many_executions_and_no_more() {
-        let mut agent = Agent::default();
-        let with_slot = |slot: usize| {
-            let mut order = order(3);
-            order.spec.execution.claim = LogIndex(slot as u64);
-            order
-        };
-        for slot in 0..JOURNAL_LEN_MAX {
-            agent.on_order(Wall::from_secs(61), with_slot(slot));
-        }
-        let taken = drain(&mut agent);
-        assert_eq!(taken.len(), JOURNAL_LEN_MAX);
-        assert!(taken.iter().all(|effect| matches!(effect, Effect::Persist(_))));
-        agent.on_order(Wall::from_secs(61), with_slot(JOURNAL_LEN_MAX));
-        assert!(matches!(drain(&mut agent)[..], [Effect::Refused { reason, .. }]
-            if reason == "the journal is full"));
-    }
-}
+mod tests;

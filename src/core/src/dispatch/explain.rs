@@ -168,10 +168,14 @@ fn row_text(state: &State, job: &Job, row: &Execution) -> String {
     match row.outcome {
         Outcome::Succeeded => format!("it ran {on}{late}, and succeeded (execution {id})"),
         Outcome::Running => format!("it runs {on}{late} (execution {id})"),
+        Outcome::Claimed if row.course.awaits_slots => {
+            format!("it waits for free slots on {node} (execution {id})")
+        }
         Outcome::Claimed => format!("it is about to start on {node} (execution {id})"),
         Outcome::Waiting => {
-            let kept =
-                state.kept_back(job, row).unwrap_or_else(|| "no node is available".to_owned());
+            let lacks_room = || state.lack_of_room(&state.job_of(row)?.spec);
+            let kept = state.kept_back(job, row).or_else(lacks_room);
+            let kept = kept.unwrap_or_else(|| "no node is available".to_owned());
             format!("it waits: {kept} (execution {id})")
         }
         Outcome::Failed => format!("it ran {on}{late}, and failed: {reason} (execution {id})"),

@@ -16,8 +16,10 @@ mod confinement;
 mod due;
 mod each;
 mod entry_size;
+mod failed_starts;
 mod pauses;
 mod place;
+mod room;
 mod tell;
 mod young;
 
@@ -27,9 +29,9 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom;
 
 pub(crate) use self::entry_size::in_entries;
+use self::room::Room;
 pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
 use super::launch::LaunchSpec;
@@ -43,6 +45,9 @@ use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
 use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Job, JobSpec};
+pub use crate::jobs::node_tags::fits;
+use crate::jobs::node_tags::{has, node_count, split_count};
+use crate::jobs::nodes::NodeLimits;
 use crate::jobs::options::Keeps;
 use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, Rare, is_provoked, limit};
@@ -51,6 +56,7 @@ use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Placement};
 use crate::state::level::Level;
+use crate::state::node_slots::too_large;
 use crate::state::node_turns::Turns;
 use crate::time::{Mono, Now, Wall};
 
@@ -66,10 +72,6 @@ const SECRETS_LEN_MAX: usize = 4 << 20;
 /// An order is repeated after this time if the start of its execution is not known. The node starts
 /// it only once.
 const ORDER_REPEAT: Duration = Duration::from_secs(5);
-
-/// Values of the tag `role` that match every node, whatever its own `role` is. Jobs of Dkron use
-/// the first.
-const ROLES_OF_ALL: [&str; 2] = ["dkron", "cronclave"];
 
 /// Time limits of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +122,8 @@ pub struct NodeView {
     pub level: Level,
     /// Whose jobs it runs.
     pub audience: Audience,
+    /// Its slots, and whether it is drained or avoided, as the state has them.
+    pub limits: NodeLimits,
 }
 
 /// The actions that the leader requests after a look at the state.
@@ -156,6 +160,10 @@ pub struct Leader {
     /// Jobs with claims that are proposed but not applied, each with its revision and the last
     /// scheduled time of these claims.
     claiming: BTreeMap<JobName, (Revision, Wall)>,
+    /// The slots of claims that are not applied.
+    claimed: Room,
+    /// For each node, the jobs that have failed to start there since one has started.
+    failed_starts: BTreeMap<NodeId, BTreeSet<JobName>>,
     /// Jobs with late scheduled times for which no node fits, and since when.
     unmatched: BTreeMap<JobName, Mono>,
     /// The job at which the next step begins to check late scheduled times.
@@ -201,6 +209,8 @@ impl Leader {
             rng: StdRng::seed_from_u64(seed),
             schedules: Schedules::default(),
             claiming: BTreeMap::new(),
+            claimed: Room::default(),
+            failed_starts: BTreeMap::new(),
             unmatched: BTreeMap::new(),
             late_next: JobName::least(),
             reporting: BTreeSet::new(),
@@ -243,7 +253,7 @@ impl Leader {
         self.claiming.clear();
     }
 
-    /// Returns the claim for a manual run of a job.
+    /// Returns the claim for a manual run of a job, however busy the nodes are.
     ///
     /// # Errors If no connected node matches the job's tags. The text says why.
     pub fn claim_manual(
@@ -252,8 +262,19 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
     ) -> Result<Claim, String> {
+        self.claim_manual_in(&State::default(), stamp, job, nodes)
+    }
+
+    /// As [`Self::claim_manual`], on the nodes that have the most room in `state`.
+    pub(crate) fn claim_manual_in(
+        &mut self,
+        state: &State,
+        stamp: Wall,
+        job: &Job,
+        nodes: &[NodeView],
+    ) -> Result<Claim, String> {
         let targets =
-            self.choose_for(&job.spec, nodes).ok_or_else(|| no_node_for(&job.spec, nodes))?;
+            self.choose_for(state, job, nodes).ok_or_else(|| no_node_for(&job.spec, nodes))?;
         Ok(Claim {
             job: job.spec.name.clone(),
             revision: job.revision,
@@ -265,26 +286,12 @@ impl Leader {
     }
 
     /// Chooses the nodes for a run of a job; `None` if there is none. A workflow needs none.
-    fn choose_for(&mut self, spec: &JobSpec, nodes: &[NodeView]) -> Option<Vec<Target>> {
-        if spec.is_workflow() {
+    fn choose_for(&mut self, state: &State, job: &Job, nodes: &[NodeView]) -> Option<Vec<Target>> {
+        if job.spec.is_workflow() {
             return Some(Vec::new());
         }
-        let able = able(&spec.tags, || needs_new_node(spec), nodes);
-        Some(self.choose(spec, &able)).filter(|targets| !targets.is_empty())
-    }
-
-    /// Chooses the nodes for a run by Dkron's rule (see its `tags.go`). All tags have to match. If
-    /// tags contain a count, the smallest one applies: that many of the matching nodes are chosen,
-    /// or all if there are fewer. Without a count, all matching nodes are chosen.
-    fn choose(&mut self, spec: &JobSpec, nodes: &[NodeView]) -> Vec<Target> {
-        let (mut found, count) = matching(spec, nodes);
-        if let Some(count) = count {
-            found.shuffle(&mut self.rng);
-            found.truncate(count + usize::from(is_planted(Fault::OneNodeTooMany)));
-            found.sort_by_key(|node| node.id);
-        }
-        let target = |node: &NodeView| Target { id: node.id, name: node.name.clone() };
-        found.into_iter().map(target).collect()
+        let able = able(&job.spec.tags, || needs_new_node(&job.spec), nodes);
+        Some(self.choose_new(state, job, &able)).filter(|targets| !targets.is_empty())
     }
 
     fn order_open(&mut self, now: Now, state: &State, nodes: &[NodeView], step: &mut Step) {
@@ -346,10 +353,19 @@ impl Leader {
             self.give_up(execution.id, "its job was deleted before it started", step);
             return;
         };
+        if let Some(max) = node.limits.max_runs.filter(|max| *max < execution.slots()) {
+            let (name, slots) = (&node.name, execution.slots());
+            let reason = format!("it needs {slots} slots, but {name} has max-runs {max}");
+            return self.fail(execution.id, reason, step);
+        }
+        if execution.course.awaits_slots {
+            return self.watch_wait(now, state, (&job, execution), step);
+        }
         match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {
                 self.sent.insert(execution.id, (session, now.mono));
-                step.orders.push((node.id, Order { term: self.term, spec }));
+                let slots = execution.course.slots;
+                step.orders.push((node.id, Order { term: self.term, spec, slots }));
             }
             Err(reason) => self.fail(execution.id, reason, step),
         }
@@ -488,7 +504,7 @@ fn with_tags<'a>(
     // A run that is assigned to a stopping node would be lost if the node stays away for a while.
     let matches = |node: &&NodeView| {
         let is_connected = node.session.is_some() || is_planted(Fault::DeadNodeChosen);
-        let is_there = is_connected && !node.stopping;
+        let is_there = is_connected && !node.stopping && !node.limits.is_drained;
         is_there && wanted.iter().all(|(key, value, _)| has(&node.tags, key, value))
     };
     let mut found: Vec<&NodeView> = nodes.filter(matches).collect();
@@ -521,7 +537,13 @@ fn needs_new_node(spec: &JobSpec) -> bool {
 
 /// Returns why none of `nodes` can run a job.
 fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
-    match matching(spec, nodes).0.iter().find(|node| node.level < Level::STEPS) {
+    let found = matching(spec, nodes).0;
+    if !found.iter().any(|node| node.limits.can_hold(spec.slots()))
+        && let Some(most) = found.iter().filter_map(|node| node.limits.max_runs).max()
+    {
+        return too_large(spec.slots(), most);
+    }
+    match found.iter().find(|node| node.level < Level::STEPS) {
         Some(node) if spec.rules().confined => confinement::too_old(&node.name),
         Some(node) => format!("{} has an older version, without steps and parameters", node.name),
         None => no_match(spec, nodes),
@@ -536,33 +558,6 @@ fn shown_at(now: Now, at: Mono) -> Wall {
 
 fn wake_at(step: &mut Step, at: Mono) {
     step.wake = Some(step.wake.map_or(at, |wake| wake.min(at)));
-}
-
-/// Returns whether a node with the tags `of_node` can run a job with the tags `of_job`.
-pub fn fits(of_job: &StringMap, of_node: &BTreeMap<String, String>) -> bool {
-    of_job.iter().all(|(key, value)| {
-        let (key, value, count) = split_count(key, value);
-        count != Some(0) && has(of_node, key, value)
-    })
-}
-
-/// Returns on how many nodes a job with these tags runs; `None` for all that match.
-pub(super) fn node_count(tags: &StringMap) -> Option<usize> {
-    with_tags(tags, std::iter::empty()).1
-}
-
-/// Returns whether a node has a tag that a job requires. In Dkron every node has the role `dkron`.
-fn has(of_node: &BTreeMap<String, String>, key: &str, value: &str) -> bool {
-    let is_any = key == "role" && ROLES_OF_ALL.contains(&value);
-    is_any || of_node.get(key).is_some_and(|tag| tag == value)
-}
-
-fn split_count<'a>(key: &'a str, value: &'a str) -> (&'a str, &'a str, Option<usize>) {
-    match value.split_once(':') {
-        None => (key, value, None),
-        // A count that is not a number, or is below 1, matches no node, as in Dkron.
-        Some((value, count)) => (key, value, Some(count.parse().unwrap_or(0))),
-    }
 }
 
 /// Returns why none of `nodes` matches a job. It says nothing about the nodes of other teams.
@@ -583,6 +578,9 @@ fn no_match(spec: &JobSpec, nodes: &[NodeView]) -> String {
         |node: &&&NodeView| node.session.is_some() && node.stopping && fits(tags, &node.tags);
     if let Some(node) = nodes.iter().find(stops) {
         return format!("no node can start it: {} is stopping", node.name);
+    }
+    if let Some(node) = nodes.iter().find(|it| it.limits.is_drained && fits(tags, &it.tags)) {
+        return format!("no node can start it: {} is drained", node.name);
     }
     if tags.is_empty() {
         return "no node answers".to_owned();

@@ -35,6 +35,9 @@ pub struct Order {
     pub term: Term,
     /// What to run.
     pub spec: LaunchSpec,
+    /// The slots that it takes, if its job sets a number.
+    #[serde(default, rename = "slots@2")]
+    pub slots: Option<u32>,
 }
 
 /// An agent's report on an execution.

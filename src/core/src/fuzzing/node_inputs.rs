@@ -319,7 +319,11 @@ impl Run {
                     run: Default::default(),
                     confinement: None,
                 };
-                Dispatch::Order(Order { term: orders.term(self.term), spec })
+                Dispatch::Order(Order {
+                    term: orders.term(self.term),
+                    spec,
+                    slots: job.rules().slots,
+                })
             }
         };
         self.say(orders, place, Message::Dispatch(message));

@@ -147,6 +147,10 @@ pub enum Act {
     Repeat,
     /// Began, paused, resumed or cancelled a backfill.
     Backfill,
+    /// Drained, resumed or forgot a node.
+    Node,
+    /// Acknowledged a problem, or took that back.
+    Acknowledge,
 }
 
 impl Act {
@@ -172,6 +176,8 @@ impl Act {
             Self::Approval => "approval",
             Self::Repeat => "repeat",
             Self::Backfill => "backfill",
+            Self::Node => "node",
+            Self::Acknowledge => "acknowledge",
         }
     }
 }

@@ -112,6 +112,18 @@ pub enum Select {
         /// The most executions to return.
         limit: u64,
     },
+    /// Executions of all jobs that ended in a period, the latest first, without output and without
+    /// those of steps. [`Page::scan`] says where the next page ends.
+    Latest {
+        /// Start of the period, which is included.
+        from: Wall,
+        /// End of the period, which is not included.
+        to: Wall,
+        /// Whether only the jobs count whose names begin with the name in the query.
+        is_by_prefix: bool,
+        /// Whether those that have succeeded are left out. Then a page covers a longer time.
+        skips_successes: bool,
+    },
 }
 
 /// The period in which executions ended.
@@ -167,11 +179,11 @@ pub struct Page {
     pub total: u64,
     /// The entries of the audit log, if the query asked for them.
     pub deeds: Vec<Arc<AuditEntry>>,
-    /// What a page of [`Select::Scheduled`] leaves out.
+    /// What a page of [`Select::Scheduled`] or [`Select::Latest`] leaves out.
     pub scan: Scan,
 }
 
-/// The records that a page of [`Select::Scheduled`] leaves out.
+/// The records that a page of [`Select::Scheduled`] or [`Select::Latest`] leaves out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Scan {
@@ -180,4 +192,6 @@ pub struct Scan {
     /// The limits of the history may have deleted records of the job's runs that were created
     /// before this time.
     pub complete_from: Option<Wall>,
+    /// The value of `to` for the next page of [`Select::Latest`]; `None` on the last one.
+    pub next_to: Option<Wall>,
 }

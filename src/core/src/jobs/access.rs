@@ -285,13 +285,16 @@ impl Access {
 
     /// Returns the team whose admins manage a token: its name is `TEAM/NAME`, and it has a role in
     /// this team and in no other.
-    pub fn team_of_token<'a>(&self, name: &'a str, token: &Token) -> Option<&'a str> {
+    pub(crate) fn team_of_token<'a>(&self, name: &'a str, token: &Token) -> Option<&'a str> {
         let (team, _) = name.split_once('/')?;
         matches!(&self.role(&token.role)?.teams[..], [only] if only.team == team).then_some(team)
     }
 
     /// Returns the tokens that the admins of a team manage.
-    pub fn tokens_of<'a>(&'a self, team: &'a str) -> impl Iterator<Item = (&'a String, &'a Token)> {
+    pub(crate) fn tokens_of<'a>(
+        &'a self,
+        team: &'a str,
+    ) -> impl Iterator<Item = (&'a String, &'a Token)> {
         let named = self.tokens.range(format!("{team}/")..format!("{team}0"));
         named.filter(|(name, token)| self.team_of_token(name, token).is_some())
     }

@@ -12,6 +12,7 @@ use crate::jobs::lineage::Lineage;
 use crate::jobs::options::Expect;
 use crate::jobs::run_details::{InTurn, RunRequest, StepExecution};
 use crate::jobs::run_values::{Values, len_of};
+use crate::jobs::text_ends::{error_line, last_line};
 use crate::jobs::workflow_run::WorkflowRun;
 use crate::time::{TICK, Wall};
 
@@ -145,6 +146,12 @@ pub struct ExecutionDetails {
     /// restricted role has given it settings.
     #[serde(default, rename = "is_confined@2")]
     pub is_confined: bool,
+    /// The slots that it takes on its node, if its job sets a number.
+    #[serde(default, rename = "slots@2")]
+    pub slots: Option<u32>,
+    /// Whether it has its node, and still waits for free slots there.
+    #[serde(default, rename = "awaits_slots@2")]
+    pub awaits_slots: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because
@@ -320,6 +327,16 @@ impl Execution {
     /// them was lost.
     pub fn is_spare(&self) -> bool {
         self.course.recovery.as_ref().is_some_and(|recovery| recovery.has_succeeded)
+    }
+
+    /// Returns the number of slots that it takes once it has a node with room.
+    pub fn slots(&self) -> u32 {
+        self.course.slots.unwrap_or(1)
+    }
+
+    /// Returns the line of its output that most likely says why it failed, or else the last one.
+    pub fn error_line(&self) -> String {
+        error_line(&self.output).unwrap_or_else(|| last_line(&self.output))
     }
 
     /// Returns the time from the scheduled time to the start, or `None` if it has not started.

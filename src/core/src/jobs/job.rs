@@ -15,6 +15,7 @@ use crate::jobs::execution_totals::Totals;
 use crate::jobs::late_times::Late;
 use crate::jobs::options::steps::{Inherited, Step, Steps};
 use crate::jobs::options::{DEFAULT, Expect, Rules};
+use crate::jobs::recent::Recent;
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::served_times::Served;
 use crate::time::Wall;
@@ -128,6 +129,11 @@ impl JobSpec {
         settings.flat_map(StringMap::iter).flat_map(|(_, text)| names(text))
     }
 
+    /// Returns how many slots of its node an execution of the job takes.
+    pub fn slots(&self) -> u32 {
+        self.rules().slots.unwrap_or(1)
+    }
+
     /// Returns whether the job has steps.
     pub fn is_workflow(&self) -> bool {
         !self.rules().steps.is_empty()
@@ -171,6 +177,9 @@ impl JobSpec {
         let rules = Rules {
             misfire: self.rules().misfire,
             confined: self.rules().confined,
+            slots: self.rules().slots,
+            priority: self.rules().priority,
+            prefer: self.rules().prefer.clone(),
             expect: Expect { max_runtime: step.max_runtime, ..Expect::default() },
             at_once: step.at_once.filter(|_| step.for_each.is_none()),
             retry,
@@ -267,6 +276,9 @@ pub struct Job {
     /// Number of executions that have ended, by outcome.
     #[serde(default, rename = "totals@2")]
     pub totals: BoxedDefault<Totals>,
+    /// What its options need to know of its last runs.
+    #[serde(default, rename = "recent@2")]
+    pub recent: BoxedDefault<Recent>,
 }
 
 impl Job {
@@ -289,6 +301,7 @@ impl Job {
             last_group: None,
             late: BoxedDefault::default(),
             totals: BoxedDefault::default(),
+            recent: BoxedDefault::default(),
         }
     }
 

@@ -12,6 +12,8 @@
 //! | [`late_times`], [`served_times`], [`execution_totals`] | what a job remembers of its runs |
 //! | [`calendars`], [`secrets`], [`notifications`] | settings of the cluster that jobs use |
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |
+//! | [`recent`] | the node of a sticky job, failures in a row, acknowledged problems |
+//! | [`nodes`], [`node_tags`] | what the cluster remembers of a node; how tags select nodes |
 //! | [`teams`] | the names, nodes and quotas of a team |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`], [`view`] | reads jobs from JSON, checks them, and writes them as JSON |
@@ -33,9 +35,12 @@ pub mod json;
 mod json_fields;
 pub mod late_times;
 pub mod lineage;
+pub mod node_tags;
+pub mod nodes;
 pub mod notifications;
 pub mod options;
 pub mod pause_scope;
+pub mod recent;
 pub mod run_details;
 pub mod run_status;
 pub mod run_values;

@@ -32,11 +32,13 @@ pub enum Occasion {
     Lost,
     /// A step of a workflow waits for the decision of a person.
     Approval,
+    /// The job was paused by its option `pause_after_failures`.
+    Paused,
 }
 
 impl Occasion {
     /// All values.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Start,
         Self::Success,
         Self::Failure,
@@ -46,6 +48,7 @@ impl Occasion {
         Self::Overdue,
         Self::Lost,
         Self::Approval,
+        Self::Paused,
     ];
 
     /// Returns the name in the API.
@@ -60,6 +63,7 @@ impl Occasion {
             Self::Overdue => "overdue",
             Self::Lost => "lost",
             Self::Approval => "approval",
+            Self::Paused => "paused",
         }
     }
 
@@ -75,6 +79,7 @@ impl Occasion {
             Self::Overdue => "takes too long",
             Self::Lost => "was lost",
             Self::Approval => "waits for an approval",
+            Self::Paused => "keeps failing, and is paused",
         }
     }
 
@@ -86,7 +91,7 @@ impl Occasion {
             Self::Failure => "failed",
             Self::Recovery => "recovered",
             Self::Approval => "to approve",
-            Self::Missed | Self::Late | Self::Overdue | Self::Lost => self.as_str(),
+            Self::Missed | Self::Late | Self::Overdue | Self::Lost | Self::Paused => self.as_str(),
         }
     }
 

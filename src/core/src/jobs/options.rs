@@ -28,6 +28,9 @@ pub const NAMES_MAX: usize = 64;
 /// The most characters of [`Rules::managed_by`].
 pub const MANAGER_LEN_MAX: usize = 256;
 
+/// The highest priority of a job. The lowest one is its negative.
+pub const PRIORITY_MAX: i32 = 1_000;
+
 /// The pause before the second attempt if the job does not set one. It doubles with each further
 /// attempt.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -100,6 +103,10 @@ pub enum OptionKind {
     Object,
     /// A list of such objects.
     Objects,
+    /// A whole number from minus [`PRIORITY_MAX`] to [`PRIORITY_MAX`].
+    Priority,
+    /// An object of strings, like the tags of a job.
+    Tags,
 }
 
 choice! {

@@ -65,6 +65,9 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
                     at_once to its steps"
             .to_owned());
     }
+    if rules.sticky {
+        return Err("a job with steps cannot be sticky: use prefer, or same_node_as".to_owned());
+    }
     rules.steps.check(&rules.params, &spec.inherited(), &spec.metadata)?;
     rules.steps.all().iter().try_for_each(|step| {
         let job = spec.of_step(step);
@@ -79,6 +82,7 @@ pub fn check_with_plugins(spec: &JobSpec, plugins: &Plugins) -> Result<(), Strin
 /// Checks that the tags and the processors have no references.
 fn check_fixed_options(spec: &JobSpec, kinds: Kinds) -> Result<(), String> {
     check_fixed("tags", &spec.tags, kinds)?;
+    check_fixed("prefer", &spec.rules().prefer, kinds)?;
     spec.rules().processors.iter().try_for_each(|it| check_fixed("processors", &it.config, kinds))
 }
 

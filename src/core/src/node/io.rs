@@ -39,6 +39,10 @@ pub const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// lost its power.
 pub const SILENCE_MAX: Duration = Duration::from_secs(6);
 
+/// The address in an [`Output::Dial`] of an agent that only dials out, for a new connection to any
+/// server. It replaces the connection before. All other addresses are reached through that server.
+pub const ANY_SERVER: &str = "any-server:0";
+
 /// Identifies one attempt to connect to a peer. The node never uses a number twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialId(pub u64);
@@ -209,6 +213,10 @@ pub enum Input {
     /// The result of an [`Output::Tell`] for each message and recipient: see
     /// [`OutgoingMessage::result`].
     Delivery(Box<DeliveryResult>),
+    /// Stop for a restart: hand over leadership, leave running executions to the next start, then
+    /// output [`Output::Stopped`]. Without [`Policy::takes_over`](super::policy::Policy::takes_over)
+    /// it is a [`Shutdown`](Self::Shutdown) without a time limit.
+    Detach,
 }
 
 /// An effect. The driver carries them out in order.
@@ -335,6 +343,13 @@ pub enum Output {
         /// The reason.
         reason: String,
     },
+    /// Supervise an execution that an earlier start of this node has launched, and answer with
+    /// [`Input::RunFinished`] when it has ended. If nothing has kept it, this is an
+    /// [`EndLeftover`](Self::EndLeftover). All of these come in the first turn, and only with
+    /// [`Policy::takes_over`](super::policy::Policy::takes_over).
+    TakeOver(ExecutionId),
+    /// The result of an execution is synced, so it need not be kept for a later start any more.
+    Release(ExecutionId),
 }
 
 /// Something that matters to an operator or to a checker of the simulator.

@@ -9,6 +9,8 @@
 //! more then, and keeps its sessions only to report the results of its executions, because it may
 //! never come back with them. For the same reason it still starts the executions that the leader
 //! has assigned to it before it heard of the stop.
+//!
+//! A node that detaches does not wait for its executions: its next start takes them over.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -149,6 +151,15 @@ impl Lifecycle {
         self.begin_stop(now, drain, false, agent);
     }
 
+    /// Stops the node at once, and leaves its executions to its next start, also during a stop. A
+    /// node that leaves the cluster has no next start, so it goes on as before.
+    pub(super) fn detach(&mut self, now: Mono, agent: &mut Agent) {
+        if !matches!(self.stage, Stage::Leaving(_) | Stage::Stopping(Stop { has_left: true, .. })) {
+            agent.detach();
+            self.stop(now, Duration::MAX, agent);
+        }
+    }
+
     fn begin_stop(&mut self, now: Mono, drain: Duration, has_left: bool, agent: &Agent) {
         let drain_until = now + drain;
         match &mut self.stage {
@@ -165,7 +176,7 @@ impl Lifecycle {
         let (killed, is_closed) = (false, false);
         let stop = Stop { since: now, drain_until, killed, has_left, takes_orders, is_closed };
         self.stage = Stage::Stopping(stop);
-        if !takes_orders {
+        if !takes_orders && !agent.is_detached() {
             self.effects.push_back(LifecycleEffect::RefuseOrders);
         }
         self.effects.push_back(LifecycleEffect::Stop);
@@ -300,14 +311,14 @@ impl Lifecycle {
         let is_late = now >= stop.drain_until && !stop.killed;
         stop.killed |= is_late;
         let Stop { since, killed, is_closed, .. } = *stop;
-        if is_late {
+        if is_late && !agent.is_detached() {
             self.kill_all(agent, NODE_STOPPED);
         }
         // What waits for room on a full disk was acknowledged to nobody. Stopping without writing
         // it is like a crash, which loses nothing that was promised.
         let is_hopeless = storage.full().is_some()
             && now >= since + OTHERS_MAX
-            && (killed || agent.running().next().is_none());
+            && (killed || agent.is_detached() || agent.running().next().is_none());
         if !agent.is_settled() && !is_hopeless {
             return None;
         }

@@ -25,6 +25,7 @@
 
 mod clients;
 pub mod config;
+pub mod drains;
 pub mod io;
 pub mod job_problems;
 mod lead;
@@ -192,7 +193,10 @@ impl Node {
             me.level = policy.level;
             me.holds_level = policy.holds_level;
             me.refuses_jobs = !policy.runs_jobs;
+            me.max_runs = policy.max_runs;
+            me.dials_out = policy.dials_out && !me.server;
         });
+        self.agent.set_policy(policy.max_runs, policy.takes_over);
         self.lifecycle.set_leave_drain(policy.leave_drain);
         self.lead.set_policy(policy);
     }

@@ -29,6 +29,14 @@ pub struct Policy {
     pub zone_rules: Option<Arc<ZoneUpdate>>,
     /// Whether this node runs jobs: the setting `run-jobs`.
     pub runs_jobs: bool,
+    /// The number of its slots: the setting `max-runs`. `None` for no limit.
+    pub max_runs: Option<u32>,
+    /// Whether the driver keeps executions and their results while the node restarts: see
+    /// [`Output::TakeOver`](super::io::Output::TakeOver).
+    pub takes_over: bool,
+    /// Whether this agent listens on no port: it takes no part in gossip, and reaches the servers
+    /// through [`ANY_SERVER`](super::io::ANY_SERVER).
+    pub dials_out: bool,
 }
 
 /// The origin of the time zone that a cluster gets when a node founds it.
@@ -53,6 +61,9 @@ impl Default for Policy {
             notify: Vec::new(),
             zone_rules: None,
             runs_jobs: true,
+            max_runs: None,
+            takes_over: false,
+            dials_out: false,
         }
     }
 }

@@ -18,15 +18,18 @@ use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Ter
 use crate::jobs::access::{AccessChange, Denial, Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::job::JobSpec;
+use crate::jobs::nodes::{Avoidance, Drain, NodeChange};
 use crate::jobs::run_values::Values;
 use crate::jobs::teams::Audience;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
+use crate::state::acknowledgements::Acknowledge;
 use crate::state::command::{ClusterRule, Counts};
 use crate::state::command_result::Applied;
 use crate::state::parts::Part;
 use crate::state::permissions::Action;
 use crate::state::run_command::RunCommand;
+use crate::time::Wall;
 
 mod transaction;
 
@@ -166,6 +169,10 @@ pub enum Write {
     RunAs(JobName, Arc<RunOptions>),
     /// Decide an approval, repeat a run, or change a backfill.
     Run(Box<RunCommand>),
+    /// Drain, resume or forget a node.
+    Node(NodeName, NodeChange),
+    /// Acknowledge a problem, or take that back.
+    Acknowledge(Box<Acknowledge>),
 }
 
 /// What a client can give to a run by hand. The leader checks it against the job.
@@ -218,6 +225,8 @@ impl Write {
             | Self::Batch(_)
             | Self::Part(_)
             | Self::Run(_)
+            | Self::Node(..)
+            | Self::Acknowledge(_)
             | Self::ZoneRules(_) => Touch::Other,
         }
     }
@@ -258,6 +267,8 @@ impl Write {
             Self::RunWith { name, settings, .. } => Action::RunWith(name, settings),
             Self::RunAs(name, options) => Action::of_manual_run(name, options.settings.as_deref()),
             Self::Run(command) => Action::of_run(command),
+            Self::Node(name, change) => Action::of_node(name, change),
+            Self::Acknowledge(it) => Action::of_acknowledge(it),
             Self::ToggleJob(name) | Self::RunJob(name) | Self::ForceJob(name) => {
                 Action::OnJob(Rank::Operator, name)
             }
@@ -492,6 +503,29 @@ pub struct Member {
     pub disk_full: bool,
     /// Whose jobs it runs.
     pub audience: Audience,
+    /// Its slots, and whether it gets new runs.
+    pub work: MemberWork,
+}
+
+/// The slots of a member, and what keeps runs from it. An agent has no replicated state, so it
+/// knows only what the member says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberWork {
+    /// The number of its slots; `None` for no limit.
+    pub max_runs: Option<u32>,
+    /// The number of slots that the executions of all teams take.
+    pub slots_in_use: u32,
+    /// Whether it waits for its executions in order to stop.
+    pub is_stopping: bool,
+    /// Whether it listens on no port. Then its addresses have no meaning.
+    pub dials_out: bool,
+    /// Its drain.
+    pub drain: Option<Drain>,
+    /// Why runs go to other nodes for a while.
+    pub avoided: Option<Avoidance>,
+    /// Since when it has not answered the leader, from a minute after that on.
+    pub gone_since: Option<Wall>,
 }
 
 /// Status of a member, in the terms of Serf.

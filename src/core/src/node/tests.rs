@@ -225,8 +225,9 @@ impl Bench {
             | Output::Datagram { .. }
             | Output::Resolve { .. }
             | Output::Tell(_)
+            | Output::Release(_)
             | Output::Reincarnate { .. } => {}
-            Output::EndLeftover(execution) => {
+            Output::EndLeftover(execution) | Output::TakeOver(execution) => {
                 let result = lost(LEFT_ALONE);
                 self.node.push(self.now, Input::RunFinished { execution, result });
             }

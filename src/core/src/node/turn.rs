@@ -106,6 +106,7 @@ impl Node {
                 let all = self.config.all_tags(&tags);
                 self.peers.update_me(|me| me.tags = all);
             }
+            Input::Detach => self.lifecycle.detach(now, &mut self.agent),
             Input::Shutdown { drain } => self.lifecycle.stop(now, drain, &self.agent),
         }
         self.settle();
@@ -253,6 +254,7 @@ impl Node {
                 self.ask_lead(|lead, context| lead.on_hand_over(context, from, id, to.as_deref()));
             }
             Message::HandsOver { id, result } => self.clients.on_hands_over(now, id, result),
+            Message::Servers(servers) => self.peers.on_servers(from, servers),
             Message::Standing(standing) => {
                 self.peers.on_standing(from, standing.clone());
                 self.replica.with(|engine| engine.on_standing(from, standing));
@@ -268,8 +270,10 @@ impl Node {
         if appends && self.storage.history().is_full() {
             return;
         }
-        if self.peers.is_in_our_cluster(from) {
-            let now = self.now.mono;
+        let now = self.now.mono;
+        if self.peers.is_in_our_cluster(from)
+            && self.peers.heeds(now, from, &message, &self.replica)
+        {
             self.replica.with(|engine| engine.on_message(now, from, message));
         }
     }
@@ -477,6 +481,8 @@ impl Node {
                 agent::Effect::EndLeftover(execution) => {
                     self.outputs.push_back(Output::EndLeftover(execution));
                 }
+                agent::Effect::TakeOver(id) => self.outputs.push_back(Output::TakeOver(id)),
+                agent::Effect::Release(id) => self.outputs.push_back(Output::Release(id)),
                 agent::Effect::Report(report) => {
                     if let Some(leader) = self.peers.leader() {
                         self.send_dispatch(leader, Dispatch::Report(report));
@@ -592,7 +598,9 @@ impl Node {
                     status::status(replica, peers, &self.storage, &self.agent, is_stopping);
                 Reply::Status(Box::new(status))
             }
-            LocalQuery::Members => Reply::Members(peers.members(self.now.mono)),
+            LocalQuery::Members => {
+                Reply::Members(peers.members(self.now.mono, &replica.state().unwrap_or_default()))
+            }
             LocalQuery::State => match status::view(replica, peers) {
                 Some(view) => Reply::View(Box::new(view)),
                 None => Reply::Failed(RequestError::NotServer),

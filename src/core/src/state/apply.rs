@@ -159,6 +159,9 @@ impl State {
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),
             Command::Transaction(part) => self.stage_or_commit(turn, part),
             Command::Run(command) => self.change_run(turn, command),
+            Command::Nodes(news) => Ok(self.learn_of_nodes(turn.stamp, news)),
+            Command::Node(name, change) => self.change_node(turn.stamp, name, change),
+            Command::Acknowledge(it) => self.acknowledge(turn, it),
         };
         self.staged.drop_outdated_by(command);
         if let Some(setting) = command.changed_setting() {

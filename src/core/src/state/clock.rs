@@ -28,6 +28,7 @@ impl State {
         let from = turn.stamp;
         self.last_stamp = to;
         self.move_open(from, to);
+        self.known_nodes.move_times(|at| moved(at, from, to));
         if !is_planted(Fault::PauseStaysAhead) {
             self.pauses.put_back(to);
         }

@@ -67,7 +67,7 @@ impl State {
         Ok(Applied::SettingsChanged)
     }
 
-    fn pause(
+    pub(super) fn pause(
         &mut self,
         turn: &Turn,
         scope: &Scope,

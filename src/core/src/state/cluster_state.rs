@@ -32,14 +32,17 @@ use crate::jobs::definitions::{Definition, Key};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::nodes::KnownNode;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::recent::Acknowledgement;
 use crate::jobs::run_status::Group;
 use crate::jobs::secrets::Secret;
 use crate::schedule::Zones;
 use crate::state::command::Role;
 use crate::state::executions_by_job::ByJob;
 use crate::state::joins::Join;
+use crate::state::known_nodes::KnownNodes;
 use crate::state::level::Level;
 use crate::state::limits::Limits;
 use crate::state::outlet::NotificationQueue;
@@ -117,6 +120,10 @@ pub struct State {
     /// The number of bytes of the results in all open runs of workflows.
     pub(super) results_len: usize,
     pub(super) accounts: Accounts,
+    pub(super) known_nodes: KnownNodes,
+    pub(super) slots_in_use: OrdMap<NodeId, u64>,
+    /// The notes about problems of the cluster.
+    pub(super) acknowledged: Vec<Arc<Acknowledgement>>,
 }
 
 /// A node that the cluster has admitted.
@@ -190,6 +197,10 @@ struct Image {
     deliveries: Vec<(JobName, (Wall, u32))>,
     #[serde(default, rename = "spent@2")]
     spent: Vec<(String, Spent)>,
+    #[serde(default, rename = "known_nodes@2")]
+    known_nodes: Vec<Arc<KnownNode>>,
+    #[serde(default, rename = "acknowledged@2")]
+    acknowledged: Vec<Arc<Acknowledgement>>,
 }
 
 impl State {
@@ -383,6 +394,8 @@ impl From<State> for Image {
             repeat_ended: state.repeat_ended,
             deliveries: state.deliveries.into_iter().collect(),
             spent: state.accounts.spent.into_iter().collect(),
+            known_nodes: state.known_nodes.by_name.values().cloned().collect(),
+            acknowledged: state.acknowledged,
         }
     }
 }
@@ -415,8 +428,12 @@ impl From<Image> for State {
             request_ids: image.request_ids,
             repeat_ended: image.repeat_ended,
             deliveries: image.deliveries.into_iter().collect(),
+            acknowledged: image.acknowledged,
             ..Self::default()
         };
+        for node in image.known_nodes {
+            state.known_nodes.store(Arc::unwrap_or_clone(node));
+        }
         state.limits.teams = state.teams().clone();
         state.accounts.spent = image.spent.into_iter().collect();
         for job in image.jobs {
@@ -463,6 +480,7 @@ impl State {
         if old.as_ref().is_none_or(|old| !Arc::ptr_eq(&old.spec, &spec)) {
             self.relate(old.as_ref().map(|old| &*old.spec), Some(&spec));
             self.queues.set_rule(&name, || Rule::new(self.jobs.get(&name), &self.limits));
+            self.sort_apart_of(&name);
         }
         if before == after {
             return;
@@ -487,6 +505,7 @@ impl State {
         self.joins.remove(name);
         self.newest_runs.remove(name);
         self.queues.set_rule(name, Rule::default);
+        self.sort_apart_of(name);
         self.pauses.forget(name);
         self.problems.remove(name);
         self.backfills.remove(name);
@@ -506,15 +525,20 @@ impl State {
             if record.node.is_some() {
                 self.assigned.insert(record.id);
             }
-            if self.waiting.remove(&record.id).is_some() {
+            if self.waiting.remove(&record.id).is_some() || self.queues.is_apart(record.id) {
                 self.queues.remove(&record);
+            }
+            if record.course.awaits_slots {
+                self.enqueue(&record);
             }
         }
         if !record.course.expect.is_nothing() {
             self.expecting.insert(record.id);
         }
         self.results_len = self.results_len.saturating_add(results_len(&record));
+        self.count_slots(&record, true);
         if let Some(before) = self.open.insert(record.id, record) {
+            self.count_slots(&before, false);
             self.results_len = self.results_len.saturating_sub(results_len(&before));
         }
     }
@@ -533,11 +557,14 @@ impl State {
         self.hold_execution(&record, false);
         self.results_len = self.results_len.saturating_sub(results_len(&record));
         self.stir(&record.job);
+        self.count_slots(&record, false);
         if record.outcome == Outcome::Waiting {
             self.waiting.remove(&id);
-            self.queues.remove(&record);
         } else {
             self.assigned.remove(&id);
+        }
+        if record.outcome == Outcome::Waiting || record.course.awaits_slots {
+            self.queues.remove(&record);
         }
         if !record.course.expect.is_nothing() {
             self.expecting.remove(&id);
@@ -548,7 +575,10 @@ impl State {
     /// Remembers an execution that ended as lost.
     pub(super) fn store_lost(&mut self, record: Arc<Execution>) {
         self.lost_by_job.insert(&record.job, record.id);
-        self.lost.insert(record.id, record);
+        self.count_slots(&record, true);
+        if let Some(before) = self.lost.insert(record.id, record) {
+            self.count_slots(&before, false);
+        }
         if self.lost.len() > LOST_COUNT_MAX
             && let Some(oldest) = self.lost.get_min().map(|(id, _)| *id)
         {
@@ -560,6 +590,7 @@ impl State {
     pub(super) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
         let record = self.lost.remove(&id)?;
         self.lost_by_job.remove(&record.job, id);
+        self.count_slots(&record, false);
         Some(record)
     }
 

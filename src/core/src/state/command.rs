@@ -22,6 +22,7 @@ use crate::jobs::calendars::Calendar;
 use crate::jobs::definitions::{Definition, Edit, PauseOptions};
 use crate::jobs::execution::{Marks, RunResult, Target};
 use crate::jobs::job::JobSpec;
+use crate::jobs::nodes::{NodeChange, NodeNews};
 use crate::jobs::notifications::Notify;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::{PauseEnd, Scope};
@@ -29,6 +30,7 @@ use crate::jobs::run_details::RunTimes;
 pub use crate::jobs::run_status::Counts;
 use crate::jobs::secrets::Secret;
 use crate::schedule::ZoneUpdate;
+use crate::state::acknowledgements::Acknowledge;
 use crate::state::claim::Claim;
 use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
@@ -157,7 +159,8 @@ pub enum Command {
         /// The reason, for the execution history.
         reason: String,
     },
-    /// Assigns nodes to waiting executions, or gives these up.
+    /// Assigns nodes to waiting executions, or gives these up. One that waits for slots on its node
+    /// gets them.
     Place(Vec<Placement>),
     /// Marks executions that did not start or end within the times that their jobs expect.
     Mark(Vec<(ExecutionId, Marks)>),
@@ -202,6 +205,12 @@ pub enum Command {
     Transaction(Part<(Edit, Timing)>),
     /// Decides an approval, repeats a run, or changes a backfill.
     Run(Box<RunCommand>),
+    /// Records what the leader has learned about nodes.
+    Nodes(Box<NodeNews>),
+    /// Drains, resumes or forgets a node.
+    Node(NodeName, NodeChange),
+    /// Acknowledges a problem, or takes that back.
+    Acknowledge(Box<Acknowledge>),
 }
 
 impl Command {

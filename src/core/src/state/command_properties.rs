@@ -85,6 +85,8 @@ impl Command {
             | Self::Raise { .. } => Level::FIRST,
             Self::PutJob { spec, .. } => Level::of_job(spec),
             Self::Run(_) => Level::STEPS,
+            Self::Nodes(_) | Self::Node(..) => Level::FLEET,
+            Self::Acknowledge(_) => Level::ACKNOWLEDGEMENTS,
             Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
             Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
                 Level::TEAMS
@@ -176,6 +178,11 @@ impl Command {
                 Changes { audit: AuditedAs::Cancelled(*execution, reason), ..none }
             }
             Self::Run(command) => entry(act_of(command), Some(command.job()), command.to_string()),
+            Self::Node(name, change) => entry(Act::Node, None, format!("{name}: {change}")),
+            Self::Acknowledge(it) => {
+                let job = it.jobs.first().filter(|_| it.jobs.len() == 1);
+                entry(Act::Acknowledge, job, it.to_string())
+            }
             Self::ForgetRuns { name } => entry(Act::Forget, Some(name), String::new()),
             Self::Settings { timezone } => Changes {
                 times: Some(ChangedTimes::OfCluster),
@@ -206,6 +213,7 @@ impl Command {
             | Self::Mark(_)
             | Self::Count { .. }
             | Self::Delivery(_)
+            | Self::Nodes(_)
             | Self::Told { .. } => none,
         }
     }
@@ -232,7 +240,8 @@ fn level_of(edits: &[(Edit, Timing)], least: Level) -> Level {
 }
 
 fn level_of_rule(rule: &Notify) -> Level {
-    if rule.on.contains(&Occasion::Approval) { Level::STEPS } else { Level::EXECUTORS }
+    let is_new = |it: &Occasion| matches!(it, Occasion::Approval | Occasion::Paused);
+    if rule.on.iter().any(is_new) { Level::STEPS } else { Level::EXECUTORS }
 }
 
 /// Returns the entry of the audit log for a change of a cluster-wide setting.
@@ -331,6 +340,9 @@ impl fmt::Display for Command {
             Self::Batch(edits) => write!(f, "change {} jobs and settings", edits.len()),
             Self::Transaction(part) => part.fmt(f),
             Self::Run(command) => command.fmt(f),
+            Self::Nodes(news) => write!(f, "news of nodes: {} described", news.described.len()),
+            Self::Node(name, change) => write!(f, "node {name}: {change}"),
+            Self::Acknowledge(it) => write!(f, "acknowledge {it}"),
             Self::ZoneRules { update, .. } => {
                 write!(f, "use the time zone rules {}", update.rules.version())
             }

@@ -219,4 +219,7 @@ pub enum Reject {
     /// The team of a new job has as many jobs as it may.
     #[error("the team has reached its quota of {0} jobs")]
     QuotaOfJobs(u32),
+    /// The cluster knows no node of this name.
+    #[error("node not found")]
+    NodeNotFound,
 }

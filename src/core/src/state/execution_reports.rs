@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use super::execution_results::{book, count};
+use super::failing_jobs::note_node;
 use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome, RunResult};
@@ -34,7 +35,8 @@ impl State {
             self.find_again(id, Outcome::Running);
             return Ok(Applied::Started);
         };
-        if record.outcome == Outcome::Claimed {
+        // No order was sent for one that waits for slots.
+        if record.outcome == Outcome::Claimed && !record.course.awaits_slots {
             let record = Arc::make_mut(record);
             record.outcome = Outcome::Running;
             record.started_at = Some(at.max(record.not_before).min(turn.stamp));
@@ -107,6 +109,7 @@ impl State {
         };
         let mut job = (*job).clone();
         count(&mut job, record.outcome, turn.stamp);
+        note_node(&mut job, &record);
         // Servers of older versions, which apply the same log, do not count.
         if self.level >= Level::RULES && record.course.step.is_none() {
             self.change_tally(&record.job, |tally| tally.count(record.outcome, turn.stamp));
@@ -139,7 +142,9 @@ impl State {
         if let Some(group) = ended {
             let before = std::mem::replace(&mut job.status, group.status());
             job.last_group = Some(group);
-            self.notice_end(turn.stamp, &job, before, &record);
+            if !self.pause_if_failing(turn, &mut job, &record) {
+                self.notice_end(turn.stamp, &job, before, &record);
+            }
         }
         let over = job.last_group.is_some_and(|group| group.id == record.group);
         let ended = ended.map(|group| (record.clone(), group));

@@ -10,7 +10,7 @@
 //! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
-//! | 9 | 0.5.0 | `ZoneRules`, `Delivery`, `Transaction`, `Run`; steps, joins by run, teams |
+//! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -132,6 +132,13 @@ impl Level {
     /// The first level with [teams](crate::jobs::teams), confined jobs, and secrets that are only
     /// for jobs or only for notification rules.
     pub const TEAMS: Self = Self(9);
+
+    /// The first level at which the cluster [remembers its nodes](crate::jobs::nodes) with their
+    /// slots and drains, and at which a run goes to the least busy ones.
+    pub const FLEET: Self = Self(9);
+
+    /// The first level at which problems can be acknowledged, and have the line with the error.
+    pub const ACKNOWLEDGEMENTS: Self = Self(9);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(9);

@@ -11,6 +11,7 @@
 //! | [`parts`], `staged_parts` | how a large one goes through the log |
 //! | [`permissions`] | who may read and change what |
 //! | `new_runs`, `waiting_runs`, `node_turns`, [`placement_order`] | how a run gets its nodes |
+//! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
 //! | [`step_runs`], `backfills`, [`run_command`] | runs with steps, and runs for a past period |
 //! | `child_runs`, `joins`, `first_jobs` | which runs of its parents a child job follows |
@@ -24,6 +25,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod access;
+pub mod acknowledgements;
 mod apply;
 mod audit;
 mod backfills;
@@ -42,15 +44,18 @@ mod ended_pauses;
 mod execution_reports;
 mod execution_results;
 mod executions_by_job;
+mod failing_jobs;
 mod first_jobs;
 mod job_changes;
 mod job_view;
 pub(crate) mod joins;
+pub(crate) mod known_nodes;
 mod late_runs;
 pub mod level;
 pub mod limits;
 pub mod moved_runs;
 mod new_runs;
+pub(crate) mod node_slots;
 pub(crate) mod node_turns;
 pub mod notifications;
 pub mod outlet;

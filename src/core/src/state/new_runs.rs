@@ -179,6 +179,9 @@ impl State {
     }
 
     fn open_all(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
+        if self.awaits_other_nodes(&job.spec, targets) {
+            return self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default());
+        }
         let open = self.open_by_job.len_of(&job.spec.name);
         if open.saturating_add(targets.len()) > limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX) {
             let reason = format!(
@@ -197,9 +200,11 @@ impl State {
             let mut record = turn.new_row(job, id, claim.trigger, claim.due);
             record.group = first;
             record.course.in_turn = in_turn(job, place, targets);
-            record.node = Some(target.clone());
-            record.outcome = Outcome::Claimed;
+            let starts =
+                record.course.in_turn.is_none() && self.has_room_for_new(target, job.spec.slots());
+            self.assign(&mut record, &job.spec, target, starts);
             record.finished_at = None;
+            self.spend_slots(&record, first);
             self.store_open(Arc::new(record));
         }
         self.groups.insert(first, Group { id: first, open: count, succeeded: 0, failed: 0 });

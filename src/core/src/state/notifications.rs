@@ -88,7 +88,7 @@ impl State {
     }
 
     /// Returns whether a rule may hear of a job. That of a team hears only of the team's jobs.
-    pub fn may_tell(&self, rule: &str, job: &JobName) -> bool {
+    pub(crate) fn may_tell(&self, rule: &str, job: &JobName) -> bool {
         !self.teams().is_foreign(rule, job.as_str()) || is_planted(Fault::RuleHearsOfAllTeams)
     }
 
@@ -111,6 +111,7 @@ impl State {
             | Occasion::Recovery
             | Occasion::Missed
             | Occasion::Late
+            | Occasion::Paused
             | Occasion::Lost => row.backfill().is_none() && row.course.step.is_none(),
         };
         if self.outlets.is_empty() || !occasions.iter().any(is_wanted) {

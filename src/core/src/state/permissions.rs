@@ -6,16 +6,18 @@
 //! it proposes, so that its errors show nothing of a hidden job. Below level 9 only the server that
 //! receives the write checks it, against the state that it has.
 
+use super::acknowledgements::Acknowledge;
 use super::claim::{Claim, Plan};
 use super::command::{ClusterRule, Command};
 use super::run_command::RunCommand;
 use crate::collections::string_map::StringMap;
 use crate::executors::secret_refs::names;
 use crate::history::audit_entry::Author;
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, NodeName};
 use crate::jobs::access::{AccessChange, Credential, Denial, Rank, Role, Token};
 use crate::jobs::definitions::{Definition, DefinitionKind, Edit};
 use crate::jobs::job::JobSpec;
+use crate::jobs::nodes::NodeChange;
 use crate::jobs::notifications::Notify;
 use crate::jobs::pause_scope::Scope;
 use crate::state::State;
@@ -40,6 +42,10 @@ pub(crate) enum Action<'a> {
     Cancel(ExecutionId),
     /// The client decides this approval of this job.
     Approve(&'a JobName, ExecutionId),
+    /// It affects these jobs, and needs an operator.
+    OnJobs(&'a [JobName]),
+    /// It affects one node, and needs this rank: in the cluster, or in the team of the node.
+    OnNode(Rank, &'a NodeName),
     /// It can affect any job, and needs this rank.
     OnAll(Rank),
     /// It has edits, each of which is checked when it is made.
@@ -71,6 +77,8 @@ impl Command {
             Self::Rule(rule) => Action::of_rule(rule),
             Self::Run(command) => Action::of_run(command),
             Self::Batch(_) | Self::Transaction(_) => Action::Edits,
+            Self::Node(name, change) => Action::of_node(name, change),
+            Self::Acknowledge(it) => Action::of_acknowledge(it),
             Self::Found { .. }
             | Self::Admit { .. }
             | Self::Settings { .. }
@@ -83,6 +91,7 @@ impl Command {
             | Self::Mark(_)
             | Self::Told { .. }
             | Self::Delivery(_)
+            | Self::Nodes(_)
             | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
         }
     }
@@ -129,6 +138,14 @@ impl<'a> Action<'a> {
         Self::OnJob(Rank::Operator, command.job())
     }
 
+    pub(crate) fn of_node(name: &'a NodeName, change: &NodeChange) -> Self {
+        Self::OnNode(if *change == NodeChange::Forget { Rank::Admin } else { Rank::Operator }, name)
+    }
+
+    pub(crate) fn of_acknowledge(it: &'a Acknowledge) -> Self {
+        if it.jobs.is_empty() { Self::OnAll(Rank::Operator) } else { Self::OnJobs(&it.jobs) }
+    }
+
     fn of_pause(scope: &'a Scope) -> Self {
         match scope {
             Scope::Job(job) => Self::OnJob(Rank::Operator, job),
@@ -168,8 +185,8 @@ impl<'a> Action<'a> {
             Self::Save(_) | Self::RunWith(..) | Self::DeleteTree(_) => Rank::Editor,
             Self::OnSetting(..) | Self::OnToken(..) => Rank::Admin,
             Self::Approve(..) => Rank::Viewer,
-            Self::OnJob(rank, _) | Self::OnAll(rank) => rank,
-            Self::Cancel(_) | Self::Edits => Rank::Operator,
+            Self::OnJob(rank, _) | Self::OnNode(rank, _) | Self::OnAll(rank) => rank,
+            Self::Cancel(_) | Self::OnJobs(_) | Self::Edits => Rank::Operator,
         }
     }
 }
@@ -253,6 +270,14 @@ impl State {
                 .map_or(Ok(()), |it| self.check_on_job(role, action.rank(), &it.job)),
             Action::OnSetting(kind, name, rule) => self.check_setting(role, (kind, name), rule),
             Action::OnToken(name, token) => self.check_token(role, name, token),
+            Action::OnJobs(jobs) => {
+                jobs.iter().try_for_each(|job| self.check_on_job(role, action.rank(), job))
+            }
+            Action::OnNode(rank, node) => {
+                let own = self.team_of_node(node).and_then(|team| role.rank_in(&team));
+                let own = own.ok_or(Denial::OnlySomeJobs)?;
+                if own < rank { Err(Denial::Rank(rank)) } else { Ok(()) }
+            }
             Action::OnAll(_) => Err(Denial::OnlySomeJobs),
             Action::Edits => Ok(()),
         }

@@ -1,17 +1,20 @@
 //! The order in which due and waiting runs get nodes: [`State::next_to_place`].
 //!
-//! Teams take turns, and the jobs without a team count as one. Within a team the oldest run is
-//! first.
+//! Teams take turns, and the jobs without a team count as one. Within a team the highest priority
+//! is first, and then the oldest run. A run that has waited for half of its misfire grace counts as
+//! one of the highest priority, so that none starves.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::run_queues::{Lane, Rule};
+use crate::state::run_queues::{Lane, Need, Rule};
 use crate::time::{TICK, Wall};
 
 /// The most due jobs that are looked at to choose those of one entry.
@@ -22,15 +25,50 @@ const STARTS_PER_TURN: usize = 64;
 
 type Queue<'a> = Box<dyn Iterator<Item = ExecutionId> + 'a>;
 
+/// The place of an execution in the line of its team: its priority, its age and its id.
+type Rank = (Reverse<i32>, ExecutionId, ExecutionId);
+
+/// What the rank of an execution depends on besides its queue.
+#[derive(Clone, Copy)]
+struct Ranking<'a> {
+    state: &'a State,
+    now: Wall,
+    /// The misfire grace of jobs that set none.
+    grace: Duration,
+    /// The highest priority of all queues.
+    highest: i32,
+}
+
+impl Ranking<'_> {
+    fn has_waited_long(&self, lane: &Lane, id: ExecutionId) -> bool {
+        let half = lane.grace.unwrap_or(self.grace) / 2;
+        let ready = self.state.open_execution(id).map(|it| it.not_before.max(it.due));
+        ready.is_some_and(|at| self.now.saturating_since(at) >= half)
+            && !is_planted(Fault::LowPriorityStarves)
+    }
+
+    fn of(&self, lane: &Lane, id: ExecutionId) -> Rank {
+        let is_raised = lane.priority < self.highest
+            && (self.has_waited_long(lane, id) || is_planted(Fault::PriorityIgnored));
+        // A retry is as old as its run, so it does not get in line for slots a second time.
+        let is_retry = lane.are_retries && self.state.has_limited_nodes();
+        let run = is_retry.then(|| self.state.open_execution(id)).flatten().map(|it| it.group);
+        (Reverse(if is_raised { self.highest } else { lane.priority }), run.unwrap_or(id), id)
+    }
+}
+
 /// Iterates over the waiting executions that can get nodes now: see [`State::next_to_place`].
 pub struct NextToPlace<'a> {
     state: &'a State,
+    ranking: Ranking<'a>,
     /// The teams that have waiting executions. The first one has the turn.
     teams: VecDeque<TeamQueues<'a>>,
     /// The number of runs that may still start, by label.
     room: BTreeMap<&'a str, u32>,
     /// The queue of the execution that was returned last. Its team is the first in `teams`.
     lane: Option<&'a Lane>,
+    /// The next execution of that queue.
+    follower: Option<Rank>,
     /// Whether runs wait for the next minute.
     pub(crate) awaits_minute: bool,
     /// The oldest execution that was left out because its team has had all its looks.
@@ -40,7 +78,7 @@ pub struct NextToPlace<'a> {
 /// The queues of one team.
 struct TeamQueues<'a> {
     /// The next execution of each queue, with the rest of it.
-    firsts: BTreeMap<ExecutionId, (&'a Lane, Queue<'a>)>,
+    firsts: BTreeMap<Rank, (&'a Lane, Queue<'a>)>,
     /// The number of runs that its quotas still allow: at once, and in this minute.
     room: [u32; 2],
     /// The number of its executions that may still be returned.
@@ -54,17 +92,20 @@ impl State {
     /// an earlier run of their job. A pause, the time before a retry or a missing node may still
     /// hold them back.
     pub fn next_to_place(&self, from: ExecutionId) -> NextToPlace<'_> {
-        self.next_to_place_at(from, self.last_stamp, usize::MAX)
+        self.next_to_place_at(from, (self.last_stamp, Duration::MAX), usize::MAX)
     }
 
     /// As [`Self::next_to_place`], when the cluster's clock shows `now`, and with at most `looks`
-    /// executions of each team.
+    /// executions of each team. `grace` is the misfire grace of the leader's configuration.
     pub(crate) fn next_to_place_at(
         &self,
         from: ExecutionId,
-        now: Wall,
+        (now, grace): (Wall, Duration),
         looks: usize,
     ) -> NextToPlace<'_> {
+        let highest = self.queues.queues.keys().map(|lane| lane.priority).max().unwrap_or(0);
+        let grace = self.misfire.grace.unwrap_or(grace);
+        let ranking = Ranking { state: self, now, grace, highest };
         let (mut teams, mut room) = (BTreeMap::new(), BTreeMap::new());
         for (lane, queue) in &self.queues.queues {
             room.extend(lane.labels.iter().map(|label| (label.as_str(), self.limits.room(label))));
@@ -77,7 +118,7 @@ impl State {
                 looks,
                 starts: 0,
             });
-            team.firsts.insert(first, (lane, queue));
+            team.firsts.insert(ranking.of(lane, first), (lane, queue));
         }
         // First the team that has gone longest without a place in a shared limit that has room.
         let last_turn = |(name, team): &(&String, TeamQueues<'_>)| {
@@ -85,12 +126,29 @@ impl State {
             let spent = spent.filter(|_| !is_planted(Fault::TeamsTakeNoTurns));
             let labels = team.firsts.values().flat_map(|(lane, _)| lane.labels.iter());
             let open = labels.filter(|it| self.is_shared(it) && self.limits.room(it) > 0);
-            open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min()
+            let turn = open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min();
+            // Among those, the one that has gone longest without slots. Neither may starve a team.
+            let is_starved = self.has_limited_nodes()
+                && team
+                    .firsts
+                    .iter()
+                    .any(|(rank, (lane, _))| ranking.has_waited_long(lane, rank.2));
+            (!is_starved, turn, spent.map(|it| it.slot_turn).unwrap_or_default())
         };
         let mut teams: Vec<_> = teams.into_iter().collect();
         teams.sort_by_cached_key(last_turn);
         let teams = teams.into_iter().map(|(_, team)| team).collect();
-        NextToPlace { state: self, teams, room, lane: None, awaits_minute: false, rest: None }
+        let (lane, follower, rest) = (None, None, None);
+        NextToPlace {
+            state: self,
+            ranking,
+            teams,
+            room,
+            lane,
+            follower,
+            awaits_minute: false,
+            rest,
+        }
     }
 
     /// Returns whether the limit of a label counts the runs of all teams.
@@ -149,16 +207,33 @@ impl State {
         }
     }
 
+    /// Sorts the executions of a changed job anew that do not wait for other runs of it.
+    pub(super) fn sort_apart_of(&mut self, job: &JobName) {
+        if self.queues.apart.is_empty() {
+            return;
+        }
+        let apart = self.open_by_job.of(job).filter(|id| self.queues.is_apart(*id));
+        for record in apart.filter_map(|id| self.open.get(&id)).cloned().collect::<Vec<_>>() {
+            self.enqueue(&record);
+        }
+    }
+
     /// Puts a waiting execution into its queue.
     pub(super) fn enqueue(&mut self, record: &Execution) {
-        if record.course.step.is_some() {
-            let is_sorted = !self.limits.is_empty() || !self.teams().is_empty();
-            let job = self.job_of(record).filter(|_| is_sorted);
-            let mut rule = Rule::new(job.as_ref(), &self.limits);
-            rule.lane.uses_quota &= !record.is_approval();
+        let rule = || Rule::new(self.job_of(record).as_ref(), &self.limits);
+        if let Some(node) = record.node.as_ref().filter(|_| record.course.awaits_slots) {
+            let mut rule = rule().without_limits();
+            rule.lane.need = Need::Node(node.id);
+            self.queues.insert_apart(record, rule);
+        } else if record.course.step.is_some() {
+            let mut rule = rule();
+            if record.is_approval() {
+                (rule.lane.uses_quota, rule.lane.need) = (false, Need::Nothing);
+            }
             self.queues.insert_apart(record, rule);
         } else if record.course.is_forced || record.course.in_turn.is_some() {
-            self.queues.insert_apart(record, Rule::default());
+            let rule = rule().without_limits();
+            self.queues.insert_apart(record, rule);
         } else {
             let job = self.jobs.get(&record.job);
             self.queues.insert(record, || Rule::new(job, &self.limits));
@@ -167,7 +242,7 @@ impl State {
 }
 
 impl<'a> NextToPlace<'a> {
-    /// Returns the next execution: the oldest of the team that has the turn.
+    /// Returns the next execution: the first in the line of the team that has the turn.
     pub fn pop(&mut self) -> Option<&'a Arc<Execution>> {
         while let Some(mut team) = self.teams.pop_front() {
             if let Some(record) = self.pop_of(&mut team) {
@@ -179,7 +254,7 @@ impl<'a> NextToPlace<'a> {
     }
 
     fn pop_of(&mut self, team: &mut TeamQueues<'a>) -> Option<&'a Arc<Execution>> {
-        while let Some((id, (lane, mut queue))) = team.firsts.pop_first() {
+        while let Some(((_, _, id), (lane, mut queue))) = team.firsts.pop_first() {
             self.awaits_minute |= lane.uses_quota && team.room[1] == 0;
             if lane.labels.iter().any(|label| self.room.get(label.as_str()) == Some(&0))
                 || (lane.uses_quota && team.room.contains(&0))
@@ -187,11 +262,13 @@ impl<'a> NextToPlace<'a> {
                 continue;
             }
             let Some(looks) = team.looks.checked_sub(1) else {
-                self.rest = Some(self.rest.map_or(id, |rest| rest.min(id)));
+                self.rest =
+                    team.firsts.keys().map(|rank| rank.2).chain(self.rest).chain([id]).min();
                 return None;
             };
             team.looks = looks;
-            if let Some(next) = queue.next() {
+            self.follower = queue.next().map(|next| self.ranking.of(lane, next));
+            if let Some(next) = self.follower {
                 team.firsts.insert(next, (lane, queue));
             }
             if let Some(record) = self.state.open_execution(id) {
@@ -200,6 +277,14 @@ impl<'a> NextToPlace<'a> {
             }
         }
         None
+    }
+
+    /// Leaves out the rest of the queue of the execution that was returned last, because the nodes
+    /// that they all need are full.
+    pub(crate) fn skip_queue(&mut self) {
+        if let (Some(team), Some(next)) = (self.teams.front_mut(), self.follower.take()) {
+            team.firsts.remove(&next);
+        }
     }
 
     /// Counts the execution that was returned last toward its limits and quotas, because it starts.

@@ -36,6 +36,13 @@ impl State {
     }
 
     fn record_end(&mut self, now: Wall, record: &Execution) {
+        if let Some(job) = self.job(&record.job).filter(|it| !it.recent.acknowledged.is_empty()) {
+            let is_over = |kind: &Kind| {
+                kind.is_ended_by(job, record) && Kind::all_of(record).all(|it| it != *kind)
+            };
+            let over: Vec<&str> = Kind::ALL.into_iter().filter(is_over).map(Kind::as_str).collect();
+            self.drop_acknowledgements(&record.job, |problem| over.contains(&problem));
+        }
         let before = self.problems_of(&record.job);
         if before.is_empty() && Kind::all_of(record).next().is_none() {
             return;
@@ -48,7 +55,12 @@ impl State {
             problem.recovered_at.get_or_insert(now);
         }
         for kind in Kind::all_of(record) {
-            JobProblem::of(record, kind, now).add_to(&mut problems);
+            let mut problem = JobProblem::of(record, kind, now);
+            // Older servers, which apply the same log, do not keep that line.
+            if self.level < Level::ACKNOWLEDGEMENTS {
+                problem.error_line = String::new();
+            }
+            problem.add_to(&mut problems);
         }
         if problems.is_empty() {
             self.problems.remove(&record.job);

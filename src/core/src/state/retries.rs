@@ -86,8 +86,10 @@ impl State {
             record.course.prefers = before.node.as_ref().map(|node| node.id);
             record.outcome = Outcome::Waiting;
         } else if on == RetryOn::Same && !is_lost {
-            record.node = before.node.clone();
             record.outcome = Outcome::Claimed;
+            if let Some(node) = &before.node {
+                self.assign(&mut record, &job.spec, node, false);
+            }
         } else {
             let is_other = on == RetryOn::Other;
             record.course.avoids = before.node.as_ref().filter(|_| is_other).map(|node| node.id);
@@ -126,12 +128,11 @@ impl State {
 
     /// Notes that an execution that was given up as lost still runs, or is lost again.
     pub(super) fn find_again(&mut self, id: ExecutionId, outcome: Outcome) {
-        let differs = |record: &Arc<Execution>| record.outcome != outcome;
+        let differs = |record: &&Arc<Execution>| record.outcome != outcome;
         if self.level >= Level::LOST
-            && self.lost.get(&id).is_some_and(differs)
-            && let Some(record) = self.lost.get_mut(&id)
+            && let Some(record) = self.lost.get(&id).filter(differs)
         {
-            Arc::make_mut(record).outcome = outcome;
+            self.store_lost(Arc::new(Execution { outcome, ..Execution::clone(record) }));
         }
     }
 
@@ -186,6 +187,9 @@ impl State {
             self.level >= Level::QUIET_CORRECTIONS && !is_planted(Fault::SuccessAnnouncedAsFailure);
         if job.status != before && (job.status == JobStatus::Success || !is_quiet) {
             self.notice_end(turn.stamp, &job, before, &record);
+        }
+        if job.status == JobStatus::Success && before != job.status {
+            job.recent.edit(|recent| recent.failures = 0);
         }
         let last = job.last_group;
         let succeeds = over && before != JobStatus::Success && job.status == JobStatus::Success;

@@ -199,6 +199,7 @@ impl State {
                 Scope::Label(label) => shows(DefinitionKind::Limit, label),
                 Scope::Job(job) => is_own(job),
             }),
+            known_nodes: self.nodes_seen_by(role),
             access,
             limits,
             ..Self::default()

@@ -15,7 +15,7 @@ use crate::id::{ExecutionId, JobName, NodeName};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::JobStatus;
-use crate::jobs::text_ends::{head, last_line};
+use crate::jobs::text_ends::{error_line, head, last_line};
 use crate::planted::{Fault, is_planted};
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
@@ -46,6 +46,17 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// All values.
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Failed,
+        Self::Lost,
+        Self::Missed,
+        Self::Late,
+        Self::Overdue,
+        Self::Waiting,
+        Self::NodeSilent,
+    ];
+
     /// Returns the name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -112,6 +123,9 @@ pub struct JobProblem {
     pub reason: String,
     /// The last line of the execution's output; may be empty.
     pub last_line: String,
+    /// The line of that output that names an error; empty if there is none.
+    #[serde(default, rename = "error_line@2")]
+    pub error_line: String,
 }
 
 impl JobProblem {
@@ -129,6 +143,7 @@ impl JobProblem {
             exit_code: None,
             reason: String::new(),
             last_line: String::new(),
+            error_line: String::new(),
         }
     }
 
@@ -136,7 +151,8 @@ impl JobProblem {
     pub(crate) fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
         // The output of a workflow lists its steps, of which the last one may have succeeded.
         let line = record.course.workflow.is_none().then(|| last_line(&record.output));
-        let line = line.filter(|line| *line != record.reason);
+        let error = line.as_ref().and_then(|_| error_line(&record.output));
+        let [line, error] = [line, error].map(|it| it.filter(|line| *line != record.reason));
         Self {
             count: record.span.map_or(1, |span| span.count),
             execution: Some(record.id),
@@ -144,6 +160,7 @@ impl JobProblem {
             exit_code: record.exit_code,
             reason: head(&reason(record, kind), TEXT_LEN_MAX).to_owned(),
             last_line: head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
+            error_line: head(&error.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
             ..Self::new(&record.job, kind, at)
         }
     }

@@ -2,20 +2,23 @@
 //! derived from the open executions, the jobs and the limits.
 //!
 //! Ten thousand runs may wait for one limit or one earlier run, so no change of the state may look
-//! at all of them. There is one queue for each set of limited labels, and a queue whose limit is
-//! reached is skipped as a whole. Of a job that runs one at a time, only the oldest run is in a
-//! queue.
+//! at all of them. Runs that need the same labels and nodes share a queue, which is skipped as a
+//! whole while its limit is reached or its nodes are full. Of a job that runs one at a time, only
+//! the oldest run is in a queue.
 //!
 //! **Invariants**
 //! - `apart` holds the waiting executions of steps and forced runs, to which the concurrency policy
-//!   does not apply, and `jobs` all others. `queues` holds those of both that can be held back only
-//!   by a limit, a pause, the time before a retry, or a missing node.
+//!   does not apply, and those that wait for slots on their node. `jobs` holds all others. `queues`
+//!   holds those of both that can be held back only by a limit, a pause, the time before a retry,
+//!   or a missing or full node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::id::{ExecutionId, JobName};
+use crate::collections::string_map::StringMap;
+use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::{Concurrency, Job};
 use crate::state::limits::Limits;
@@ -32,6 +35,23 @@ pub(super) struct Lane {
     pub(super) labels: Labels,
     /// Whether they count for the quotas of their team when they start.
     pub(super) uses_quota: bool,
+    pub(super) priority: i32,
+    /// The misfire grace that their jobs set. So the oldest one is the first to be too late.
+    pub(super) grace: Option<Duration>,
+    pub(super) need: Need,
+    pub(super) are_retries: bool,
+}
+
+/// The nodes for which an execution waits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    /// None: it is a workflow, or an approval.
+    #[default]
+    Nothing,
+    /// Nodes with these tags, and this number of free slots.
+    Tags(StringMap, u32),
+    /// The node that it already has.
+    Node(NodeId),
 }
 
 /// The waiting executions, by job and by set of limited labels.
@@ -74,10 +94,21 @@ impl Rule {
         let labels = limits.of(&job.spec).into_keys().map(str::to_owned).collect();
         let team = limits.teams.owner_of(job.spec.name.as_str()).unwrap_or_default().to_owned();
         let uses_quota = !team.is_empty() && !job.spec.is_workflow();
+        let need = match job.spec.is_workflow() {
+            true => Need::Nothing,
+            false => Need::Tags(job.spec.tags.clone(), job.spec.slots()),
+        };
+        let (priority, grace) = (job.spec.rules().priority, job.spec.rules().misfire.grace);
         Self {
-            lane: Lane { team, labels, uses_quota },
+            lane: Lane { team, labels, uses_quota, priority, grace, need, are_retries: false },
             is_alone: job.spec.concurrency != Concurrency::Allow,
         }
+    }
+
+    /// Returns the rule for an execution to which limits and quotas do not apply any more.
+    pub(super) fn without_limits(self) -> Self {
+        let lane = Lane { labels: Labels::default(), uses_quota: false, ..self.lane };
+        Self { lane, is_alone: false }
     }
 }
 
@@ -110,6 +141,11 @@ impl Queues {
         self.remove(record);
         self.enqueue(&rule, Place::of(record));
         self.apart.insert(record.id, rule);
+    }
+
+    /// Returns whether an execution was added by [`Self::insert_apart`].
+    pub(super) fn is_apart(&self, id: ExecutionId) -> bool {
+        self.apart.contains_key(&id)
     }
 
     /// Removes an execution that does not wait any more.
@@ -178,7 +214,7 @@ impl Queues {
 
 fn queue_of(rule: &Rule, place: Place) -> Lane {
     match place.is_retry {
-        true => Lane { team: rule.lane.team.clone(), ..Lane::default() },
+        true => Lane { are_retries: true, ..rule.clone().without_limits().lane },
         false => rule.lane.clone(),
     }
 }

@@ -30,6 +30,9 @@ pub(super) struct Spent {
     pub(super) turns: BTreeMap<String, ExecutionId>,
     pub(super) days: Vec<Day>,
     pub(super) totals: Totals,
+    /// When the team has last got slots of a shared node, like `turns`.
+    #[serde(default, rename = "slot_turn@2")]
+    pub(super) slot_turn: ExecutionId,
 }
 
 /// What a team uses now.

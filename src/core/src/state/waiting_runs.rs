@@ -27,6 +27,7 @@ use crate::state::execution_results::count;
 use crate::state::joins::Ending;
 use crate::state::level::Level;
 use crate::state::limits::{ALL_RESULTS_LEN_MAX, OPEN_PER_JOB_MAX};
+use crate::state::node_slots::needs_room_at_once;
 use crate::state::node_turns::Turns;
 use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
@@ -133,7 +134,7 @@ impl State {
     }
 
     /// As [`Self::kept_back`], when the cluster's clock shows `now`.
-    pub fn kept_back_at(&self, job: &Job, record: &Execution, now: Wall) -> Option<String> {
+    pub(crate) fn kept_back_at(&self, job: &Job, record: &Execution, now: Wall) -> Option<String> {
         if record.course.is_forced {
             return None;
         }
@@ -202,11 +203,13 @@ impl State {
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
     /// changes. `at` is the number of the placement in its entry.
     fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
-        let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
-        let Some(record) = self.open.get(&placement.execution).filter(waits).cloned() else {
-            return;
-        };
-        let Some(job) = self.job_of(&record) else { return };
+        let Some(record) = self.open.get(&placement.execution).cloned() else { return };
+        let position = ExecutionId { claim: turn.index, slot: at };
+        if record.course.awaits_slots && !placement.targets.is_empty() {
+            return self.give_slots(turn, record, position);
+        }
+        let job = self.job_of(&record).filter(|_| record.outcome == Outcome::Waiting);
+        let Some(job) = job else { return };
         if placement.targets.is_empty() && placement.begins.is_none() {
             return self.give_up(turn, record, &placement.reason);
         }
@@ -215,8 +218,16 @@ impl State {
         if is_outdated || record.is_approval() || self.kept_back(&job, &record).is_some() {
             return;
         }
+        let starts = record.attempt > 1 || needs_room_at_once(&job.spec, placement.targets.len());
+        let can_take = |target: &Target| {
+            !self.limits_of_target(target).is_drained
+                && (!starts || self.has_room(target, job.spec.slots()))
+        };
+        if !placement.targets.iter().all(can_take) {
+            return;
+        }
         if record.attempt < 2 {
-            self.spend_start(&job.spec, turn.stamp, ExecutionId { claim: turn.index, slot: at });
+            self.spend_start(&job.spec, turn.stamp, position);
         }
         if let Some(times) = &placement.begins {
             return self.begin_run(turn, &job, record.id, times);
@@ -224,16 +235,17 @@ impl State {
         let Some((first, others)) = placement.targets.split_first() else { return };
         self.limits.take(&job.spec, record.group);
         let mut record = Arc::unwrap_or_clone(record);
-        record.outcome = Outcome::Claimed;
         record.not_before = record.not_before.max(turn.stamp);
         for (place, target) in (1..).zip(others) {
-            let mut other =
-                Execution { id: turn.draw_id(), node: Some(target.clone()), ..record.clone() };
+            let mut other = Execution { id: turn.draw_id(), ..record.clone() };
+            self.assign(&mut other, &job.spec, target, starts);
+            self.spend_slots(&other, position);
             other.course.in_turn = in_turn(&job, place, &placement.targets);
             self.store_open(Arc::new(other));
         }
         record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &placement.targets));
-        record.node = Some(first.clone());
+        self.assign(&mut record, &job.spec, first, starts);
+        self.spend_slots(&record, position);
         if let Some(group) = self.groups.get_mut(&record.group) {
             let added = u32::try_from(others.len()).unwrap_or(u32::MAX);
             group.open = group.open.saturating_add(added);

@@ -214,6 +214,7 @@ fn add_rows(query: &mut Query, held: &[&[(LogIndex, Change)]]) -> bool {
             | Select::DuringByPrefix { .. }
             | Select::OnNode { .. }
             | Select::OnNodeByPrefix { .. }
+            | Select::Latest { .. }
     );
     for (_, change) in held.iter().copied().flatten() {
         match change {

@@ -347,6 +347,12 @@ fn collision(
             let short = short.unwrap_or_default();
             ("limit", format!("{limit}: {runs} would wait {long}, {first}{short}"))
         }
+        Cause::Slots { max, longest, until } => {
+            let short = (*until < end).then(|| format!("; counted to {}", local(*until, zone)));
+            let (long, short) = (rounded(*longest), short.unwrap_or_default());
+            let slots = format!("the {max} slots of the nodes of {name} fill up");
+            ("slots", format!("{slots}: {runs} would wait up to {long}, {first}{short}"))
+        }
         Cause::Node(before) => {
             ("node", format!("node {name} would have {runs} at once on {when}, up from {before}"))
         }

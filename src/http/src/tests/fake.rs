@@ -83,6 +83,7 @@ impl FakeNode {
         | Select::DuringByPrefix { .. }
         | Select::OnNode { .. }
         | Select::OnNodeByPrefix { .. }
+        | Select::Latest { .. }
         | Select::Scheduled { .. } = select
         {
             let page = self.history.page(&Query { job, open: Vec::new(), select }).unwrap();

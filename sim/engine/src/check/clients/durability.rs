@@ -92,6 +92,8 @@ impl Durability {
             | Write::Part(_)
             | Write::RunAs(..)
             | Write::Run(_)
+            | Write::Node(..)
+            | Write::Acknowledge(_)
             | Write::ZoneRules(_)
             | Write::Access(_) => return,
         };

@@ -181,6 +181,7 @@ fn is_page_of(
         | Select::OnNode { .. }
         | Select::DuringByPrefix { .. }
         | Select::OnNodeByPrefix { .. }
+        | Select::Latest { .. }
         | Select::Scheduled { .. } => return None,
         Select::One(id) => rows.retain(|row| row.id == id),
         Select::Part { sort, order, skip, limit, .. } => {

@@ -113,6 +113,7 @@ impl Model {
             Command::Access(change) => self.access.change(context.index, change),
             // Notifications are compared by a checker of their own.
             Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
+            Command::Nodes(_) | Command::Node(..) | Command::Acknowledge(_) => true,
             Command::Raise { level, .. } => self.raise(*level),
         }
     }
@@ -293,6 +294,9 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Batch(_)
         | Command::Transaction(_)
         | Command::Run(_)
+        | Command::Nodes(_)
+        | Command::Node(..)
+        | Command::Acknowledge(_)
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,
     };

@@ -15,9 +15,7 @@ use std::time::Duration;
 
 use super::entry_size::EntrySize;
 use super::place::waited;
-use super::{
-    CLAIMS_MAX, Leader, NodeView, Step, matching, no_match, no_node_for, shown_at, wake_at,
-};
+use super::{CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, shown_at, wake_at};
 use crate::id::JobName;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
@@ -191,7 +189,7 @@ impl Leader {
             claims.push(claim(job, first, next, put_off(job, span, String::new())));
             return Some(span);
         }
-        let targets = self.choose_for(&job.spec, nodes);
+        let targets = self.choose_for(state, job, nodes);
         let (is_run, targets) = (targets.is_some(), targets.unwrap_or_default());
         if is_run && span.count == 1 {
             claims.push(claim(job, first, next, Plan::Run(targets)));
@@ -297,7 +295,7 @@ impl Leader {
             wake_at(step, until);
             return None;
         }
-        if let Some(targets) = self.choose_for(&job.spec, nodes) {
+        if let Some(targets) = self.choose_for(state, job, nodes) {
             self.unmatched.remove(&job.spec.name);
             let next = self.schedules.late_after(state, job, oldest.first);
             return Some(claim(job, oldest.first, next, Plan::Run(targets)));
@@ -422,9 +420,9 @@ fn too_late(now: Wall, span: Span, grace: Duration) -> Option<String> {
 
 /// Adds to the reason that no node fits, if that is so.
 fn with_absence(reason: String, job: &Job, nodes: &[NodeView]) -> String {
-    match matching(&job.spec, nodes).0.is_empty() {
-        true => format!("{reason}: {}", no_match(&job.spec, nodes)),
-        false => reason,
+    match matching(&job.spec, nodes).0.iter().any(|it| it.limits.can_hold(job.spec.slots())) {
+        true => reason,
+        false => format!("{reason}: {}", no_node_for(&job.spec, nodes)),
     }
 }
 

@@ -4,7 +4,7 @@
 
 use super::{CLAIMS_MAX, Leader, NodeView, Step, no_match, shown_at, wake_at};
 use crate::jobs::execution::Trigger;
-use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::job::Job;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::time::{Now, Wall};
@@ -25,7 +25,7 @@ impl Leader {
             if claims.len() >= CLAIMS_MAX {
                 return;
             }
-            let Some(plan) = self.plan_one(now, &job.spec, due, nodes, step) else { return };
+            let Some(plan) = self.plan_one(now, (state, job), due, nodes, step) else { return };
             next = self.schedules.next_after(state, job, due);
             let (job, revision) = (job.spec.name.clone(), job.revision);
             claims.push(Claim { job, revision, trigger: Trigger::Schedule, due, next, plan });
@@ -47,7 +47,7 @@ impl Leader {
             if claims.len() >= CLAIMS_MAX {
                 return None;
             }
-            let plan = self.plan_one(now, &job.spec, due, nodes, &mut Step::default());
+            let plan = self.plan_one(now, (state, job), due, nodes, &mut Step::default());
             let changed = || Plan::Miss("the job was changed before it could run".to_owned());
             let plan = plan.unwrap_or_else(changed);
             next = self.schedules.next_after(state, job, due);
@@ -61,7 +61,7 @@ impl Leader {
     fn plan_one(
         &mut self,
         now: Now,
-        spec: &JobSpec,
+        (state, job): (&State, &Job),
         due: Wall,
         nodes: &[NodeView],
         step: &mut Step,
@@ -72,7 +72,7 @@ impl Leader {
             let reason = format!("{late} s late, more than the misfire grace of {grace} s");
             return Some(Plan::Miss(reason));
         }
-        let targets = self.choose(spec, nodes);
+        let targets = self.choose_new(state, job, nodes);
         if !targets.is_empty() {
             return Some(Plan::Run(targets));
         }
@@ -81,6 +81,6 @@ impl Leader {
             wake_at(step, now.mono + patience.saturating_since(now.wall));
             return None;
         }
-        Some(Plan::Miss(no_match(spec, nodes)))
+        Some(Plan::Miss(no_match(&job.spec, nodes)))
     }
 }

@@ -6,9 +6,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::entry_size::EntrySize;
+use super::room::{Room, keep_usable, target};
 use super::{
     CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, able, matching, needs_new_node, no_node_for,
     wake_at, with_tags,
@@ -21,6 +23,8 @@ use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::command::Placement;
 use crate::state::level::Level;
+use crate::state::node_slots::{NO_ROOM, needs_room_at_once};
+use crate::state::node_turns::Turns;
 use crate::state::quotas::until_next_minute;
 use crate::state::{State, begins_workflow};
 use crate::time::{Mono, Now};
@@ -54,6 +58,45 @@ fn pause_after(looks: u32) -> Duration {
     }
 }
 
+/// One look at the waiting executions.
+struct Pass<'a> {
+    nodes: &'a [NodeView],
+    room: Room,
+    turns: Turns,
+    /// Whether the nodes are full for all executions in the queue of the last one.
+    is_queue_blocked: bool,
+}
+
+impl Pass<'_> {
+    /// Returns the placement that gives an execution its slots on the node that it has.
+    fn admit(&mut self, now: Now, state: &State, record: &Execution) -> Option<Placement> {
+        let id = record.node.as_ref()?.id;
+        let node = self.nodes.iter().find(|node| node.id == id && node.session.is_some());
+        self.is_queue_blocked = node.is_none();
+        let node = node.filter(|node| node.limits.can_hold(record.slots()))?;
+        if record.course.cancelled.is_some()
+            || record.not_before > now.wall
+            || self.turns.waits(state, record)
+        {
+            return None;
+        }
+        let targets = self.take(state, &[node], record.slots());
+        self.is_queue_blocked = targets.is_none();
+        Some(Placement::on(record.id, targets?))
+    }
+
+    /// Takes slots on all of these nodes. If one has no room, they are reserved instead.
+    fn take(&mut self, state: &State, nodes: &[&NodeView], slots: u32) -> Option<Vec<Target>> {
+        if !nodes.iter().all(|node| self.room.has(state, node, slots)) {
+            nodes.iter().for_each(|node| self.room.reserve(node));
+            return None;
+        }
+        let targets: Vec<Target> = nodes.iter().copied().map(target).collect();
+        self.room.take(&targets, slots);
+        Some(targets)
+    }
+}
+
 impl Leader {
     /// Chooses nodes for executions that have none. Only one batch is proposed at a time.
     pub(super) fn place_waiting(
@@ -75,7 +118,10 @@ impl Leader {
         if from > ExecutionId::default() {
             wake_at(step, now.mono + LOOKS_EVERY);
         }
-        let mut next = state.next_to_place_at(from, now.wall, limit(Limit::Looks, LOOKS_MAX));
+        let at = (now.wall, self.patience.misfire_grace);
+        let mut next = state.next_to_place_at(from, at, limit(Limit::Looks, LOOKS_MAX));
+        let (room, turns) = Default::default();
+        let mut pass = Pass { nodes, room, turns, is_queue_blocked: false };
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let mut size = EntrySize::default();
         while let Some(record) = next.pop() {
@@ -96,12 +142,19 @@ impl Leader {
             }
             let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
             let has_turn = !(is_alone && begun.contains(&record.job));
-            if let Some(placement) = self.place(now, state, job, record, has_turn, nodes, step) {
+            pass.is_queue_blocked = false;
+            let placement = match record.course.awaits_slots {
+                true => pass.admit(now, state, record),
+                false => self.place(now, state, job, record, has_turn, &mut pass, step),
+            };
+            if let Some(placement) = placement {
                 if !placement.targets.is_empty() || placement.begins.is_some() {
                     next.start();
                     begun.insert(&record.job);
                 }
                 step.placements.push(placement);
+            } else if pass.is_queue_blocked {
+                next.skip_queue();
             }
         }
         if let Some(rest) = next.rest.filter(|_| !size.is_full(&step.placements)) {
@@ -152,10 +205,10 @@ impl Leader {
         job: &Job,
         record: &Execution,
         has_turn: bool,
-        nodes: &[NodeView],
+        pass: &mut Pass<'_>,
         step: &mut Step,
     ) -> Option<Placement> {
-        let execution = record.id;
+        let (execution, nodes) = (record.id, pass.nodes);
         let give_up = |reason| Some(Placement::given_up(execution, reason));
         if record.is_approval() {
             return give_up("nobody has decided before its timeout".to_owned());
@@ -189,31 +242,95 @@ impl Leader {
             wake_at(step, until);
             return None;
         }
-        let fit = fit_for(job, record, nodes);
-        let targets = match record.attempt {
-            0 | 1 => self.choose(&job.spec, &fit),
-            _ => self.choose_again(now, state, job, record, &fit, step).into_iter().collect(),
+        let found = self.find_room(now, state, (job, record), pass, step);
+        let since = match found {
+            Some(targets) if !targets.is_empty() => {
+                self.unplaced.remove(&execution);
+                return Some(Placement::on(execution, targets));
+            }
+            Some(_) => Some(*self.unplaced.entry(execution).or_insert(now.mono)),
+            // It has nodes, so the time for `node_wait` begins anew when it has none.
+            None => self.unplaced.remove(&execution).and(None),
         };
-        if !targets.is_empty() {
-            self.unplaced.remove(&execution);
-            return Some(Placement::on(execution, targets));
-        }
-        let since = *self.unplaced.entry(execution).or_insert(now.mono);
         if is_too_late {
-            return give_up(waited(grace, "misfire grace", &no_node(job, record, nodes)));
+            let why = since.map_or_else(|| NO_ROOM.to_owned(), |_| no_node(job, record, nodes));
+            return give_up(waited(grace, "misfire grace", &why));
         }
         let left = (ready + grace).saturating_since(now.wall);
         wake_at(step, now.mono + left + Duration::from_millis(1));
+        let reason = self.stops_waiting(now, state, (job, record), since?, nodes, step);
+        reason.and_then(give_up)
+    }
+
+    /// Returns the nodes for a waiting execution: an empty list if none can run it, and `None` if
+    /// it has to wait for slots.
+    fn find_room(
+        &mut self,
+        now: Now,
+        state: &State,
+        (job, record): (&Job, &Execution),
+        pass: &mut Pass<'_>,
+        step: &mut Step,
+    ) -> Option<Vec<Target>> {
+        let (fit, slots) = (fit_for(job, record, pass.nodes), job.spec.slots());
+        if record.attempt > 1 {
+            let node = self.choose_again(now, (state, &pass.room), job, record, &fit, step);
+            return pass.take(state, node.as_slice(), slots);
+        }
+        let chosen = self.choose((state, &pass.room), job, &fit);
+        if !needs_room_at_once(&job.spec, chosen.len()) {
+            // Its executions wait on their nodes, ahead of the runs that follow here.
+            let targets: Vec<Target> = chosen.into_iter().map(target).collect();
+            pass.room.take(&targets, slots);
+            return Some(targets);
+        }
+        let targets = pass.take(state, &chosen, slots);
+        pass.is_queue_blocked = targets.is_none() && fit.len() == pass.nodes.len();
+        targets
+    }
+
+    /// Fails an execution that has waited for slots on its node for too long. A run in turns can
+    /// take any time.
+    pub(super) fn watch_wait(
+        &mut self,
+        now: Now,
+        state: &State,
+        (job, record): (&Job, &Execution),
+        step: &mut Step,
+    ) {
+        let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
+        let until = record.not_before.max(record.due) + grace;
+        if record.course.in_turn.is_some() {
+            return;
+        }
+        if now.wall > until {
+            let why = "its node has no free slots for it (max-runs)";
+            return self.fail(record.id, waited(grace, "misfire grace", why), step);
+        }
+        wake_at(step, now.mono + until.saturating_since(now.wall) + Duration::from_millis(1));
+    }
+
+    /// Returns why an execution that has had no node since `since` is given up before its misfire
+    /// grace is over, if it is.
+    fn stops_waiting(
+        &self,
+        now: Now,
+        state: &State,
+        (job, record): (&Job, &Execution),
+        since: Mono,
+        nodes: &[NodeView],
+        step: &mut Step,
+    ) -> Option<String> {
         if let Some(wait) = job.spec.rules().node_wait {
             if now.mono >= since + wait || is_planted(Fault::NodeWaitCutShort) {
-                return give_up(waited(wait, "node_wait", &no_node(job, record, nodes)));
+                return Some(waited(wait, "node_wait", &no_node(job, record, nodes)));
             }
             wake_at(step, since + wait);
         }
         if let Some(at) = self.gives_way(now, state, job, record, since) {
             if at <= now.mono {
                 let why = no_node(job, record, nodes);
-                return give_up(format!("it gave way to another run: {why}"));
+                return Some(format!("it gave way to another run: {why}"));
             }
             wake_at(step, at);
         }
@@ -262,15 +379,15 @@ impl Leader {
     /// After a lost attempt, the same node is chosen if it is connected. If it is not, another node
     /// replaces it if the job runs on only some of the matching nodes. If the job runs on all of
     /// them, the other nodes already have their executions, so the attempt waits for its node.
-    fn choose_again(
+    fn choose_again<'a>(
         &mut self,
         now: Now,
-        state: &State,
+        (state, room): (&State, &Room),
         job: &Job,
         record: &Execution,
-        nodes: &[NodeView],
+        nodes: &'a [NodeView],
         step: &mut Step,
-    ) -> Option<Target> {
+    ) -> Option<&'a NodeView> {
         let siblings = state.open_of(job).filter(|other| other.group == record.group);
         let taken: BTreeSet<NodeId> =
             siblings.filter_map(|other| other.node.as_ref()).map(|node| node.id).collect();
@@ -280,6 +397,9 @@ impl Leader {
         {
             found.retain(|other| other.id != node.id);
         }
+        // The only node of a run for all nodes cannot be avoided.
+        let needed = if count.is_some() { 1 } else { usize::MAX };
+        keep_usable(&mut found, job.spec.slots(), needed);
         if let Some(node) = node_of_lost(record) {
             let is_same = |other: &&NodeView| other.name == node.name;
             if count.is_none() || found.iter().any(is_same) {
@@ -287,14 +407,21 @@ impl Leader {
             }
         }
         if let Some(node) = found.iter().find(|node| Some(node.id) == record.course.prefers) {
-            return Some(Target { id: node.id, name: node.name.clone() });
+            return Some(node);
         }
         let is_free = |node: &&&NodeView| !taken.contains(&node.id);
         let is_other = |node: &&&NodeView| Some(node.id) != record.course.avoids;
         let others: Vec<&NodeView> =
             found.iter().filter(is_free).filter(is_other).copied().collect();
-        let node = others.choose(&mut self.rng).or_else(|| found.choose(&mut self.rng))?;
-        Some(Target { id: node.id, name: node.name.clone() })
+        let mut found = if others.is_empty() { found } else { others };
+        if state.level() >= Level::FLEET {
+            // Of equal nodes, the one that the sequence begins with is chosen.
+            let first = (!found.is_empty()).then(|| self.rng.random_range(..found.len()))?;
+            found.rotate_left(first);
+            room.sort(state, job, &mut found);
+            return found.first().copied();
+        }
+        found.choose(&mut self.rng).copied()
     }
 
     /// Returns whether the node of a lost attempt has been back long enough to report whether that

@@ -4,6 +4,7 @@ mod orders;
 mod pauses;
 mod rules;
 mod sizes;
+mod slots;
 mod steps;
 mod teams;
 mod tell;
@@ -49,6 +50,7 @@ impl Bench {
             stopping: false,
             level: Level::KNOWN,
             audience: Default::default(),
+            limits: Default::default(),
         };
         let mut bench = Self {
             leader: Leader::new(Term(3), at, Mono::ZERO, Patience::default(), 7),
@@ -304,8 +306,9 @@ fn a_count_takes_so_many_no_count_takes_all_and_no_tags_takes_every_node() {
     for (tags, expected) in cases {
         let tags = tags.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
         bench.put_with("@daily", |spec| JobSpec { tags, ..spec });
-        let (nodes, spec) = (bench.nodes.clone(), Arc::clone(&bench.job().spec));
-        assert_eq!(bench.leader.choose(&spec, &nodes).len(), expected, "{:?}", spec.tags);
+        let job = bench.job().clone();
+        let chosen = bench.leader.choose_new(&bench.state, &job, &bench.nodes);
+        assert_eq!(chosen.len(), expected, "{:?}", job.spec.tags);
     }
 }
 

@@ -4,6 +4,8 @@
 //! these jobs and from those that share a limit with them. All jobs are looked at only for the
 //! few moments at which the change adds many runs.
 
+mod slots;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
@@ -15,12 +17,12 @@ use super::edits::Plan;
 use super::runs::{Durations, JobRuns, RUNS_MAX, affected};
 use super::times::{Times, Timetable, duration};
 use crate::collections::string_map::StringMap;
-use crate::dispatch::leader::{fits, node_count};
 use crate::dispatch::timing::{Schedules, time_zone_of};
 use crate::id::{JobName, NodeName};
 use crate::jobs::calendars::{Calendar, Days};
 use crate::jobs::definitions::Definition;
 use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::teams::Audience;
 use crate::schedule::ClockChange;
 use crate::state::State;
@@ -78,6 +80,15 @@ pub enum Cause {
     Holiday(String),
     /// Times of the schedule are left out because of the job's own calendars.
     LeftOut,
+    /// Runs wait for the slots of the nodes on which a job runs.
+    Slots {
+        /// The slots of these nodes together.
+        max: u32,
+        /// The longest wait.
+        longest: Duration,
+        /// The time up to which runs were counted.
+        until: Wall,
+    },
 }
 
 /// Returns the jobs whose usual durations matter to a plan, the most important first.
@@ -86,6 +97,8 @@ pub fn timed_jobs(plan: &Plan) -> Vec<JobName> {
     let mut jobs: Vec<JobName> = seen.iter().cloned().collect();
     let limited = limited_jobs(plan, seen.iter());
     jobs.extend(limited.into_values().flatten().filter(|it| seen.insert((*it).clone())).cloned());
+    let pooled = slots::pools(plan, &jobs).into_iter().flat_map(|pool| pool.jobs.into_keys());
+    jobs.extend(pooled.filter(|it| seen.insert((*it).clone())).cloned().collect::<Vec<_>>());
     let mut next = 0;
     while let Some(name) = jobs.get(next) {
         let parents = plan.after.job(name).into_iter().flat_map(|job| &job.spec.rules().parents);
@@ -117,6 +130,7 @@ pub fn find_with_teams(
 ) -> Vec<Collision> {
     let search = Search { plan, runs, until, usual };
     let mut found = search.limits();
+    found.extend(search.slots());
     found.extend(search.peaks());
     found.extend(search.nodes(nodes));
     found.extend(runs.iter().filter_map(|runs| search.overlap(runs)));
@@ -246,8 +260,9 @@ impl Search<'_> {
             });
             let until = old.iter().chain(&new).map(|(_, times)| times.until).min()?;
             let max = after.limits().max_of(&label)?;
-            let old = before.limits().max_of(&label).map(|max| self.waits(&old, max, until));
-            let (old, new) = (old.unwrap_or_default(), self.waits(&new, max, until));
+            let old =
+                before.limits().max_of(&label).map(|max| self.waits(&old, (max, |_| 1), until));
+            let (old, new) = (old.unwrap_or_default(), self.waits(&new, (max, |_| 1), until));
             let longest = |waits: &[(Wall, Duration)]| waits.iter().map(|(_, it)| *it).max();
             let is_worse = new.len() > old.len() || longest(&new) > longest(&old);
             let cause = Cause::Limit { max, longest: longest(&new).filter(|_| max > 0), until };
@@ -261,9 +276,14 @@ impl Search<'_> {
         limited.into_iter().filter_map(find).collect()
     }
 
-    /// Lets the runs of these jobs queue for `max` places. Returns the scheduled time and the wait
-    /// of each one that has to wait.
-    fn waits(&self, jobs: &[(&Job, Times)], max: u32, until: Wall) -> Vec<(Wall, Duration)> {
+    /// Lets the runs of these jobs queue for `max` places, of which each `needs` some. Returns the
+    /// scheduled time and the wait of each one that has to wait.
+    fn waits(
+        &self,
+        jobs: &[(&Job, Times)],
+        (max, needs): (u32, impl Fn(&Job) -> u32),
+        until: Wall,
+    ) -> Vec<(Wall, Duration)> {
         let mut due = Vec::new();
         for (place, (_, times)) in jobs.iter().enumerate() {
             due.extend(times.up_to(until).iter().map(|at| (*at, place)));
@@ -271,20 +291,27 @@ impl Search<'_> {
         due.sort_unstable();
         let takes: Vec<_> = jobs.iter().map(|it| duration(self.usual, &it.0.spec.name)).collect();
         let mut busy_until = vec![Wall::EPOCH; jobs.len()];
-        let (mut ends, mut waits) = (BinaryHeap::new(), Vec::new());
+        let (mut ends, mut waits, mut unused) = (BinaryHeap::new(), Vec::new(), max);
         for (at, job) in due {
             // With any other policy, a job has one run at a time.
             if jobs[job].0.spec.concurrency != Concurrency::Allow && at < busy_until[job] {
                 continue;
             }
-            let free = if ends.len() < max as usize { Some(Reverse(at)) } else { ends.pop() };
-            let Some(Reverse(free)) = free else {
+            let needed = needs(jobs[job].0);
+            if needed > max {
                 waits.push((at, Duration::MAX));
                 continue;
-            };
+            }
+            let mut free = at;
+            while unused < needed
+                && let Some(Reverse((end, places))) = ends.pop()
+            {
+                (free, unused) = (end, unused + places);
+            }
+            unused -= needed;
             waits.extend((free > at).then(|| (at, free.saturating_since(at))));
             busy_until[job] = free.max(at) + takes[job];
-            ends.push(Reverse(busy_until[job]));
+            ends.push(Reverse((busy_until[job], needed)));
         }
         waits
     }

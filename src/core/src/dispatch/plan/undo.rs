@@ -255,6 +255,8 @@ fn changes_setting(entry: &AuditEntry) -> bool {
         | Act::Approval
         | Act::Repeat
         | Act::Backfill
+        | Act::Node
+        | Act::Acknowledge
         | Act::TimezoneRules => false,
     }
 }

@@ -66,6 +66,7 @@ impl World {
             stopping: false,
             level: Level::KNOWN,
             audience: Default::default(),
+            limits: Default::default(),
         };
         let start = Now { mono: Mono::ZERO, wall: minute(0) };
         let mut world = Self {

@@ -163,6 +163,8 @@ pub(super) fn hello(place: usize) -> Hello {
         stopping: false,
         short_of_room: false,
         refuses_jobs: false,
+        max_runs: None,
+        dials_out: false,
     }
 }
 
@@ -240,7 +242,8 @@ impl Bench {
             Output::Send { session, payload, .. } => self.on_sent(session, payload),
             Output::Close { session } => self.sessions.retain(|_, open| *open != session),
             Output::Datagram { payload, .. } => keep(&mut self.datagrams, payload),
-            Output::Resolve { .. } | Output::Kill { .. } | Output::Tell(_) => {}
+            Output::Resolve { .. } | Output::Kill { .. } | Output::Tell(_) | Output::Release(_) => {
+            }
             Output::History { upto, changes } => self.on_history(upto, &changes),
             Output::ReadHistory { id, .. } => {
                 self.reads.push_back(id);
@@ -255,7 +258,7 @@ impl Bench {
                 self.tasks.push_back((id, task));
             }
             Output::Launch(spec) => keep(&mut self.launched, spec.execution),
-            Output::EndLeftover(execution) => {
+            Output::EndLeftover(execution) | Output::TakeOver(execution) => {
                 self.push(Input::RunFinished { execution, result: lost(LEFT_ALONE) });
             }
             Output::ReadOutput { reader, .. } => {

@@ -9,10 +9,15 @@ use super::error::HistoryError;
 use super::tables::{BareRow, ENDS, JOBS, JobRecord, ROWS, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
 use crate::id::{JobName, NodeId};
+use crate::jobs::execution::Outcome;
 use crate::planted::{Fault, is_planted};
+use crate::time::Wall;
 
 /// The most records that a query reads to find out whether they match. Writes wait meanwhile.
 const EXAMINED_MAX: usize = 20_000;
+
+/// The number of executions from which on a page of the latest ones is full.
+const LATEST_MAX: usize = 5_000;
 
 /// The most keys that a query looks at, including those of jobs without its prefix.
 const KEYS_MAX: usize = 2_000_000;
@@ -74,6 +79,40 @@ pub(super) fn during(
             page.rows.push(Arc::new(BareRow::decode(key, value.value())?.execution));
         }
     }
+    Ok(page)
+}
+
+/// Returns the executions that ended last in a period. A page ends only between two different
+/// times, so that the next one can begin by a time.
+pub(super) fn latest(
+    txn: &ReadTransaction,
+    prefix: Option<&JobName>,
+    (from, to): (Wall, Wall),
+    skips_successes: bool,
+) -> Result<Page, HistoryError> {
+    let is_wanted = has_prefix(txn, prefix)?;
+    let (ends, rows) = (txn.open_table(ENDS)?, txn.open_table(ROWS)?);
+    let (mut page, mut examined, mut last) = (Page::default(), 0, None);
+    let period = (from.min(to).as_micros(), 0, 0, 0)..(to.as_micros(), 0, 0, 0);
+    for (keys, item) in ends.range(period)?.rev().enumerate() {
+        let (end, job, claim, slot) = item?.0.value();
+        let is_full = page.rows.len() >= LATEST_MAX || examined >= EXAMINED_MAX || keys >= KEYS_MAX;
+        if is_full && last != Some(end) {
+            page.scan.next_to = last.map(Wall::from_micros);
+            break;
+        }
+        last = Some(end);
+        if !is_wanted(job) {
+            continue;
+        }
+        examined += 1;
+        let Some(value) = rows.get((job, claim, slot))? else { continue };
+        let row = BareRow::decode((job, claim, slot), value.value())?.execution;
+        if row.course.step.is_none() && !(skips_successes && row.outcome == Outcome::Succeeded) {
+            page.rows.push(Arc::new(row));
+        }
+    }
+    page.total = page.rows.len() as u64;
     Ok(page)
 }
 

@@ -87,6 +87,10 @@ impl Store {
             Select::OnNodeByPrefix { node, limit } => {
                 by_time::on_node(&txn, Some(&query.job), node, limit.min(PAGE_ROWS_MAX))
             }
+            Select::Latest { from, to, is_by_prefix, skips_successes } => {
+                let prefix = Some(&query.job).filter(|_| is_by_prefix);
+                by_time::latest(&txn, prefix, (from, to), skips_successes)
+            }
             Select::Scheduled { from, to, after } => {
                 self.scheduled(&txn, job, &query.open, (from, to), after)
             }

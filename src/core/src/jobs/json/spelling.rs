@@ -109,7 +109,8 @@ fn rewrite_as(kind: OptionKind, value: &mut Value) {
     match kind {
         OptionKind::Flag => replace(value, |text| values::boolean(text).ok()),
         OptionKind::Count => replace(value, |text| values::whole_number(text).ok()),
-        OptionKind::Text | OptionKind::Names => as_texts(value),
+        OptionKind::Priority => replace(value, |text| text.trim().parse::<i32>().ok()),
+        OptionKind::Text | OptionKind::Names | OptionKind::Tags => as_texts(value),
         OptionKind::Duration => {
             let is_old = value.as_str().is_some_and(|text| parse_go_duration(text).is_ok());
             if !is_old {

@@ -29,6 +29,7 @@ use super::parameters::Params;
 use super::steps::Steps;
 use super::value::{OptionValue, is_unset, pause};
 use super::{CatchUp, Expect, JobOption, Keeps, Retry, RetryOn, RunOn};
+use crate::collections::string_map::StringMap;
 use crate::executors::Named;
 use crate::id::JobName;
 use crate::jobs::json_fields::{Fields, SpecError};
@@ -204,4 +205,26 @@ options! {
     confined: bool => Option<bool>,
         default "`false`", level 9, section "What the job does", stored "confined@2",
         see "[confined jobs](security.md#confined-jobs)";
+
+    /// How many of its node's `max-runs` an execution takes.
+    slots: Option<u32> => Option<u32>,
+        default "`1`", level 9, section "Where it runs", stored "slots@2",
+        see "[slots](fleet.md#slots)";
+
+    /// From -1000 to 1000. Of the runs that wait for slots or a limit, the highest starts first.
+    priority: i32 => Option<i32>,
+        default "`0`", level 9, section "Where it runs", stored "priority@2",
+        see "[waiting runs](fleet.md#waiting-runs)";
+
+    /// A job for a number of nodes gets those with these tags first, if they have room.
+    prefer: StringMap => Option<Value>,
+        default "none", level 9, section "Where it runs", stored "prefer@2";
+
+    /// `true`: a job for a number of nodes gets those of its last success first, if they have room.
+    sticky: bool => Option<bool>,
+        default "`false`", level 9, section "Where it runs", stored "sticky@2";
+
+    /// Pauses the job when this many runs in a row have failed, after their retries.
+    pause_after_failures: Option<u32> => Option<u32>,
+        default "never", level 9, section "Retries", stored "pause_after_failures@2";
 }

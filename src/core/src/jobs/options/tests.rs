@@ -28,6 +28,8 @@ fn example(option: &JobOption) -> (Value, Value) {
         OptionKind::Flag => (json!("yes"), json!(true)),
         OptionKind::Count => (json!("1_000"), json!(1000)),
         OptionKind::Duration => (json!("5min"), json!("5m0s")),
+        OptionKind::Priority => (json!(" -5"), json!(-5)),
+        OptionKind::Tags => (json!({ "rack": 7 }), json!({ "rack": "7" })),
         OptionKind::Text => (json!(12), json!("12")),
         OptionKind::Names => (json!([12, " b ", "b", ""]), json!(["12", "b"])),
         OptionKind::Choice(words) => (json!(words[1].to_uppercase()), json!(words[1])),
@@ -92,7 +94,7 @@ fn flags_and_choices_are_described_with_their_real_default_and_words() {
 fn wrong_type_is_rejected_with_the_name_of_its_option_or_alias() {
     for name in JobOption::all().flat_map(|it| [Some(it.name), it.alias]).flatten() {
         let error = read(
-            json!({ name: if ["params", "hook"].contains(&name) { json!(1) } else { json!({}) } }),
+            json!({ name: if ["params", "hook", "prefer"].contains(&name) { json!(1) } else { json!({}) } }),
         )
         .unwrap_err();
         assert!(error.starts_with(&format!("Unable to parse payload: {name} must be ")), "{error}");

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{CatchUp, JobOption, MANAGER_LEN_MAX, NAMES_MAX, OptionKind};
+use super::{CatchUp, JobOption, MANAGER_LEN_MAX, NAMES_MAX, OptionKind, PRIORITY_MAX};
+use crate::collections::string_map::StringMap;
 use crate::id::JobName;
 use crate::jobs::json_fields::{Fields, SpecError, expected};
 use crate::schedule::{format_go_duration, parse_go_duration};
@@ -55,6 +56,47 @@ impl OptionValue for Option<u32> {
 
     fn show(&self, _: &JobOption) -> Self {
         *self
+    }
+}
+
+/// A priority.
+impl OptionValue for i32 {
+    type Shown<'a> = Option<Self>;
+    const KIND: OptionKind = OptionKind::Priority;
+
+    fn read(fields: &mut Fields, option: &JobOption) -> Result<Self, SpecError> {
+        let Some(value) = fields.take(option.name) else { return Ok(0) };
+        let number = value.as_i64().and_then(|number| Self::try_from(number).ok());
+        number.filter(|number| (-PRIORITY_MAX..=PRIORITY_MAX).contains(number)).ok_or_else(|| {
+            let range = format!("a whole number from -{PRIORITY_MAX} to {PRIORITY_MAX}");
+            expected(option.name, &range, &value)
+        })
+    }
+
+    fn show(&self, _: &JobOption) -> Option<Self> {
+        Some(*self).filter(|number| *number != 0)
+    }
+}
+
+/// Tags of nodes, without counts.
+impl OptionValue for StringMap {
+    type Shown<'a> = Option<Value>;
+    const KIND: OptionKind = OptionKind::Tags;
+
+    fn read(fields: &mut Fields, &JobOption { name, .. }: &JobOption) -> Result<Self, SpecError> {
+        let tags = fields.texts(name)?;
+        let invalid = |why: String| Err(SpecError::Invalid(format!("{name} {why}")));
+        if tags.len() > NAMES_MAX {
+            return invalid(format!("has more than {NAMES_MAX} tags"));
+        }
+        if let Some((key, _)) = tags.iter().find(|(_, value)| value.contains(':')) {
+            return invalid(format!("has a count in {key:?}: the number of nodes belongs in tags"));
+        }
+        Ok(tags)
+    }
+
+    fn show(&self, _: &JobOption) -> Option<Value> {
+        (!self.is_empty()).then(|| self.iter().collect())
     }
 }
 

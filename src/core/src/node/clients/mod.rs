@@ -260,6 +260,7 @@ impl Clients {
             | Select::DuringByPrefix { .. }
             | Select::OnNode { .. }
             | Select::OnNodeByPrefix { .. }
+            | Select::Latest { .. }
             | Select::Scheduled { .. } => Vec::new(),
             Select::One(_)
             | Select::Part { .. }

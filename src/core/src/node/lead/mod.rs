@@ -13,6 +13,7 @@
 //! | [`handover`] | transfer of leadership |
 //! | [`idle_time`] | time that a simulation skips |
 //! | [`levels`], [`zone`], [`introduction`] | what the state contains about the cluster itself |
+//! | [`known_nodes`] | what it contains about the nodes: slots, absences, the ends of drains |
 //! | [`zone_rules`] | the time zone rules of the leader's machine |
 //!
 //! A node acts as leader once two conditions hold: it has applied the first log entry of its term,
@@ -25,6 +26,7 @@ mod clock;
 mod handover;
 mod idle_time;
 mod introduction;
+mod known_nodes;
 mod levels;
 mod pending_changes;
 mod proposals;
@@ -173,6 +175,7 @@ struct Leading {
     clock_off: ClockOff,
     voter_changes: VoterChanges,
     introduced: Introduced,
+    node_news: known_nodes::Proposed,
     pending: PendingChanges,
     /// Delivery results of notifications that are not yet in the log.
     told: Vec<DeliveryResult>,
@@ -316,6 +319,7 @@ impl Lead {
                 clock_off: ClockOff::default(),
                 voter_changes: VoterChanges::new(now, &self.config),
                 introduced: Introduced::default(),
+                node_news: known_nodes::Proposed::default(),
                 pending: PendingChanges::default(),
                 told: Vec::new(),
             });
@@ -390,6 +394,7 @@ impl Lead {
         }
         if looks_around {
             self.introduce(context, wall);
+            self.review_nodes(context, wall);
             let again = self.change_voters(context);
             if let (Some(again), Some(leading)) = (again, &mut self.leading) {
                 leading.look_at = leading.look_at.min(again);

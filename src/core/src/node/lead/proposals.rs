@@ -57,6 +57,7 @@ pub(super) enum Own {
     Mark,
     EndPauses,
     Told,
+    Nodes,
 }
 
 impl Own {
@@ -74,6 +75,7 @@ impl Own {
             | Self::Place
             | Self::Mark
             | Self::EndPauses
+            | Self::Nodes
             | Self::Told => 0,
         }
     }
@@ -189,7 +191,9 @@ impl Lead {
             self.effects.push_back(LeadEffect::Dispatch { to, message });
         }
         let Some(leading) = &mut self.leading else { return };
-        leading.look = Look::Everything;
+        // Runs change no nodes, of which there may be thousands to look at.
+        let is_of_runs = matches!(own, Own::Claim | Own::Report { .. } | Own::Place | Own::Mark);
+        leading.look = if is_of_runs { leading.look.max(Look::Jobs) } else { Look::Everything };
         match (own, &mut leading.stage) {
             (Own::Claim, Fresh::Yes(leader)) => leader.on_claimed(),
             (Own::Report { execution, .. }, Fresh::Yes(leader)) => leader.on_reported(execution),
@@ -197,6 +201,7 @@ impl Lead {
             (Own::Mark, Fresh::Yes(leader)) => leader.on_marked(),
             (Own::EndPauses, Fresh::Yes(leader)) => leader.on_pauses_ended(),
             (Own::Admit(node), _) => leading.introduced.on_admitted(node),
+            (Own::Nodes, _) => leading.node_news.on_settled(),
             (Own::Settle, _) => leading.introduced.on_settled(is_taken),
             (Own::Raise, _) => leading.introduced.on_raised(is_taken),
             (Own::ZoneRules, _) => leading.introduced.offers_zone_rules = is_taken,

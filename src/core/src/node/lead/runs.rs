@@ -10,41 +10,49 @@ use super::{Context, Fresh, Lead, LeadEffect, Leading, Look};
 use crate::dispatch::leader::NodeView;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{NodeId, SessionId};
+use crate::jobs::execution::Outcome;
+use crate::jobs::nodes::NodeNews;
 use crate::jobs::teams::Teams;
 use crate::node::io::{Event, Output};
 use crate::node::peers::Peers;
 use crate::node::peers::message::Hello;
 use crate::node::storage::weight_of;
 use crate::planted::{Fault, is_planted};
+use crate::state::State;
 use crate::state::command::{Command, Placement};
 use crate::state::delivery::DeliveryResult;
+use crate::state::known_nodes::KnownNodes;
+use crate::state::level::Level;
 use crate::time::{Now, Wall};
 
-/// The nodes that can run jobs, and the version of the peers and the teams for which this list was
-/// made.
+/// The nodes that can run jobs, and the version of the peers, the teams and the known nodes for
+/// which this list was made.
 #[derive(Debug, Default)]
-pub(super) struct Nodes(Option<(u64, Teams, Arc<[NodeView]>)>);
+pub(super) struct Nodes(Option<(u64, Teams, KnownNodes, Arc<[NodeView]>)>);
 
 impl Nodes {
     /// Returns the known nodes in the leader's region, including the leader itself.
     pub(super) fn of(&mut self, context: &Context<'_>) -> Arc<[NodeView]> {
         let (version, teams) = (context.peers.version(), context.state.teams());
-        if let Some((of, for_teams, nodes)) = &self.0
+        let known = context.state.all_known_nodes();
+        if let Some((of, for_teams, for_known, nodes)) = &self.0
             && (*of, for_teams) == (version, teams)
+            && for_known.is_same(known)
         {
             return Arc::clone(nodes);
         }
-        let nodes: Arc<[NodeView]> = list(context.peers, teams).into();
-        self.0 = Some((version, teams.clone(), Arc::clone(&nodes)));
+        let nodes: Arc<[NodeView]> = list(context.peers, context.state).into();
+        self.0 = Some((version, teams.clone(), known.clone(), Arc::clone(&nodes)));
         nodes
     }
 }
 
-fn list(peers: &Peers, teams: &Teams) -> Vec<NodeView> {
-    let me = peers.me();
+fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
+    let (me, teams) = (peers.me(), state.teams());
     let same_region = |tags: &BTreeMap<String, String>| tags.get("region") == me.tags.get("region");
     let view = |hello: &Hello, team: Option<&str>, session: Option<SessionId>| NodeView {
         audience: hello.audience(teams, team),
+        limits: state.limits_of(&hello.name, hello.id),
         id: hello.id,
         name: hello.name.clone(),
         tags: hello.tags.clone(),
@@ -190,8 +198,20 @@ impl Lead {
         if has_ended && !self.has_room(context, bytes) {
             return;
         }
+        // Nodes repeat all starts every few seconds.
+        let open = context.state.open_execution(execution);
+        if !has_ended && open.is_some_and(|record| record.outcome == Outcome::Running) {
+            return;
+        }
+        let nodes = self.nodes.of(context);
         let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading else { return };
-        if let Some(command) = leader.on_report(report) {
+        let avoided = leader.watch_start(context.state, &report, &nodes);
+        let command = leader.on_report(report);
+        // First, so that the retry of this execution does not go to the same node.
+        if let Some(node) = avoided.filter(|_| context.state.level() >= Level::FLEET) {
+            self.propose_news(wall, NodeNews { avoided: vec![node], ..NodeNews::default() });
+        }
+        if let Some(command) = command {
             let ack = has_ended.then_some(from);
             self.propose_own(wall, command, Own::Report { execution, ack, bytes });
         }

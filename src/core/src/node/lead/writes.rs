@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::known_nodes::node_command;
 use super::levels::{awaits_level, check_level};
 use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading};
@@ -21,6 +22,7 @@ use crate::collections::string_map::StringMap;
 use crate::dispatch::leader::{fits, in_entries};
 use crate::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 use crate::dispatch::{moved_runs, run_times, timing};
+use crate::executors::Quoted;
 use crate::history::audit_entry::Author;
 use crate::id::{CommandId, JobName, NodeId, Revision};
 use crate::jobs::access::Role;
@@ -31,14 +33,17 @@ use crate::jobs::run_details::RunRequest;
 use crate::jobs::valid;
 use crate::node::peers::Peer;
 use crate::node::peers::message::{Message, Refusal};
+use crate::node::problems;
 use crate::node::request::{RequestError, RunOptions, Write};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::acknowledgements::{Acknowledge, JOBS_MAX, NOTE_LEN_MAX};
 use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command::{Command, Stamped, Timing};
 use crate::state::level::Level;
 use crate::state::parts::Part;
 use crate::state::request_ids::ID_LEN_MAX;
+use crate::state::run_problems::Kind;
 use crate::time::{Now, Wall};
 
 /// How long a manual run waits for a node that has just joined. Shorter than
@@ -122,6 +127,7 @@ impl Lead {
             return Err(Refusal::NotYet);
         }
         let stamp = now.max(state.last_stamp());
+        self.describe_new_nodes(context, stamp);
         let command = self.prepare(context, stamp, write).map_err(RequestError::Invalid)?;
         if awaits_level(context, &command) {
             return Err(Refusal::NotYet);
@@ -262,6 +268,8 @@ impl Lead {
                 Ok(Command::Transaction(part.with(edits)))
             }
             Write::Run(command) => Ok(Command::Run(command.clone())),
+            Write::Node(name, change) => node_command(context, name, change),
+            Write::Acknowledge(it) => check_note(it).map(|()| Command::Acknowledge(it.clone())),
             Write::RunJob(name)
             | Write::ForceJob(name)
             | Write::RunWith { name, .. }
@@ -292,7 +300,7 @@ impl Lead {
             return Err("this node is no longer the leader".into());
         };
         let mut claim = match job {
-            Some(job) => leader.claim_manual(stamp, job, &nodes)?,
+            Some(job) => leader.claim_manual_in(context.state, stamp, job, &nodes)?,
             // The job may exist in a newer state than this one, so the log decides whether there is
             // one.
             None => Claim {
@@ -357,6 +365,24 @@ fn request_of(
     let time = time.map(|text| run_times::meant_by(state, job, text, now)).transpose()?;
     let params = job.spec.rules().params.of_run(&options.params)?;
     Ok(RunRequest { time, params, ..RunRequest::default() })
+}
+
+/// Checks that an acknowledgement names a problem, and is within its limits.
+fn check_note(Acknowledge { jobs, problem, note }: &Acknowledge) -> Result<(), String> {
+    let is_known = match jobs.is_empty() {
+        true => problems::NAMES.contains(&problem.as_str()),
+        false => Kind::ALL.iter().any(|kind| kind.as_str() == problem),
+    };
+    let note = note.as_deref().unwrap_or_default();
+    if !is_known {
+        Err(format!("there is no problem with the name {}", Quoted::new(problem)))
+    } else if jobs.len() > JOBS_MAX {
+        Err(format!("one acknowledgement can be for at most {JOBS_MAX} jobs"))
+    } else if note.chars().count() > NOTE_LEN_MAX || note.chars().any(char::is_control) {
+        Err(format!("the note has to be one line of at most {NOTE_LEN_MAX} characters"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns an error while the store of the execution history is behind.

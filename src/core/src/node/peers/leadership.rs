@@ -98,6 +98,11 @@ impl Leadership {
         }
     }
 
+    /// Returns whether the last word of a server was that it does not lead.
+    pub(super) fn has_disclaimed(&self, server: NodeId) -> bool {
+        self.disclaiming.contains(&server)
+    }
+
     /// Handles the end of the session to a peer.
     fn on_down(&mut self, peer: NodeId) {
         self.disclaiming.remove(&peer);

@@ -17,6 +17,8 @@
 //! - All messages of one turn to one node in one lane leave as one frame, or as several if they are
 //!   long.
 
+mod objections;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,15 +27,16 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use self::objections::{Objection, impostor};
 use super::message::{Envelope, Hello, Message};
 use super::pace::Pace;
 use crate::codec::frame::{FRAME_LEN_MAX, Lane};
 use crate::codec::{decode, encode};
-use crate::consensus::{DurablePosition, PeerLogState, Promise};
+use crate::consensus::{DurablePosition, PeerLogState};
 use crate::id::{Boot, ClusterId, NodeId, NodeName, SessionId};
 use crate::jobs::access::Access;
 use crate::node::io::{DialId, Identity, Output};
-use crate::node::replica::{Admitted, Known};
+use crate::node::replica::Known;
 use crate::node::storage::{Met, remember};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
@@ -46,6 +49,13 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// First and longest pause before an attempt to connect is repeated. The pause doubles in between.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Stands for whichever server answers an agent that dials out.
+pub(super) const ENTRY: NodeId = NodeId(0);
+
+/// Such an agent waits for a random time of up to a second before it connects again. That limit
+/// doubles with each failure, up to this one. So a fleet does not come back all at once.
+const ENTRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Pause after a refusal, because its reason seldom goes away quickly.
 const BACKOFF_REFUSED: Duration = Duration::from_secs(5);
@@ -83,49 +93,6 @@ pub(super) enum LinkEvent {
     SetBack { by: NodeName, cluster: ClusterId, seen: Boot },
     /// A frame or a message was invalid.
     Garbled { peer: Option<NodeId>, reason: String },
-}
-
-/// The reason why a node is refused.
-#[derive(Debug)]
-enum Objection {
-    /// Any other reason, as a text that is sent to the node.
-    Refused(String),
-    /// Its disk was reset to an earlier state: this later boot was seen.
-    SetBack { seen: Boot },
-    /// Its disk was reset to an earlier state: it held more in this earlier boot.
-    Outlived { seen: Boot, promise: Promise },
-}
-
-impl Objection {
-    /// Returns the reason, and the message for the node, which is in boot `boot`.
-    fn tell(self, boot: Boot) -> (String, Message) {
-        match self {
-            Self::Refused(reason) => (reason.clone(), Message::Refused(reason)),
-            Self::SetBack { seen } => (
-                format!(
-                    "boot {boot} is not after boot {seen}, which was seen here: its data directory \
-                     is an older copy"
-                ),
-                Message::SetBack { boot, seen },
-            ),
-            Self::Outlived { seen, promise } => (
-                format!(
-                    "it has less data than in boot {seen}: its data directory is an older copy"
-                ),
-                Message::Outlived { boot, seen, promise },
-            ),
-        }
-    }
-}
-
-/// Returns an objection if the certificate belongs to another node, or does not allow the role of a
-/// server.
-fn impostor(identity: &Identity, hello: &Hello) -> Option<Objection> {
-    let is_it = identity.name == hello.name && (identity.is_server || !hello.server);
-    let role = if identity.is_server { "server" } else { "agent" };
-    (!is_it).then(|| {
-        Objection::Refused(format!("its certificate belongs to the {role} {}", identity.name))
-    })
 }
 
 /// The other side of a new session.
@@ -338,9 +305,11 @@ impl Links {
         });
         for (id, addr) in targets {
             let connected = self.session_of(id);
+            let is_back = id == ENTRY && self.dial_next > 0 && !self.dials.contains_key(&id);
+            let at = if is_back { now + self.entry_pause(0) } else { now };
             let fresh = || Dial {
                 addr: addr.clone(),
-                state: connected.map_or(DialState::Waiting(now), DialState::Connected),
+                state: connected.map_or(DialState::Waiting(at), DialState::Connected),
                 failures: 0,
                 has_moved: false,
             };
@@ -388,13 +357,25 @@ impl Links {
         }
     }
 
+    fn entry_pause(&mut self, failures: u32) -> Duration {
+        self.up_to(Duration::from_secs(1 << failures.min(8)).min(ENTRY_PAUSE_MAX))
+    }
+
+    /// Returns a random time of at most `most`.
+    pub(super) fn up_to(&mut self, most: Duration) -> Duration {
+        most * self.rng.random_range(0..=1_000) / 1_000
+    }
+
     fn back_off(&mut self, now: Mono, id: NodeId, least: Duration) {
+        let failures = self.dials.get(&id).filter(|_| id == ENTRY).map(|dial| dial.failures);
+        let spread = failures.map(|failures| self.entry_pause(failures));
         let Some(dial) = self.dials.get_mut(&id) else { return };
         let doubled = BACKOFF_MIN.saturating_mul(1 << dial.failures.min(8));
         let pause = doubled.min(BACKOFF_MAX).max(least);
         let jitter = self.rng.random_range(80..=120);
         dial.failures = dial.failures.saturating_add(1);
-        dial.state = DialState::Waiting(now + pause * jitter / 100);
+        dial.state =
+            DialState::Waiting(now + spread.map_or(pause * jitter / 100, |it| it.max(least)));
     }
 
     /// Handles the end of a session, whichever side ended it.
@@ -528,6 +509,9 @@ impl Links {
             dial.state = DialState::Connected(session);
             dial.failures = 0;
         }
+        if let Some(dial) = self.dials.get_mut(&ENTRY) {
+            dial.failures = 0;
+        }
         let up = known != Some(session);
         self.peers.insert(id, Peer { hello, session: Some(session), seen: now, issued, team });
         self.version += 1;
@@ -578,123 +562,6 @@ impl Links {
         events
     }
 
-    /// Returns the reason to refuse a node, if there is one.
-    fn objection(&self, hello: &Hello, known: Known) -> Option<Objection> {
-        let Known { admitted, promise } = known;
-        self.stranger(hello)
-            .map(Objection::Refused)
-            .or_else(|| self.repeated(hello, admitted))
-            .or_else(|| self.outlived(hello, promise))
-    }
-
-    /// Returns what is wrong with the identity, the cluster or the version in a Hello.
-    fn stranger(&self, hello: &Hello) -> Option<String> {
-        if hello.id != NodeId::derive(&hello.name, hello.incarnation) {
-            return Some("its id does not match its name and incarnation".into());
-        }
-        if let (Some(mine), Some(theirs)) = (self.me.cluster, hello.cluster)
-            && mine != theirs
-        {
-            return Some(format!(
-                "it belongs to cluster {theirs}, but this node belongs to cluster {mine}"
-            ));
-        }
-        let (level, by) = &self.level;
-        if hello.server && hello.level < *level {
-            let (theirs, known) = (&hello.version, hello.level);
-            return Some(format!(
-                "version {by} raised the cluster to level {level}, but version {theirs} supports \
-                 only level {known}: install version {by} or a later one"
-            ));
-        }
-        if hello.id == self.me.id {
-            return Some("another process uses the same data directory or a copy of it".into());
-        }
-        if hello.name == self.me.name {
-            let at = &self.me.peer_addr;
-            return Some(format!(
-                "node-name {} is already used by the live node at {at}",
-                hello.name
-            ));
-        }
-        let namesake = |(id, peer): &(&NodeId, &Peer)| {
-            **id != hello.id && peer.session.is_some() && peer.hello.name == hello.name
-        };
-        if let Some((_, peer)) = self.peers.iter().find(namesake) {
-            let at = &peer.hello.peer_addr;
-            return Some(format!(
-                "node-name {} is already used by the live node at {at}",
-                hello.name
-            ));
-        }
-        let twin = self.peers.get(&hello.id).filter(|peer| {
-            peer.session.is_some()
-                && peer.hello.nonce != hello.nonce
-                && peer.hello.peer_addr != hello.peer_addr
-        });
-        twin.filter(|_| !is_planted(Fault::CopyAccepted)).map(|peer| {
-            let at = &peer.hello.peer_addr;
-            format!("{} runs at {at}: this is a copy of its data directory", hello.name)
-        })
-    }
-
-    /// Checks whether this boot, or a later one, of the node was seen before.
-    fn repeated(&self, hello: &Hello, admitted: Option<Admitted>) -> Option<Objection> {
-        let boot = hello.boot;
-        let peer = self.peers.get(&hello.id).map(|peer| Met {
-            boot: peer.hello.boot,
-            nonce: peer.hello.nonce,
-            addr: peer.hello.peer_addr.clone(),
-        });
-        let met = peer.into_iter().chain(self.met.get(&hello.id).cloned());
-        let met = met.max_by_key(|met| met.boot);
-        let by_itself =
-            met.filter(|met| met.boot > boot || (met.boot == boot && met.nonce != hello.nonce));
-        let by_log = admitted.filter(|admitted| admitted.boot > boot);
-        let (seen, addr) = match (by_itself, by_log) {
-            (Some(met), _) => (met.boot, Some(met.addr)),
-            (None, Some(admitted)) => (admitted.boot, admitted.addr),
-            (None, None) => return None,
-        };
-        if self.may_set_back(hello, addr.as_deref()) {
-            return Some(Objection::SetBack { seen });
-        }
-        let at = addr.map(|addr| format!(" at {addr}")).unwrap_or_default();
-        Some(Objection::Refused(format!(
-            "boot {boot} is not after boot {seen}, which was seen{at}: its data directory is an \
-             older copy, or a copy that another process uses. If no other process uses this \
-             node-name, move its data-dir away"
-        )))
-    }
-
-    /// Checks whether the node held more in an earlier boot, by what it reported or confirmed to
-    /// this server.
-    fn outlived(&self, hello: &Hello, confirmed: Option<Promise>) -> Option<Objection> {
-        let earlier = &self.peers.get(&hello.id).filter(|peer| peer.hello.boot < hello.boot)?.hello;
-        let promises = [Some(earlier.footing.promise()), confirmed];
-        let broken = |promise: &Promise| hello.footing.breaks(promise);
-        let promise = promises.into_iter().flatten().find(broken)?;
-        let (seen, addr) = (earlier.boot, &earlier.peer_addr);
-        if self.may_set_back(hello, Some(addr)) {
-            return Some(Objection::Outlived { seen, promise });
-        }
-        Some(Objection::Refused(format!(
-            "it has less data than in boot {seen} at {addr}: its data directory is an older copy, \
-             or a copy that another process uses. If no other process uses this node-name, move \
-             its data-dir away"
-        )))
-    }
-
-    /// Returns whether the node may be informed that its disk was reset, if the other boot was seen
-    /// at `addr`.
-    fn may_set_back(&self, hello: &Hello, addr: Option<&str>) -> bool {
-        let Some(mine) = self.me.cluster else { return false };
-        let is_ours = hello.cluster.is_none_or(|theirs| theirs == mine);
-        // An agent's address is in no configuration. An agent holds nothing that the cluster could
-        // lose.
-        is_ours && self.me.server && addr.map_or(!hello.server, |addr| *addr == hello.peer_addr)
-    }
-
     fn mark_refused(&mut self, now: Mono, session: SessionId) {
         if let Some(entry) = self.sessions.get_mut(&session) {
             entry.refused = true;
@@ -705,6 +572,12 @@ impl Links {
     fn close(&mut self, now: Mono, session: SessionId) -> Vec<LinkEvent> {
         self.outputs.push(Output::Close { session });
         self.on_disconnected(now, session)
+    }
+
+    /// Ends all sessions.
+    pub(super) fn close_all(&mut self, now: Mono) -> Vec<LinkEvent> {
+        let open: Vec<SessionId> = self.sessions.keys().copied().collect();
+        open.into_iter().flat_map(|session| self.close(now, session)).collect()
     }
 
     fn forget_oldest(&mut self) {

@@ -1,26 +1,31 @@
 //! The list of the cluster's members, one for each name, as this node sees them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::Peers;
 use super::links::Peer;
 use super::message::Hello;
 use crate::consensus;
 use crate::id::{NodeId, NodeName};
+use crate::jobs::nodes::{KnownNode, NodeProfile};
 use crate::jobs::teams::Audience;
-use crate::node::request::{Member, MemberStatus, RaftRole};
+use crate::node::request::{Member, MemberStatus, MemberWork, RaftRole};
+use crate::state::State;
+use crate::state::level::Level;
 use crate::time::Mono;
 
 impl Peers {
-    /// Returns this node, the nodes that it has seen, and the voters that it has not seen. If a
-    /// node lost its disk, only its newest incarnation is listed. A failed node is no longer listed
-    /// after `reconnect-timeout`, unless it is in the Raft configuration.
-    pub(in crate::node) fn members(&self, now: Mono) -> Vec<Member> {
+    /// Returns this node, the nodes that it has seen, those that `state` remembers, and the voters.
+    /// If a node lost its disk, only its newest incarnation is listed. A failed node is no longer
+    /// listed after `reconnect-timeout`, unless it is drained or in the Raft configuration.
+    pub(in crate::node) fn members(&self, now: Mono, state: &State) -> Vec<Member> {
         let silent = self.silent_voters();
         let me = self.links.me();
         let own = self.member(me, None, MemberStatus::Alive);
         let met = self.links.peers().map(|(_, peer)| peer);
         let met = met.filter(|peer| peer.hello.name != me.name && self.is_remembered(now, peer));
+        let met = met.filter(|peer| !self.is_forgotten(state, peer));
         let mut newest: BTreeMap<&NodeName, &Peer> = BTreeMap::new();
         for peer in met {
             let known = newest.entry(&peer.hello.name).or_insert(peer);
@@ -35,6 +40,13 @@ impl Peers {
             })
             .collect();
         members.push(own);
+        let is_unlisted = |node: &&Arc<KnownNode>| {
+            let NodeProfile { name, id, .. } = &*node.profile;
+            let is_expired = node.drain.is_none() && self.links.peer(*id).is_some();
+            let is_gone = is_expired || state.access().expelled.contains_key(name);
+            *name != me.name && !newest.contains_key(name) && !is_gone
+        };
+        members.extend(state.known_nodes().filter(is_unlisted).map(|it| self.absent(&it.profile)));
         let unmet: Vec<Member> = self
             .raft
             .members
@@ -43,8 +55,44 @@ impl Peers {
             .filter_map(|(&id, peer)| self.unmet(id, peer))
             .collect();
         members.extend(unmet);
+        for member in &mut members {
+            member.work.slots_in_use = state.slots_in_use(member.id);
+            if let Some(node) = state.known_node(&member.name) {
+                (member.work.drain, member.work.avoided) =
+                    (node.drain.clone(), node.avoided.clone());
+                member.work.gone_since =
+                    node.gone_since.filter(|_| member.status != MemberStatus::Alive);
+            }
+        }
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         members
+    }
+
+    /// Returns whether the cluster has known this start of a node that is gone, and has forgotten
+    /// it.
+    fn is_forgotten(&self, state: &State, Peer { hello, session, .. }: &Peer) -> bool {
+        session.is_none()
+            && state.level() >= Level::FLEET
+            && state.known_node(&hello.name).is_none()
+            && state.node(&hello.name).is_some_and(|it| it.id != hello.id || it.boot >= hello.boot)
+            && !self.raft.members.contains_key(&hello.id)
+    }
+
+    /// Returns a node that only the replicated state knows.
+    fn absent(&self, profile: &NodeProfile) -> Member {
+        let NodeProfile { id, max_runs, dials_out, .. } = *profile;
+        Member {
+            id,
+            name: profile.name.clone(),
+            gossip_addr: profile.gossip_addr.clone(),
+            peer_addr: profile.peer_addr.clone(),
+            tags: profile.tags.clone(),
+            status: if profile.has_left { MemberStatus::Left } else { MemberStatus::Failed },
+            raft: self.role_of(id),
+            disk_full: false,
+            audience: profile.audience(&self.links.access.teams),
+            work: MemberWork { max_runs, dials_out, ..MemberWork::default() },
+        }
     }
 
     fn answers(&self, peer: &Peer) -> bool {
@@ -90,6 +138,12 @@ impl Peers {
             raft: self.role_of(hello.id),
             disk_full: hello.disk_full || hello.short_of_room,
             audience: hello.audience(&self.links.access.teams, team),
+            work: MemberWork {
+                max_runs: hello.max_runs,
+                is_stopping: hello.stopping && status == MemberStatus::Alive,
+                dials_out: hello.dials_out,
+                ..MemberWork::default()
+            },
         }
     }
 
@@ -109,6 +163,7 @@ impl Peers {
             status: MemberStatus::Failed,
             raft: self.role_of(id),
             disk_full: false,
+            work: MemberWork::default(),
         })
     }
 

@@ -173,6 +173,9 @@ pub enum Message {
         /// The next leader, or the reason why the leader stays.
         result: Result<NodeName, Refusal>,
     },
+    /// The servers that the sender knows, with their peer addresses. Only to an agent that dials
+    /// out, which has no gossip.
+    Servers(Vec<(NodeId, String)>),
 }
 
 impl Message {
@@ -208,6 +211,7 @@ impl Message {
             | Self::Dismissed { .. }
             | Self::Retire
             | Self::AskOutput { .. }
+            | Self::Servers(_)
             | Self::HandOver { .. }
             | Self::HandsOver { .. } => Lane::Control,
         }
@@ -322,6 +326,12 @@ pub struct Hello {
     /// Whether it runs no jobs: the setting `run-jobs` is off.
     #[serde(default)]
     pub refuses_jobs: bool,
+    /// The number of its slots: the setting `max-runs`.
+    #[serde(default)]
+    pub max_runs: Option<u32>,
+    /// Whether it is an agent that listens on no port, and takes no part in gossip.
+    #[serde(default)]
+    pub dials_out: bool,
 }
 
 impl Hello {

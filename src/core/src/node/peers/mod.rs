@@ -6,6 +6,8 @@
 //! | [`Roster`] | live nodes, by gossip |
 //! | [`founding`] | the founding of a cluster |
 //! | [`leadership`] | the current leader, and what is missing without one |
+//! | [`stalled_leader`] | a leader that sends heartbeats without a quorum |
+//! | [`dial_out`] | agents that listen on no port |
 //! | [`pace`] | round trips between servers, and the factor for Raft's timeouts |
 //! | [`foreign_clusters`] | nodes of other clusters |
 //! | [`members`], [`observed`] | answers to users about the other nodes |
@@ -14,6 +16,7 @@
 //! and facts to store. It handles one event of a session at a time, so that each message finds the
 //! node as the event before has left it.
 
+mod dial_out;
 mod foreign_clusters;
 mod founding;
 mod leadership;
@@ -23,6 +26,7 @@ pub mod message;
 mod observed;
 mod pace;
 pub mod problems;
+mod stalled_leader;
 #[cfg(test)]
 pub(in crate::node) mod tests;
 
@@ -34,12 +38,14 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use self::dial_out::DialOut;
 use self::foreign_clusters::ForeignClusters;
 use self::founding::Founding;
 use self::leadership::Leadership;
 use self::links::{LinkEvent, Links};
 pub(super) use self::links::{Peer, Remote};
 use self::message::{Hello, Message};
+use self::stalled_leader::StalledLeader;
 use super::config::NodeConfig;
 use super::io::{DialId, Event, Output};
 use super::replica::{News, Replica};
@@ -110,6 +116,8 @@ pub(super) struct Peers {
     roster: Roster,
     founding: Founding,
     leadership: Leadership,
+    stalled_leader: StalledLeader,
+    dial_out: DialOut,
     foreign_clusters: ForeignClusters,
     dial_basis: Option<DialBasis>,
     /// When peers are informed next how far this server's disk has got.
@@ -142,6 +150,8 @@ impl Peers {
             roster,
             founding,
             leadership: Leadership::new(now, config.is_server()),
+            stalled_leader: StalledLeader::default(),
+            dial_out: DialOut::default(),
             foreign_clusters: ForeignClusters::default(),
             dial_basis: None,
             footing_at: now,
@@ -223,7 +233,8 @@ impl Peers {
 
     /// Returns gossip addresses by which another incarnation of this node finds the cluster.
     pub(super) fn addrs(&self) -> Vec<String> {
-        let known = self.links.peers().map(|(_, peer)| peer.hello.gossip_addr.clone());
+        let known = self.links.peers().filter(|(_, peer)| !peer.hello.dials_out);
+        let known = known.map(|(_, peer)| peer.hello.gossip_addr.clone());
         let known = known.chain(self.roster.members().map(|member| member.gossip.to_string()));
         let mut addrs: Vec<String> = known.collect();
         addrs.sort();
@@ -393,7 +404,7 @@ impl Peers {
     pub(super) fn run(&mut self, now: Mono, replica: &Replica) -> bool {
         self.now = now;
         let mut acted = self.run_links();
-        acted |= self.run_roster(replica);
+        acted |= !self.me().dials_out && self.run_roster(replica);
         acted | self.run_founding()
     }
 
@@ -404,11 +415,16 @@ impl Peers {
             members: Arc::clone(&self.raft.members),
         };
         if self.dial_basis.as_ref() != Some(&basis) {
-            let targets = self.targets();
+            let targets =
+                if self.me().dials_out { self.targets_of_dial_out() } else { self.targets() };
             self.links.want(self.now, targets);
+            self.name_changed_servers();
             self.dial_basis = Some(basis);
         }
-        let events = self.links.on_timeout(self.now);
+        let mut events = self.links.on_timeout(self.now);
+        if self.me().dials_out {
+            events.extend(self.leave_dead_end());
+        }
         let acted = !events.is_empty();
         for event in events {
             self.on_link(event);
@@ -492,6 +508,7 @@ impl Peers {
                 self.effects.push_back(PeersEffect::Up(peer));
                 if self.config.is_server() {
                     self.links.send(peer, self.leadership.message());
+                    self.name_servers(peer);
                 }
             }
             LinkEvent::Down(peer) => {
@@ -528,12 +545,12 @@ impl Peers {
 
     /// Returns when [`Peers::run`] has to be called for the sessions.
     pub(super) fn links_timeout(&self) -> Option<Mono> {
-        self.links.poll_timeout()
+        self.links.poll_timeout().into_iter().chain(self.dial_out.poll_timeout()).min()
     }
 
     /// Returns when [`Peers::run`] has to be called for gossip.
     pub(super) fn gossip_timeout(&self) -> Option<Mono> {
-        self.roster.poll_timeout()
+        self.roster.poll_timeout().filter(|_| !self.me().dials_out)
     }
 
     /// Returns when [`Peers::run`] has to be called for the founding of a cluster.
@@ -595,6 +612,8 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         stopping: false,
         short_of_room: false,
         refuses_jobs: false,
+        max_runs: None,
+        dials_out: false,
     }
 }
 

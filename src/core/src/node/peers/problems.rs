@@ -24,7 +24,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 29] = [
+pub const NAMES: [&str; 30] = [
     "certificate_ends",
     "clock_off",
     "disk_full",
@@ -36,6 +36,7 @@ pub const NAMES: [&str; 29] = [
     "limit_reached",
     "log_in_doubt",
     "no_leader",
+    "node_avoided",
     "node_gone",
     "not_founded",
     "notifications_dropped",
@@ -109,15 +110,16 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Returns the URL of the runbook for this problem.
+    /// Returns the path of the runbook for this problem on any server.
     pub fn runbook(&self) -> String {
         runbook(self.name)
     }
 }
 
-/// Returns the URL of a section of the runbooks. Each problem has one under its name.
+/// Returns the path of a section of the runbooks in the manual that servers have. Each problem has
+/// one under its name.
 pub fn runbook(section: &str) -> String {
-    format!("{}/blob/main/docs/runbooks.md#{section}", env!("CARGO_PKG_REPOSITORY"))
+    format!("/docs/runbooks#{section}")
 }
 
 impl fmt::Display for Problem {
@@ -281,7 +283,7 @@ impl Found {
         }
         if !status.server {
             let text = format!("this agent knows no leader: {waiting}");
-            let remedy = "start the servers, or correct retry-join of this agent";
+            let remedy = "start the servers, or correct retry-join or connect of this agent";
             return self.add(("no_leader", Severity::Critical), text, remedy);
         }
         let voters = Voters::of(status);
@@ -501,14 +503,28 @@ impl Found {
         };
         let gone = members.iter().filter(|member| member.status == MemberStatus::Failed);
         let gone = gone.filter(is_missed).filter(|it| !status.observed.expelled.contains(&it.id));
+        // A drained node is meant to be away.
+        let gone = gone.filter(|member| member.work.drain.is_none());
         let gone: Vec<&NodeName> = gone.map(|member| &member.name).collect();
-        if !gone.is_empty() {
+        if let [first, ..] = gone.as_slice() {
             let verb = if gone.len() == 1 { "does" } else { "do" };
             self.add(
                 ("node_gone", Severity::Notice),
                 format!("{} {verb} not answer", names(&gone)),
-                "start it again. A node that was removed for good disappears from the list after \
-                 serf-reconnect-timeout",
+                format!("start it again, or if it is gone for good: cronclave node forget {first}"),
+            );
+        }
+        let avoided = members.iter().filter(|member| member.takes_runs());
+        let avoided: Vec<_> =
+            avoided.filter_map(|it| Some((&it.name, it.work.avoided.as_ref()?))).collect();
+        if let [(first, avoidance), ..] = avoided.as_slice() {
+            let all: Vec<&NodeName> = avoided.iter().map(|(name, _)| *name).collect();
+            let (all, reason) = (are(&all), &avoidance.reason);
+            let colon = if reason.is_empty() { "" } else { ": " };
+            self.add(
+                ("node_avoided", Severity::Warning),
+                format!("{all} avoided, because different jobs fail to start there{colon}{reason}"),
+                format!("repair it; to try it again at once: cronclave node resume {first}"),
             );
         }
         if status.leader.is_none() || status.voters.is_empty() {

@@ -244,7 +244,12 @@ mod tests {
         storage.keep_cluster(ClusterId(5));
         storage.keep_met(NodeId(2), met.clone());
         let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
-        storage.keep_run(agent::Fact::Starting { term: Term(1), execution, at: Wall::EPOCH });
+        storage.keep_run(agent::Fact::Starting {
+            term: Term(1),
+            execution,
+            at: Wall::EPOCH,
+            slots: None,
+        });
         let after = write(&mut storage, &agent, &mut disk);
         let [After::Cluster(ClusterId(5)), After::Nothing, After::Agent(_)] = after.as_slice()
         else {

@@ -178,7 +178,12 @@ mod tests {
 
     fn start(queue: &mut WriteQueue) {
         let execution = ExecutionId { claim: LogIndex(7), slot: 0 };
-        let fact = agent::Fact::Starting { term: Term(1), execution, at: Wall::from_secs(60) };
+        let fact = agent::Fact::Starting {
+            term: Term(1),
+            execution,
+            at: Wall::from_secs(60),
+            slots: None,
+        };
         queue.push_local(bytes::Bytes::new(), Some(After::Agent(fact)));
     }
 

@@ -14,7 +14,7 @@ use crate::state::outlet::{
     DEFERRED_MAX, DEFERRED_PER_RECIPIENT_MAX, KEPT_FOR, NOTICES_MAX, NotificationQueue, WAITING_MAX,
 };
 
-const ALL: [Occasion; 9] = Occasion::ALL;
+const ALL: [Occasion; 10] = Occasion::ALL;
 
 fn rule(on: &[Occasion], jobs: &[&str]) -> Arc<Notify> {
     Arc::new(Notify {

@@ -111,7 +111,9 @@ impl Model {
                 let rows = rows.filter(|row| row.node.as_ref().is_some_and(|it| it.id == node));
                 return Page { rows: rows.take(limit as usize).collect(), ..Page::default() };
             }
-            Select::DuringByPrefix { .. } | Select::OnNodeByPrefix { .. } => {
+            Select::DuringByPrefix { .. }
+            | Select::OnNodeByPrefix { .. }
+            | Select::Latest { .. } => {
                 unreachable!("the comparison of teams makes these")
             }
             Select::Scheduled { .. } => unreachable!("the tests of reports make this query"),

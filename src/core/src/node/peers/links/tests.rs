@@ -1,5 +1,6 @@
-use crate::consensus::Trust;
+use crate::consensus::{Promise, Trust};
 use crate::id::{ClusterId, Incarnation, LogIndex, Term};
+use crate::node::replica::Admitted;
 
 use super::*;
 
@@ -30,6 +31,8 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         stopping: false,
         short_of_room: false,
         refuses_jobs: false,
+        max_runs: None,
+        dials_out: false,
     }
 }
 

@@ -85,6 +85,7 @@ impl Found {
         let late = state.assigned().filter(|row| {
             row.outcome == Outcome::Claimed
                 && row.course.in_turn.is_none()
+                && !row.course.awaits_slots
                 && now.saturating_since(row.not_before) >= LATE_AFTER
         });
         let nodes = late.filter_map(|row| row.node.as_ref()).filter(|it| alive.contains(&it.id));

@@ -55,6 +55,7 @@ fn member(name: &str, status: MemberStatus, raft: RaftRole) -> Member {
     let is_server = name.starts_with('s');
     let tags = is_server.then(|| ("server".to_owned(), "true".to_owned()));
     Member {
+        work: Default::default(),
         id: NodeId(9),
         name: NodeName::new(name).unwrap(),
         gossip_addr: String::new(),

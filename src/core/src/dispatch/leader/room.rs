@@ -1,0 +1,153 @@
+//! Chooses among the matching nodes by their room: [`Room`].
+//!
+//! The leader only proposes. The [state](crate::state::node_slots) checks the slots again when the
+//! entry is applied, so a choice that is out of date makes a run wait, and never exceeds a limit.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::seq::SliceRandom;
+
+use super::{Leader, NodeView, matching};
+use crate::id::{LogIndex, NodeId};
+use crate::jobs::execution::Target;
+use crate::jobs::job::Job;
+use crate::jobs::node_tags::fits;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::level::Level;
+
+/// The slots that the leader has given away since the state that it sees.
+#[derive(Debug, Default)]
+pub(super) struct Room {
+    /// The last entry of that state.
+    of: Option<LogIndex>,
+    taken: BTreeMap<NodeId, u32>,
+    /// Nodes whose slots are kept for a run that needs more than are free.
+    reserved: BTreeSet<NodeId>,
+}
+
+/// How well a node suits a run. The least one is chosen.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Suitability {
+    /// It has room.
+    Free {
+        is_not_the_last: bool,
+        is_not_preferred: bool,
+        /// The share of its slots that are in use with this run; 0 without a limit.
+        load: u64,
+        free: Reverse<u32>,
+    },
+    /// The run has to wait for it. A node that is reserved anyway costs others nothing more.
+    Full { is_open_to_others: bool, free: Reverse<u32> },
+}
+
+impl Room {
+    fn used(&self, state: &State, node: &NodeView) -> u32 {
+        state.slots_in_use(node.id).saturating_add(self.taken.get(&node.id).copied().unwrap_or(0))
+    }
+
+    /// Returns whether an execution with this many slots can start on a node now.
+    pub(super) fn has(&self, state: &State, node: &NodeView, slots: u32) -> bool {
+        let more = u32::from(is_planted(Fault::SlotTooMany));
+        let after = || self.used(state, node).saturating_add(slots).saturating_sub(more);
+        node.limits.max_runs.is_none_or(|max| !self.reserved.contains(&node.id) && after() <= max)
+    }
+
+    /// Counts the slots of a run on these nodes.
+    pub(super) fn take(&mut self, targets: &[Target], slots: u32) {
+        for target in targets {
+            let taken = self.taken.entry(target.id).or_default();
+            *taken = taken.saturating_add(slots);
+        }
+    }
+
+    /// Keeps later runs from a node, so that it gets room for one that waits.
+    pub(super) fn reserve(&mut self, node: &NodeView) {
+        if !is_planted(Fault::LargeRunStarves) {
+            self.reserved.insert(node.id);
+        }
+    }
+
+    /// Sorts nodes so that the best for a job comes first. Equal ones keep their order.
+    pub(super) fn sort(&self, state: &State, job: &Job, nodes: &mut [&NodeView]) {
+        let (rules, slots) = (job.spec.rules(), job.spec.slots());
+        let is_sticky = rules.sticky && !is_planted(Fault::StickyIgnored);
+        nodes.sort_by_cached_key(|node| {
+            let used = self.used(state, node);
+            let free = Reverse(node.limits.max_runs.unwrap_or(u32::MAX).saturating_sub(used));
+            if !self.has(state, node, slots) {
+                let is_open_to_others = !self.reserved.contains(&node.id);
+                return Suitability::Full { is_open_to_others, free };
+            }
+            let after = u64::from(used.saturating_add(slots)) << 32;
+            let load = node.limits.max_runs.map_or(0, |max| after / u64::from(max.max(1)));
+            let is_blind = is_planted(Fault::BusyNodeChosen);
+            Suitability::Free {
+                is_not_the_last: !(is_sticky && job.recent.nodes.contains(&node.name)),
+                is_not_preferred: !fits(&rules.prefer, &node.tags),
+                load: if is_blind { 0 } else { load },
+                free: if is_blind { Reverse(0) } else { free },
+            }
+        });
+    }
+}
+
+/// Removes the nodes that are too small for a job, and the avoided ones if `count` others are left.
+/// A node on which nothing starts always has room, so it must not win by that.
+pub(super) fn keep_usable(found: &mut Vec<&NodeView>, slots: u32, count: usize) {
+    found.retain(|node| node.limits.can_hold(slots));
+    let is_sound = |node: &&NodeView| !node.limits.is_avoided;
+    if found.iter().copied().filter(is_sound).count() >= count
+        && !is_planted(Fault::BrokenNodeChosen)
+    {
+        found.retain(is_sound);
+    }
+}
+
+/// Returns the node as an execution names it.
+pub(super) fn target(node: &NodeView) -> Target {
+    Target { id: node.id, name: node.name.clone() }
+}
+
+impl Leader {
+    /// Chooses the nodes for a run. All tags have to match. If tags contain a count, the smallest
+    /// one applies: that many of the matching nodes are chosen, or all if there are fewer. Without
+    /// a count, all matching nodes are chosen. The result can have nodes without room.
+    pub(super) fn choose<'a>(
+        &mut self,
+        (state, room): (&State, &Room),
+        job: &Job,
+        nodes: &'a [NodeView],
+    ) -> Vec<&'a NodeView> {
+        let (mut found, count) = matching(&job.spec, nodes);
+        if let Some(count) = count {
+            keep_usable(&mut found, job.spec.slots(), count);
+            found.shuffle(&mut self.rng);
+            if state.level() >= Level::FLEET {
+                room.sort(state, job, &mut found);
+            }
+            found.truncate(count + usize::from(is_planted(Fault::OneNodeTooMany)));
+            found.sort_by_key(|node| node.id);
+        }
+        found
+    }
+
+    /// Chooses the nodes for a claim, beside the claims that are not applied yet.
+    pub(super) fn choose_new(
+        &mut self,
+        state: &State,
+        job: &Job,
+        nodes: &[NodeView],
+    ) -> Vec<Target> {
+        let mut room = std::mem::take(&mut self.claimed);
+        if room.of != state.applied() {
+            room = Room { of: state.applied(), ..Room::default() };
+        }
+        let chosen = self.choose((state, &room), job, nodes);
+        let targets: Vec<Target> = chosen.into_iter().map(target).collect();
+        room.take(&targets, job.spec.slots());
+        self.claimed = room;
+        targets
+    }
+}

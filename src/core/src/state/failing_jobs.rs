@@ -1,0 +1,66 @@
+//! What the end of a run means for the options `pause_after_failures` and `sticky`.
+
+use super::State;
+use super::turn::Turn;
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
+use crate::jobs::node_tags::node_count;
+use crate::jobs::notifications::Occasion;
+use crate::jobs::pause_scope::Scope;
+use crate::jobs::run_status::JobStatus;
+use crate::planted::{Fault, is_planted};
+
+/// Remembers the node on which an execution of a sticky job has succeeded.
+pub(super) fn note_node(job: &mut Job, record: &Execution) {
+    let node = record.node.as_ref().filter(|_| record.outcome == Outcome::Succeeded);
+    let Some(node) = node.filter(|_| job.spec.rules().sticky) else { return };
+    let count = node_count(&job.spec.tags).unwrap_or(0);
+    job.recent.edit(|recent| {
+        recent.nodes.retain(|name| *name != node.name);
+        recent.nodes.push(node.name.clone());
+        recent.nodes.drain(..recent.nodes.len().saturating_sub(count));
+    });
+}
+
+impl State {
+    /// Counts a run that has ended with `record`, and has set the status of its job. Returns
+    /// whether the job is paused because of it. Then the notifications for that end are made too.
+    pub(super) fn pause_if_failing(
+        &mut self,
+        turn: &Turn,
+        job: &mut Job,
+        record: &Execution,
+    ) -> bool {
+        let is_good = job.status == JobStatus::Success && !is_planted(Fault::FailuresAddUp);
+        let Some(most) = job.spec.rules().pause_after_failures.filter(|_| !is_good) else {
+            if job.recent.failures > 0 {
+                job.recent.edit(|recent| recent.failures = 0);
+            }
+            return false;
+        };
+        let scope = Scope::Job(job.spec.name.clone());
+        if !matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed)
+            || record.outcome == Outcome::Cancelled
+            || record.backfill().is_some()
+            || self.pauses.get(&scope).is_some()
+        {
+            return false;
+        }
+        let failures = job.recent.failures.saturating_add(1);
+        let reason = match failures {
+            1 => "a run has failed (pause_after_failures)".to_owned(),
+            _ => format!("{failures} runs in a row have failed (pause_after_failures)"),
+        };
+        let is_paused = failures >= most && self.pause(turn, &scope, None, &reason, false).is_ok();
+        job.recent.edit(|recent| recent.failures = if is_paused { 0 } else { failures });
+        if is_paused {
+            let colon = if record.reason.is_empty() { "" } else { ": " };
+            let reason = format!("the job is paused, since {reason}{colon}{}", record.reason);
+            let lost = (record.outcome == Outcome::Lost).then_some(Occasion::Lost);
+            let occasions = [Some(Occasion::Paused), lost, Some(Occasion::Failure)];
+            let occasions: Vec<Occasion> = occasions.into_iter().flatten().collect();
+            self.notice(turn.stamp, &job.spec, &Execution { reason, ..record.clone() }, &occasions);
+        }
+        is_paused
+    }
+}

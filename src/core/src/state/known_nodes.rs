@@ -1,0 +1,193 @@
+//! The nodes that the cluster remembers, with their drains: [`State::known_nodes`].
+//!
+//! **Invariants**
+//! - `limited` is the number of known nodes that have `max-runs`.
+//! - A drain or an avoidance holds until a leader has put its end into the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use imbl::OrdMap;
+
+use super::command_result::{Applied, Reject};
+use super::turn::REASON_LEN_MAX;
+use super::{NODE_COUNT_MAX, State};
+use crate::id::{NodeId, NodeName};
+use crate::jobs::access::Role;
+use crate::jobs::nodes::{Avoidance, Drain, KnownNode, NodeChange, NodeLimits, NodeNews};
+use crate::jobs::text_ends::head;
+use crate::planted::{Fault, is_planted};
+use crate::time::Wall;
+
+/// How long a node is avoided after jobs have failed to start on it.
+pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(300);
+
+/// The known nodes. A clone is cheap.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct KnownNodes {
+    pub(super) by_name: OrdMap<NodeName, Arc<KnownNode>>,
+    limited: usize,
+}
+
+impl KnownNodes {
+    /// Returns whether nothing has changed since `other` was cloned from this.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.by_name.ptr_eq(&other.by_name) || (self.by_name.is_empty() && other.by_name.is_empty())
+    }
+
+    pub(super) fn store(&mut self, node: KnownNode) {
+        self.remove(&node.profile.name);
+        self.limited += usize::from(node.profile.max_runs.is_some());
+        self.by_name.insert(node.profile.name.clone(), Arc::new(node));
+    }
+
+    fn remove(&mut self, name: &NodeName) {
+        let gone = self.by_name.remove(name);
+        self.limited -= usize::from(gone.is_some_and(|it| it.profile.max_runs.is_some()));
+    }
+
+    fn edit(&mut self, name: &NodeName, change: impl FnOnce(&mut KnownNode)) {
+        if let Some(node) = self.by_name.get_mut(name) {
+            change(Arc::make_mut(node));
+        }
+    }
+
+    /// Moves all times, after the cluster's clock was set.
+    pub(super) fn move_times(&mut self, moved: impl Fn(Wall) -> Wall) {
+        for name in self.by_name.keys().cloned().collect::<Vec<_>>() {
+            self.edit(&name, |node| {
+                node.gone_since = node.gone_since.map(&moved);
+                if let Some(drain) = &mut node.drain {
+                    (drain.since, drain.until) = (moved(drain.since), drain.until.map(&moved));
+                }
+                if let Some(avoided) = &mut node.avoided {
+                    avoided.until = moved(avoided.until);
+                }
+            });
+        }
+    }
+}
+
+impl KnownNode {
+    /// Returns whether the time of its drain or of its avoidance is over.
+    pub(crate) fn has_outlived(&self, now: Wall) -> bool {
+        self.is_drain_over(now) || self.avoided.as_ref().is_some_and(|it| it.until <= now)
+    }
+
+    fn is_drain_over(&self, now: Wall) -> bool {
+        let until = self.drain.as_ref().and_then(|drain| drain.until);
+        until.is_some_and(|until| until <= now) && !is_planted(Fault::DrainNeverEnds)
+    }
+}
+
+impl State {
+    /// Returns the nodes that the cluster remembers, sorted by name. There are none below level 9.
+    pub fn known_nodes(&self) -> impl Iterator<Item = &Arc<KnownNode>> {
+        self.known_nodes.by_name.values()
+    }
+
+    /// Returns the known node with this name.
+    pub fn known_node(&self, name: &NodeName) -> Option<&Arc<KnownNode>> {
+        self.known_nodes.by_name.get(name)
+    }
+
+    pub(crate) fn all_known_nodes(&self) -> &KnownNodes {
+        &self.known_nodes
+    }
+
+    /// Returns whether any node has `max-runs`.
+    pub(crate) fn has_limited_nodes(&self) -> bool {
+        self.known_nodes.limited > 0
+    }
+
+    /// Returns whether the cluster can remember a node of this name.
+    pub(crate) fn has_place_for(&self, name: &NodeName) -> bool {
+        self.known_nodes.by_name.len() < NODE_COUNT_MAX || self.known_node(name).is_some()
+    }
+
+    /// Returns what the choice of nodes has to know about this one.
+    pub fn limits_of(&self, name: &NodeName, id: NodeId) -> NodeLimits {
+        let Some(node) = self.known_node(name) else { return NodeLimits::default() };
+        NodeLimits {
+            max_runs: node.profile.max_runs.filter(|_| node.profile.id == id),
+            is_drained: node.drain.is_some() && !is_planted(Fault::DrainIgnored),
+            is_avoided: node.avoided.is_some(),
+        }
+    }
+
+    /// Returns the team of a known node; `None` for a shared or an unknown one.
+    pub(super) fn team_of_node(&self, name: &NodeName) -> Option<String> {
+        self.known_node(name)?.profile.audience(self.teams()).team().map(str::to_owned)
+    }
+
+    pub(super) fn change_node(
+        &mut self,
+        now: Wall,
+        name: &NodeName,
+        change: &NodeChange,
+    ) -> Result<Applied, Reject> {
+        self.known_node(name).ok_or(Reject::NodeNotFound)?;
+        match change {
+            NodeChange::Drain { lasts, reason } => self.known_nodes.edit(name, |node| {
+                let since = node.drain.as_ref().map_or(now, |drain| drain.since);
+                let reason = head(reason, REASON_LEN_MAX).to_owned();
+                node.drain = Some(Drain { since, until: lasts.map(|it| now + it), reason });
+            }),
+            NodeChange::Resume => {
+                self.known_nodes.edit(name, |node| (node.drain, node.avoided) = (None, None));
+            }
+            NodeChange::Forget => self.known_nodes.remove(name),
+        }
+        Ok(Applied::SettingsChanged)
+    }
+
+    pub(super) fn learn_of_nodes(&mut self, now: Wall, news: &NodeNews) -> Applied {
+        let over = self.known_nodes().filter(|node| node.has_outlived(now));
+        for name in over.map(|node| node.profile.name.clone()).collect::<Vec<_>>() {
+            self.known_nodes.edit(&name, |node| {
+                if node.is_drain_over(now) {
+                    node.drain = None;
+                }
+                node.avoided.take_if(|it| it.until <= now);
+            });
+        }
+        for (name, since) in &news.gone {
+            self.known_nodes.edit(name, |node| node.gone_since = Some(*since));
+        }
+        for name in &news.forgotten {
+            // A client may have drained it since the leader has looked.
+            if self.known_node(name).is_some_and(|node| node.drain.is_none()) {
+                self.known_nodes.remove(name);
+            }
+        }
+        for profile in &news.described {
+            if self.has_place_for(&profile.name) {
+                let before = self.known_node(&profile.name);
+                let drain = before.and_then(|it| it.drain.clone());
+                let before = before.filter(|it| it.profile.id == profile.id);
+                let (avoided, profile) =
+                    (before.and_then(|it| it.avoided.clone()), profile.clone());
+                self.known_nodes.store(KnownNode { profile, drain, avoided, gone_since: None });
+            }
+        }
+        for (name, reason) in &news.avoided {
+            let (until, reason) = (now + AVOIDED_FOR, head(reason, REASON_LEN_MAX).to_owned());
+            self.known_nodes.edit(name, |node| node.avoided = Some(Avoidance { until, reason }));
+        }
+        Applied::SettingsChanged
+    }
+
+    /// Returns the known nodes that run jobs of a role's teams. What the jobs of others have caused
+    /// on a shared one is left out.
+    pub(super) fn nodes_seen_by(&self, role: &Role) -> KnownNodes {
+        let mut seen = KnownNodes::default();
+        for node in self.known_nodes() {
+            let audience = node.profile.audience(self.teams());
+            if role.teams.iter().any(|it| audience.serves(Some(&it.team))) {
+                let avoided = node.avoided.clone().filter(|_| audience.team().is_some());
+                seen.store(KnownNode { avoided, ..KnownNode::clone(node) });
+            }
+        }
+        seen
+    }
+}
