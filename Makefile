@@ -21,6 +21,7 @@
 #   make test-containers             the executor docker, the images and compose.yaml, with Podman
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
+#   make test-systems                checks that the client commands compile for macOS and Windows
 #   make test-rehearsal              a rehearsal, compared with the same faults of real servers
 #   make alerts                      the alerts for Prometheus, tried with its own tool
 #   make api                         requests made from the API's description, to three servers
@@ -108,6 +109,9 @@ test-long: test-plans test-stress
 test-containers:
 	$(TEST) -q --no-run --test processes --test rehearsal
 	tests/containers/run.sh
+
+test-systems:
+	tests/systems.sh
 
 # Builds each crate from the package that would be published, which has no file from outside its folder.
 test-package:

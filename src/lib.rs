@@ -224,6 +224,6 @@ pub use cronclave_core::{
     codec, collections, driver, executors, id, membership, node, quorum, schedule, time, values,
 };
 
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", target_os = "linux"))]
 pub use self::released::shell;
 pub use self::released::{consensus, dispatch, history, jobs, state};

@@ -274,7 +274,7 @@ pub mod jobs {
 }
 
 /// The crates of the production shell, as modules.
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", target_os = "linux"))]
 pub mod shell {
     pub use cronclave_agent::{node_io, run};
     pub use cronclave_config as config;

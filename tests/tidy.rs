@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 mod loops;
 #[path = "tidy/manual.rs"]
 mod manual;
+#[path = "tidy/systems.rs"]
+mod systems;
 
 /// The longest line, in columns.
 const LINE_LEN_MAX: usize = 100;

@@ -7,16 +7,17 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use std::{fs, io};
 
-use cronclave_config::HTTP_PORT;
 use cronclave_handle::http_auth::URL_FILE;
 use cronclave_net::outbound::same_request_only;
 use cronclave_net::tls;
+use cronclave_net::url::HTTP_PORT;
 use cronclave_process::exit::ExitError;
 use reqwest::redirect::Policy;
 use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 
 use crate::addr::is_loopback_host;
-use crate::{agent, local_token};
+#[cfg(target_os = "linux")]
+use crate::agent::data_dir as data_dir_of_agent;
 
 /// Time limit for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,14 +67,29 @@ pub(super) async fn send(
 
 /// Returns the secret of the server on this machine, if `response` comes from it and asks for a
 /// token.
+#[cfg(target_os = "linux")]
 fn local_secret(asked: &Url, response: &Response) -> Option<String> {
+    use crate::local_token;
+
     // The secret is not sent if the request was redirected to another server.
     if response.status() != StatusCode::UNAUTHORIZED || asked != response.url() {
         return None;
     }
     let is_local = asked.host_str().is_some_and(is_loopback_host);
-    let configured = || local_token::read(&is_local.then(agent::data_dir)??);
+    let configured = || local_token::read(&is_local.then(data_dir_of_agent)??);
     response.remote_addr().and_then(local_token::of_server).or_else(configured)
+}
+
+/// Returns no secret, since no server runs on this system.
+#[cfg(not(target_os = "linux"))]
+fn local_secret(_asked: &Url, _response: &Response) -> Option<String> {
+    None
+}
+
+/// Returns no directory, since no agent runs on this system.
+#[cfg(not(target_os = "linux"))]
+fn data_dir_of_agent() -> Option<std::path::PathBuf> {
+    None
 }
 
 /// Describes why a request to `addr` got no answer.
@@ -187,7 +203,7 @@ pub(super) fn wait_for<T>(
 pub(super) fn local_url(data_dir: Option<&Path>) -> Result<String, ExitError> {
     let read = |dir: &Path| fs::read_to_string(dir.join(URL_FILE)).map(|url| url.trim().to_owned());
     let Some(dir) = data_dir else {
-        let stored = agent::data_dir().and_then(|dir| read(&dir).ok());
+        let stored = data_dir_of_agent().and_then(|dir| read(&dir).ok());
         return Ok(stored.unwrap_or_else(|| format!("http://127.0.0.1:{HTTP_PORT}")));
     };
     read(dir).map_err(|cause| {

@@ -13,6 +13,7 @@ use cronclave_core::executors::redact::without_password;
 use cronclave_core::jobs::options::MANAGER_LEN_MAX;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
+use cronclave_process::system::host_name;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -256,10 +257,6 @@ fn origin(file: &Path, kind: Option<Kind>, cron: Option<Cron>) -> Result<Origin,
 /// Returns a function that puts the name of a source before an error in it.
 fn error_in(source: impl Display) -> impl Fn(String) -> ExitError {
     move |error| ExitError::Environment(plain(&format!("{source}: {error}")))
-}
-
-fn host_name() -> String {
-    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Adds the user to the name of a source, because files of several users may be copied to the same

@@ -58,6 +58,8 @@
 //! - An error about a wrong value names the setting, the source of the value and what would be
 //!   valid.
 //! - A secret is never printed.
+//! - What runs a node or reads its files is built only for Linux.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports, reason = "nodes use them"))]
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -65,6 +67,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+#[cfg(target_os = "linux")]
 use cronclave_config::AgentConfig;
 use cronclave_core::executors::redact::without_password;
 use cronclave_process::exit::ExitError;
@@ -74,7 +77,9 @@ use cronclave_process::stderr::Stderr;
 mod access;
 mod activity;
 pub mod addr;
+#[cfg(target_os = "linux")]
 mod agent;
+#[cfg(target_os = "linux")]
 mod agent_config;
 mod apply;
 mod backfill;
@@ -83,21 +88,27 @@ mod cluster;
 mod cluster_client;
 mod config_file;
 mod confirm;
+#[cfg(target_os = "linux")]
 mod demo;
 pub mod fuzzing;
 mod http_client;
 mod import;
+#[cfg(target_os = "linux")]
 mod init;
 mod job;
 mod job_definitions;
 mod job_problems;
 mod leave;
+#[cfg(target_os = "linux")]
 mod local_token;
+#[cfg(target_os = "linux")]
 mod log;
+#[cfg(target_os = "linux")]
 pub mod logging;
 mod machine_timezone;
 mod manual;
 mod notify;
+#[cfg(target_os = "linux")]
 mod print_config;
 mod raft;
 mod rehearse;
@@ -108,14 +119,20 @@ mod runs;
 mod schema;
 mod secret;
 mod server_choice;
+#[cfg(target_os = "linux")]
 mod setting_sources;
 mod team;
 mod terminal;
 mod timezone;
 mod version;
 
+#[cfg(target_os = "linux")]
 pub use agent_config::{BOOTSTRAP_EXPECT_MAX, JOIN_COUNT_MAX};
 pub use import::read_with_each_importer;
+
+/// The settings of a node. There are none where no node can run.
+#[cfg(not(target_os = "linux"))]
+type AgentConfig = std::convert::Infallible;
 
 /// Longest time that the process waits at its end for the reader of stderr.
 const COMPLAINT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -131,20 +148,25 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a server or an agent
+    #[cfg(target_os = "linux")]
     Agent(agent::AgentArgs),
     /// Create the secret of a new cluster, and print a join token for another node
+    #[cfg(target_os = "linux")]
     Init(init::InitArgs),
     /// Print a key for the setting encrypt, which encrypts the traffic between nodes
+    #[cfg(target_os = "linux")]
     Keygen,
     /// Make a server leave its cluster: it hands over leadership, gives up its vote and stops
     Leave(leave::LeaveArgs),
     /// Inspect, verify or repair the data directory of a node
     #[command(subcommand)]
+    #[cfg(target_os = "linux")]
     Log(log::LogCommand),
     /// Manage the servers of the Raft cluster, and recover from a lost quorum
     #[command(subcommand)]
     Raft(raft::RaftCommand),
     /// Run a demo cluster on this machine: three servers and an agent, shown in a table
+    #[cfg(target_os = "linux")]
     Demo(demo::DemoArgs),
     /// Show, change and run jobs
     Job {
@@ -332,21 +354,27 @@ pub fn run(
 }
 
 /// Runs a command. A dry run may set the exit `code` without an error.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "no agent is started"))]
 fn carry_out(
     command: Command,
     start: impl FnOnce(AgentConfig) -> Result<(), ExitError>,
     code: &mut u8,
 ) -> Result<(), ExitError> {
     match command {
+        #[cfg(target_os = "linux")]
         Command::Agent(args) => agent::run(args, start),
+        #[cfg(target_os = "linux")]
         Command::Init(args) => init::init(args),
+        #[cfg(target_os = "linux")]
         Command::Keygen => {
             init::keygen();
             Ok(())
         }
         Command::Leave(args) => leave::run(&args),
+        #[cfg(target_os = "linux")]
         Command::Log(command) => log::run(&command),
         Command::Raft(command) => raft::run(&command),
+        #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(&args),
         Command::Job { command, asking } => job::run(&command, &asking, code),
         Command::Run { command, asking } => runs::run(&command, &asking),

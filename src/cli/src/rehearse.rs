@@ -3,11 +3,11 @@
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
-use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use clap::Args;
 use cronclave_process::exit::ExitError;
+use cronclave_process::system::replace_process;
 
 const PROGRAM: &str = "cronclave-rehearse";
 
@@ -24,7 +24,7 @@ pub(crate) struct RehearseArgs {
 pub(crate) fn start(args: &RehearseArgs) -> ExitError {
     let beside = std::env::current_exe().ok().map(|own| own.with_file_name(PROGRAM));
     let program = beside.filter(|path| path.is_file()).unwrap_or_else(|| PROGRAM.into());
-    let error = Command::new(&program).args(&args.arguments).exec();
+    let error = replace_process(Command::new(&program).args(&args.arguments));
     ExitError::Usage(match error.kind() == ErrorKind::NotFound {
         true => format!(
             "{PROGRAM} is neither beside this program nor in PATH: take it from a package or the \

@@ -5,6 +5,7 @@
 
 use chrono_tz::TZ_VARIANTS;
 use clap::{Args, ValueEnum};
+#[cfg(target_os = "linux")]
 use cronclave_config::settings::{KEYS, Key, Kind};
 use cronclave_core::executors::{Executor, Field, FieldKind};
 use cronclave_core::jobs::job::Concurrency;
@@ -55,6 +56,7 @@ enum FileKind {
     /// Files with jobs and rules, for apply
     Jobs,
     /// The configuration file of a server or agent
+    #[cfg(target_os = "linux")]
     Settings,
 }
 
@@ -62,6 +64,7 @@ enum FileKind {
 pub(crate) fn print(args: SchemaArgs) {
     let schema = match args.kind {
         FileKind::Jobs => job_file(),
+        #[cfg(target_os = "linux")]
         FileKind::Settings => settings_file(),
     };
     say(&format!("{schema:#}\n"));
@@ -255,7 +258,8 @@ fn job_option(option: &JobOption) -> Value {
         OptionKind::Object | OptionKind::Tags => json!({ "type": ["object", "null"] }),
         OptionKind::Objects => json!({ "type": ["array", "null"] }),
         OptionKind::Priority => {
-            json!({ "type": ["integer", "string", "null"], "minimum": -PRIORITY_MAX, "maximum": PRIORITY_MAX })
+            let types = ["integer", "string", "null"];
+            json!({ "type": types, "minimum": -PRIORITY_MAX, "maximum": PRIORITY_MAX })
         }
         OptionKind::Text | _ => text(),
     };
@@ -277,6 +281,7 @@ fn executor_setting(field: &Field) -> Value {
     described(schema, &format!("{}. {}", field.label, field.help))
 }
 
+#[cfg(target_os = "linux")]
 fn settings_file() -> Value {
     let mut fields = Map::new();
     for key in KEYS.iter() {
@@ -293,6 +298,7 @@ fn settings_file() -> Value {
     file
 }
 
+#[cfg(target_os = "linux")]
 fn setting(key: &Key) -> Value {
     let (mut schema, default) = match key.kind {
         Kind::Switch => (boolean(), values::boolean(key.default).ok().map(Value::from)),

@@ -7,8 +7,8 @@ use clap::Subcommand;
 use cronclave_core::codec::text_encoding;
 use cronclave_formats::wording::counted;
 use cronclave_process::exit::ExitError;
+use cronclave_process::system::read_hidden_line;
 use reqwest::Method;
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
 use crate::access::selection;
@@ -158,15 +158,9 @@ fn read(name: &str) -> std::io::Result<String> {
         return std::io::read_to_string(&*text_encoding::plain(&bytes)).map(without_end);
     }
     complain(&format!("{name}: "));
-    let before = tcgetattr(&input)?;
-    let mut silent = before.clone();
-    silent.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(&input, OptionalActions::Flush, &silent)?;
-    let mut line = String::new();
-    let read = input.read_line(&mut line);
-    tcsetattr(&input, OptionalActions::Flush, &before)?;
+    let line = read_hidden_line();
     complain("\n");
-    read.map(|_| without_end(line))
+    line.map(without_end)
 }
 
 fn without_end(text: String) -> String {

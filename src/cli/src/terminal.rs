@@ -122,8 +122,8 @@ impl Progress {
             while stopped.recv_timeout(REDRAW) == Err(RecvTimeoutError::Timeout) {
                 let mut line = line(label, goal, counter.load(Ordering::Relaxed), begun.elapsed());
                 // A wrapped line could not be erased.
-                let size = rustix::termios::tcgetwinsize(io::stderr()).ok();
-                let room = size.and_then(|size| size.ws_col.checked_sub(1));
+                let columns = cronclave_process::system::terminal_columns();
+                let room = columns.and_then(|columns| columns.checked_sub(1));
                 line.truncate(room.map_or(usize::MAX, usize::from));
                 let _ = write!(io::stderr(), "{ERASE}{line}");
                 last = ERASE;

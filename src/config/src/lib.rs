@@ -51,7 +51,7 @@ pub const GOSSIP_PORT: u16 = 8946;
 /// Default port for peers.
 pub const PEER_PORT: u16 = 6868;
 /// Default port of HTTP.
-pub const HTTP_PORT: u16 = 8080;
+pub const HTTP_PORT: u16 = cronclave_net::url::HTTP_PORT;
 /// Largest size of all tags of a node together, in bytes of keys and values.
 pub const TAGS_LEN_MAX: usize = 512;
 

@@ -2,6 +2,9 @@
 
 use reqwest::Url;
 
+/// Default port of the HTTP API.
+pub const HTTP_PORT: u16 = 8080;
+
 /// Escapes `text` as a segment of a path or as a value of a query.
 pub fn escape(text: &str) -> String {
     let mut path = String::with_capacity(text.len());

@@ -9,13 +9,21 @@
 //! | [`machine_usage`] | load and memory of a node's machine |
 //! | [`process_limits`] | resource limits and thread priority of this process |
 //! | [`stderr`] | writes log lines without waiting for their reader |
+//! | [`system`] | what the client commands need of Linux, macOS or Windows |
 //! | [`exit`] | errors that end the process, with their exit codes |
 
+#[cfg(target_os = "linux")]
 pub mod child_environment;
 pub mod exit;
+#[cfg(target_os = "linux")]
 pub mod inherited_state;
+#[cfg(target_os = "linux")]
 pub mod machine_usage;
+#[cfg(target_os = "linux")]
 pub mod orphans;
+#[cfg(target_os = "linux")]
 pub mod process_limits;
 pub mod stderr;
+pub mod system;
+#[cfg(target_os = "linux")]
 pub mod unused_signals;

@@ -5,9 +5,7 @@
 //! that do not fit into the buffer are dropped, and the log reports their number as soon as it is
 //! read again.
 
-use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::AsFd;
 use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,9 +40,9 @@ pub fn flush(limit: Duration) {
 /// Returns standard error without the lock of the standard library, which a write that does not
 /// return would hold for ever.
 fn stderr() -> Box<dyn Write + Send> {
-    match io::stderr().as_fd().try_clone_to_owned() {
-        Ok(fd) => Box::new(File::from(fd)),
-        Err(_) => Box::new(io::stderr()),
+    match crate::system::stderr_file() {
+        Some(file) => Box::new(file),
+        None => Box::new(io::stderr()),
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use cronclave_core::id::JobName;
-use procfs::WithCurrentSystemInfo;
+use cronclave_process::system::all_processes;
 
 use super::{JobCounters, Recorded, Timer};
 
@@ -15,7 +15,7 @@ const SAMPLE_AGE_MAX: Duration = Duration::from_secs(60);
 /// Resources that the running commands of a job use.
 #[derive(Default)]
 struct Usage {
-    processor_ticks: u64,
+    processor: Duration,
     memory: u64,
     /// Duration so far of the command that started first.
     time: Duration,
@@ -44,10 +44,7 @@ fn commands(recorded: &Recorded, counter: &str) -> String {
     let codes = recorded.jobs.iter().filter_map(|(job, it)| Some((label(job), it.last_exit_code?)));
     let usage = usage(recorded);
     let each = || usage.iter().map(|(job, usage)| (label(job), usage));
-    let seconds = |ticks: u64| {
-        Duration::from_millis(ticks * 1_000 / procfs::ticks_per_second()).as_secs_f64()
-    };
-    let processor = each().map(|(job, usage)| (job, seconds(usage.processor_ticks)));
+    let processor = each().map(|(job, usage)| (job, usage.processor.as_secs_f64()));
     let times = each().map(|(job, usage)| (job, usage.time.as_secs_f64()));
     [
         family("job_execution_done_count", counter, ended),
@@ -70,13 +67,10 @@ fn usage(Recorded { jobs, running, .. }: &Recorded) -> BTreeMap<&JobName, Usage>
         let usage = all.entry(job).or_default();
         usage.time = usage.time.max(begun.elapsed());
     }
-    let processes = procfs::process::all_processes().into_iter().flatten();
-    // A process may end while the list is read.
-    for stat in processes.filter_map(|process| process.ok()?.stat().ok()) {
-        if let Some(usage) = running.get(&stat.pgrp).and_then(|(job, _)| all.get_mut(job)) {
-            let children = u64::try_from(stat.cutime + stat.cstime).unwrap_or(0);
-            usage.processor_ticks += stat.utime + stat.stime + children;
-            usage.memory += stat.rss_bytes().get();
+    for process in all_processes() {
+        if let Some(usage) = running.get(&process.group).and_then(|(job, _)| all.get_mut(job)) {
+            usage.processor += process.processor;
+            usage.memory += process.memory;
         }
     }
     all

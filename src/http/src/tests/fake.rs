@@ -105,6 +105,8 @@ impl FakeNode {
                 Command::PutJob { spec, timing }
             }
             Write::DeleteJob(name) => Command::DeleteJob { name },
+            Write::Node(name, change) => Command::Node(name, change),
+            Write::Acknowledge(it) => Command::Acknowledge(it),
             Write::ToggleJob(name) => {
                 let revision = self.jobs.job(&name).map(|job| job.revision).unwrap_or_default();
                 Command::ToggleJob { name, revision, next: None }

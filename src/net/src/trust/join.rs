@@ -12,9 +12,8 @@
 pub(super) mod fuzzing;
 
 use std::fmt;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -26,6 +25,7 @@ use chrono::Utc;
 use cronclave_core::codec;
 use cronclave_core::id::NodeName;
 use cronclave_core::node::io::Identity;
+use cronclave_process::system;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData, SubjectPublicKeyInfo};
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
@@ -382,12 +382,10 @@ async fn hear<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> Res
 
 /// Writes files that only their owner may read, one after the other, and syncs them.
 pub(super) fn keep(dir: &Path, files: &[(&str, &[u8])]) -> Result<(), TrustError> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at(dir))?;
+    system::create_private_dir(dir).map_err(at(dir))?;
     for (name, bytes) in files {
         let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
-        let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(true).mode(0o600).open(&new);
-        let mut file = file.map_err(at(&new))?;
+        let mut file = system::create_private_file(&new).map_err(at(&new))?;
         file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&new))?;
         fs::rename(&new, &path).map_err(at(&path))?;
     }

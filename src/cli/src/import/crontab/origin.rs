@@ -1,7 +1,6 @@
 //! [`Origin`]: what the place of a crontab says about its columns and the cron that ran it.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use clap::ValueEnum;
@@ -157,12 +156,13 @@ fn ignored_name(path: &Path, cron: Option<Cron>) -> Option<String> {
 /// Returns why cron ignores a file with this owner and mode. Copies often lose both, so a file of
 /// the system is checked only in a directory of root, and that of a user only on this machine.
 fn ignored_mode(path: &Path, root: &Path, kind: &Kind, cron: Option<Cron>) -> Option<String> {
-    let (file, directory) = (fs::metadata(path).ok()?, fs::metadata(path.parent()?).ok()?);
-    let (is_system, mode) = (*kind == Kind::System, file.mode() & 0o7777);
-    if directory.uid() != 0 || !(is_system || root == Path::new("/")) {
+    let of = |path: &Path| cronclave_process::system::owner_mode_links(&fs::metadata(path).ok()?);
+    let ((owner, mode, links), (directory_owner, ..)) = (of(path)?, of(path.parent()?)?);
+    let is_system = *kind == Kind::System;
+    if directory_owner != 0 || !(is_system || root == Path::new("/")) {
         return None;
     }
-    if file.uid() != 0 && (is_system || cron == Some(Cron::Busybox)) {
+    if owner != 0 && (is_system || cron == Some(Cron::Busybox)) {
         return Some("cron ignores a file that does not belong to root".to_owned());
     }
     let is_good = match cron {
@@ -175,6 +175,6 @@ fn ignored_mode(path: &Path, root: &Path, kind: &Kind, cron: Option<Cron>) -> Op
         return Some(format!("cron ignores a file with the mode {mode:o}"));
     }
     let counts_links = !is_system || cron.is_some_and(Cron::is_debian);
-    let has_links = counts_links && cron != Some(Cron::Busybox) && file.nlink() > 1;
+    let has_links = counts_links && cron != Some(Cron::Busybox) && links > 1;
     has_links.then(|| "cron ignores a file with several hard links".to_owned())
 }

@@ -1,0 +1,182 @@
+//! `cronclave raft show` and `recover`, which work on the data directory of a stopped server.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use clap::Args;
+use cronclave_core::id::{ClusterId, LogIndex, NodeId, NodeName};
+use cronclave_core::node::rescue::{NodeSurvey, Position};
+use cronclave_disk as disk;
+use cronclave_disk::{Offline, RecoverPlan, ToolError};
+use cronclave_process::exit::ExitError;
+use serde_json::json;
+
+use crate::{confirm, say};
+
+/// The arguments of `cronclave raft show`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ShowArgs {
+    /// The data directory of the stopped server
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// The arguments of `cronclave raft recover`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RecoverArgs {
+    /// The data directory of the only server that continues
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Confirm that acknowledged writes may be lost
+    #[arg(long = "unsafe")]
+    is_unsafe: bool,
+    /// Confirm with the name of the node instead of being asked
+    #[arg(long, value_name = "NAME")]
+    yes: Option<String>,
+}
+
+pub(super) fn show(args: &ShowArgs) -> Result<(), ExitError> {
+    let dir = Offline::open(&args.dir).map_err(ToolError::from)?;
+    let (name, id, cluster, survey) = disk::show(&dir)?;
+    say(&match args.json {
+        true => format!("{}\n", json_of(&name, id, cluster, &survey)),
+        false => text_of(&name, id, cluster, &survey),
+    });
+    Ok(())
+}
+
+fn json_of(
+    name: &NodeName,
+    id: NodeId,
+    cluster: Option<ClusterId>,
+    survey: &NodeSurvey,
+) -> serde_json::Value {
+    let at = |at: Option<Position>| at.map(|at| json!({"term": at.term.0, "index": at.index.0}));
+    let raft = &survey.raft;
+    let voter = |id: &NodeId| {
+        let name = raft.members.get(id).map(|peer| peer.name.clone());
+        json!({"id": id.to_string(), "name": name})
+    };
+    json!({
+        "name": name.as_str(),
+        "id": id.to_string(),
+        "cluster": cluster.map(|cluster| cluster.to_string()),
+        "term": raft.term.map(|term| term.0),
+        "voted_for": raft.voted_for.map(|id| id.to_string()),
+        "last": at(raft.last),
+        "committed": at(raft.committed),
+        "snapshot": at(raft.snapshot),
+        "purged": at(raft.purged),
+        "voters": raft.voters.iter().map(voter).collect::<Vec<_>>(),
+    })
+}
+
+fn text_of(name: &NodeName, id: NodeId, cluster: Option<ClusterId>, survey: &NodeSurvey) -> String {
+    let raft = &survey.raft;
+    let none = || "none".to_owned();
+    let at = |at: Option<Position>| {
+        at.map_or_else(none, |at| format!("term {}, index {}", at.term, at.index))
+    };
+    let term = raft.term.map_or_else(none, |term| match raft.voted_for {
+        Some(candidate) => format!("{term}, voted for {}", name_in(raft, candidate)),
+        None => term.to_string(),
+    });
+    let voters: Vec<String> = raft.voters.iter().map(|&id| name_in(raft, id)).collect();
+    let rows = [
+        ("node", format!("{name} ({id})")),
+        ("cluster", cluster.map_or_else(none, |cluster| cluster.to_string())),
+        ("term", term),
+        ("last entry", at(raft.last)),
+        ("committed", format!("{} at least", at(raft.committed))),
+        ("snapshot", at(raft.snapshot)),
+        ("voters", if voters.is_empty() { none() } else { voters.join(", ") }),
+    ];
+    let mut text = String::new();
+    for (what, value) in rows {
+        writeln!(text, "{what:<12}{value}").expect("a String takes all");
+    }
+    text
+}
+
+fn name_in(raft: &cronclave_core::node::rescue::Survey, id: NodeId) -> String {
+    let known = raft.members.get(&id).map(|peer| peer.name.clone());
+    known.filter(|name| !name.is_empty()).unwrap_or_else(|| id.to_string())
+}
+
+pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
+    if !args.is_unsafe {
+        return Err(ExitError::Usage(
+            "a recovery without a quorum can lose acknowledged writes: if the other servers are \
+             lost for good, confirm this with --unsafe"
+                .to_owned(),
+        ));
+    }
+    let dir = Offline::open(&args.dir).map_err(ToolError::from)?;
+    let plan = RecoverPlan::new(&dir)?;
+    let (name, id) = (plan.name.clone(), plan.id);
+    say(&text_of(&name, id, plan.old_cluster, &plan.survey));
+    say(&warning(&plan));
+    confirm::name_of_node(Some(&name), args.yes.as_deref())?;
+    let cluster = plan.cluster;
+    let aside = plan.perform(dir)?;
+    say(&format!(
+        "\nDone. The old log is in {}.\n\
+         1. Start this server. It is the only server of cluster {cluster}.\n\
+         2. On every other remaining server, and on every agent, run\n\
+         \x20     cronclave log repair DIR --cluster {cluster}\n\
+         \x20  and start it. Servers fetch all data from this one, and vote again.\n\
+         3. New servers join this one: by retry-join and the same encrypt, or by a join token.\n",
+        aside.display()
+    ));
+    Ok(())
+}
+
+/// Returns a text that says which entries are kept for certain, which may be wrong, and which may
+/// be lost.
+fn warning(plan: &RecoverPlan) -> String {
+    let (certain, last) = (plan.certain(), plan.last());
+    let index = |at: Option<LogIndex>| at.map_or(0, |at| at.0);
+    let (sure, end) = (index(certain), index(last));
+    let mut text = String::from("\nThis server continues with:\n");
+    match certain {
+        Some(_) => {
+            let _ = writeln!(text, "  entries up to {sure}: committed by a quorum");
+        }
+        None => text.push_str("  no entry that is known to be committed\n"),
+    }
+    if sure < end {
+        let _ = writeln!(
+            text,
+            "  entries {} to {end}: kept, but uncertain. They may never have been committed,\n  \
+             and the lost servers may have committed other entries in their place",
+            sure + 1
+        );
+    }
+    let _ = writeln!(
+        text,
+        "  entries from {} on: LOST, if the other servers had any. Compare the remaining \
+         servers\n  \
+         with `cronclave raft show DIR`: the highest last term wins, then the highest index",
+        end + 1
+    );
+    if plan.survey.raft.voters.contains(&plan.id) {
+        let _ = writeln!(text, "\n{} becomes the only voter of a new cluster,", plan.name);
+    } else {
+        let _ = writeln!(
+            text,
+            "\n{} had no vote, so it may lack entries that the voters had committed.\n\
+             It becomes the only voter of a new cluster,",
+            plan.name
+        );
+    }
+    let _ = writeln!(
+        text,
+        "{}. That cluster rejects the servers of the old one.\n\
+         Jobs and the execution history are kept. Do this on ONE server only.",
+        plan.cluster
+    );
+    text
+}
