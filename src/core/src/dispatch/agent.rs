@@ -253,6 +253,8 @@ impl Agent {
             self.effects.extend(report.map(Effect::Report));
             return;
         }
+        // The setting was lowered since the leader has chosen this node.
+        let too_small = self.max_runs.filter(|max| *max < order.slots.unwrap_or(1));
         let refusal = if order.term < self.term_max && !is_planted(Fault::DeposedLeaderObeyed) {
             Some("it comes from an earlier leader")
         } else if self.forgotten.contains(&execution) {
@@ -263,7 +265,7 @@ impl Agent {
             Some("the disk is full")
         } else if self.journal.len() >= JOURNAL_LEN_MAX {
             Some("the journal is full")
-        } else if !self.has_room(order.slots) {
+        } else if too_small.is_none() && !self.has_room(order.slots) {
             Some("the slots are in use")
         } else if self.outbox.is_full() {
             Some("too many results wait for an acknowledgement")
@@ -275,6 +277,10 @@ impl Agent {
             return;
         }
         self.term_max = order.term;
+        if let Some(max) = too_small {
+            let reason = format!("it needs more slots than its node has now: max-runs is {max}");
+            self.cancelled.insert(execution, reason);
+        }
         let slots = order.slots;
         let fact = Fact::Starting { term: order.term, execution, at: now, slots };
         let stage = match is_planted(Fault::LaunchBeforeJournal) {

@@ -173,7 +173,8 @@ fn row_text(state: &State, job: &Job, row: &Execution) -> String {
         }
         Outcome::Claimed => format!("it is about to start on {node} (execution {id})"),
         Outcome::Waiting => {
-            let lacks_room = || state.lack_of_room(&state.job_of(row)?.spec);
+            let ready = state.job_of(row).filter(|_| row.not_before <= state.last_stamp());
+            let lacks_room = || state.lack_of_room(&ready?.spec);
             let kept = state.kept_back(job, row).or_else(lacks_room);
             let kept = kept.unwrap_or_else(|| "no node is available".to_owned());
             format!("it waits: {kept} (execution {id})")

@@ -333,7 +333,8 @@ impl Leader {
         (session, node): (SessionId, &NodeView),
         step: &mut Step,
     ) {
-        if execution.outcome != Outcome::Claimed {
+        // One whose failure is proposed must not start, even if it has got its slots meanwhile.
+        if execution.outcome != Outcome::Claimed || self.reporting.contains(&(execution.id, true)) {
             return;
         }
         if let Some(&(to, at)) = self.sent.get(&execution.id)
@@ -353,13 +354,14 @@ impl Leader {
             self.give_up(execution.id, "its job was deleted before it started", step);
             return;
         };
-        if let Some(max) = node.limits.max_runs.filter(|max| *max < execution.slots()) {
+        // Without that wait it may have started already, so only its node can fail it.
+        if execution.course.awaits_slots {
             let (name, slots) = (&node.name, execution.slots());
+            let Some(max) = node.limits.max_runs.filter(|max| *max < slots) else {
+                return self.watch_wait(now, state, (&job, execution), step);
+            };
             let reason = format!("it needs {slots} slots, but {name} has max-runs {max}");
             return self.fail(execution.id, reason, step);
-        }
-        if execution.course.awaits_slots {
-            return self.watch_wait(now, state, (&job, execution), step);
         }
         match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {

@@ -1,12 +1,13 @@
 //! What only some jobs remember of their last runs: [`Recent`].
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::collections::boxed_default::Nothing;
-use crate::id::NodeName;
+use crate::id::{JobName, NodeName};
 use crate::time::Wall;
 
 /// How long an acknowledgement holds.
@@ -41,4 +42,30 @@ pub struct Acknowledgement {
     pub at: Wall,
     /// The text; may be empty.
     pub note: String,
+}
+
+/// The command that acknowledges a problem, or takes that back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Acknowledge {
+    /// The jobs that have the problem; none for a problem of the cluster.
+    pub jobs: Vec<JobName>,
+    /// The kind of the jobs' problem, or the name of the cluster's.
+    pub problem: String,
+    /// The note, which may be empty; `None` takes the acknowledgement back.
+    pub note: Option<String>,
+}
+
+impl fmt::Display for Acknowledge {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.problem)?;
+        if self.jobs.len() > 1 {
+            write!(f, " of {} jobs", self.jobs.len())?;
+        }
+        match self.note.as_deref() {
+            None => f.write_str(": taken back"),
+            Some("") => Ok(()),
+            Some(note) => write!(f, ": {note}"),
+        }
+    }
 }

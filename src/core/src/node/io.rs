@@ -214,8 +214,8 @@ pub enum Input {
     /// [`OutgoingMessage::result`].
     Delivery(Box<DeliveryResult>),
     /// Stop for a restart: hand over leadership, leave running executions to the next start, then
-    /// output [`Output::Stopped`]. Without [`Policy::takes_over`](super::policy::Policy::takes_over)
-    /// it is a [`Shutdown`](Self::Shutdown) without a time limit.
+    /// output [`Output::Stopped`]. It is a [`Shutdown`](Self::Shutdown) without a time limit unless
+    /// [`Policy::takes_over`](super::policy::Policy::takes_over) is set.
     Detach,
 }
 

@@ -3,15 +3,13 @@
 //! A note changes nothing about runs, notifications or metrics. It holds for a day, or until its
 //! job recovers.
 
-use std::fmt;
 use std::sync::Arc;
-
-use serde::{Deserialize, Serialize};
 
 use super::State;
 use super::command_result::{Applied, Reject};
 use super::turn::Turn;
 use crate::id::JobName;
+pub use crate::jobs::recent::Acknowledge;
 use crate::jobs::recent::{ACKNOWLEDGED_FOR, Acknowledgement};
 use crate::time::Wall;
 
@@ -20,32 +18,6 @@ pub const NOTE_LEN_MAX: usize = 500;
 
 /// The most jobs in one command.
 pub const JOBS_MAX: usize = 10_000;
-
-/// The command that acknowledges a problem, or takes that back.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Acknowledge {
-    /// The jobs that have the problem; none for a problem of the cluster.
-    pub jobs: Vec<JobName>,
-    /// The kind of the jobs' problem, or the name of the cluster's.
-    pub problem: String,
-    /// The note, which may be empty; `None` takes the acknowledgement back.
-    pub note: Option<String>,
-}
-
-impl fmt::Display for Acknowledge {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.problem)?;
-        if self.jobs.len() > 1 {
-            write!(f, " of {} jobs", self.jobs.len())?;
-        }
-        match self.note.as_deref() {
-            None => f.write_str(": taken back"),
-            Some("") => Ok(()),
-            Some(note) => write!(f, ": {note}"),
-        }
-    }
-}
 
 impl State {
     /// Returns the note that holds at `now` for a problem of a job, or with `None` of the cluster.

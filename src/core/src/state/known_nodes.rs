@@ -1,15 +1,13 @@
 //! The nodes that the cluster remembers, with their drains: [`State::known_nodes`].
 //!
 //! **Invariants**
-//! - `limited` is the number of known nodes that have `max-runs`.
 //! - A drain or an avoidance holds until a leader has put its end into the log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::OrdMap;
-
 use super::command_result::{Applied, Reject};
+use super::node_table::KnownNodes;
 use super::turn::REASON_LEN_MAX;
 use super::{NODE_COUNT_MAX, State};
 use crate::id::{NodeId, NodeName};
@@ -20,53 +18,7 @@ use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// How long a node is avoided after jobs have failed to start on it.
-pub(crate) const AVOIDED_FOR: Duration = Duration::from_secs(300);
-
-/// The known nodes. A clone is cheap.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct KnownNodes {
-    pub(super) by_name: OrdMap<NodeName, Arc<KnownNode>>,
-    limited: usize,
-}
-
-impl KnownNodes {
-    /// Returns whether nothing has changed since `other` was cloned from this.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.by_name.ptr_eq(&other.by_name) || (self.by_name.is_empty() && other.by_name.is_empty())
-    }
-
-    pub(super) fn store(&mut self, node: KnownNode) {
-        self.remove(&node.profile.name);
-        self.limited += usize::from(node.profile.max_runs.is_some());
-        self.by_name.insert(node.profile.name.clone(), Arc::new(node));
-    }
-
-    fn remove(&mut self, name: &NodeName) {
-        let gone = self.by_name.remove(name);
-        self.limited -= usize::from(gone.is_some_and(|it| it.profile.max_runs.is_some()));
-    }
-
-    fn edit(&mut self, name: &NodeName, change: impl FnOnce(&mut KnownNode)) {
-        if let Some(node) = self.by_name.get_mut(name) {
-            change(Arc::make_mut(node));
-        }
-    }
-
-    /// Moves all times, after the cluster's clock was set.
-    pub(super) fn move_times(&mut self, moved: impl Fn(Wall) -> Wall) {
-        for name in self.by_name.keys().cloned().collect::<Vec<_>>() {
-            self.edit(&name, |node| {
-                node.gone_since = node.gone_since.map(&moved);
-                if let Some(drain) = &mut node.drain {
-                    (drain.since, drain.until) = (moved(drain.since), drain.until.map(&moved));
-                }
-                if let Some(avoided) = &mut node.avoided {
-                    avoided.until = moved(avoided.until);
-                }
-            });
-        }
-    }
-}
+const AVOIDED_FOR: Duration = Duration::from_secs(300);
 
 impl KnownNode {
     /// Returns whether the time of its drain or of its avoidance is over.

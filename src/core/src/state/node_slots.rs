@@ -141,9 +141,21 @@ impl State {
         record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
     }
 
+    /// Returns whether a pause keeps an execution from taking slots. It does not stop retries,
+    /// steps, turns and forced runs.
+    pub(crate) fn is_held_by_pause(&self, record: &Execution) -> bool {
+        let course = &record.course;
+        record.attempt < 2
+            && course.step.is_none()
+            && course.in_turn.is_none()
+            && !course.is_forced
+            && self.job_of(record).is_some_and(|job| self.pauses.of(&job.spec).is_some())
+    }
+
     /// Lets an execution that waits on its node take its slots, if they are free.
     pub(super) fn give_slots(&mut self, turn: &Turn, record: Arc<Execution>, place: ExecutionId) {
-        if record.node.as_ref().is_some_and(|node| self.has_room(node, record.slots())) {
+        let has_room = record.node.as_ref().is_some_and(|node| self.has_room(node, record.slots()));
+        if has_room && !self.is_held_by_pause(&record) {
             let mut record = Arc::unwrap_or_clone(record);
             record.course.awaits_slots = false;
             record.not_before = record.not_before.max(turn.stamp);

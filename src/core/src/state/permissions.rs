@@ -6,7 +6,6 @@
 //! it proposes, so that its errors show nothing of a hidden job. Below level 9 only the server that
 //! receives the write checks it, against the state that it has.
 
-use super::acknowledgements::Acknowledge;
 use super::claim::{Claim, Plan};
 use super::command::{ClusterRule, Command};
 use super::run_command::RunCommand;
@@ -20,6 +19,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::nodes::NodeChange;
 use crate::jobs::notifications::Notify;
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::recent::Acknowledge;
 use crate::state::State;
 use crate::time::Wall;
 

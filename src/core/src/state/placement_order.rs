@@ -167,10 +167,14 @@ impl State {
         labels.any(|label| own.contains_key(label.as_str()))
     }
 
-    /// Returns jobs that are due at or before `at`: up to `most` of each team, in turns.
+    /// Returns jobs that are due at or before `at`: up to `most` of each team, in turns. Of those,
+    /// the highest priority is first, because the first claims take the free slots.
     pub(crate) fn due_in_turns(&self, at: Wall, most: usize) -> Vec<&JobName> {
+        let rank = |name: &JobName| Reverse(self.job(name).map(|job| job.spec.rules().priority));
         if self.teams().is_empty() {
-            return self.due_until(at).map(|(_, name)| name).take(most).collect();
+            let mut due: Vec<&JobName> = self.due_until(at).map(|(_, it)| it).take(most).collect();
+            due.sort_by_cached_key(|name| rank(name));
+            return due;
         }
         let mut teams: BTreeMap<Option<&str>, usize> = BTreeMap::new();
         let (mut due, mut found) = (self.due.range::<_, (Wall, JobName)>(..), Vec::new());
@@ -179,7 +183,7 @@ impl State {
             let owner = self.teams().prefix_of(name.as_str());
             let count = teams.entry(owner.map(|(_, team)| team)).or_default();
             if *count < most {
-                found.push((*count, name));
+                found.push((0, name));
                 *count += 1;
                 continue;
             }
@@ -189,6 +193,12 @@ impl State {
             let next =
                 rest.map_or((*time + TICK, JobName::least()), |it| (*time, JobName::bound(it)));
             due = self.due.range(next..);
+        }
+        found.sort_by_cached_key(|(_, name)| rank(name));
+        teams.clear();
+        for (turn, name) in &mut found {
+            let count = teams.entry(self.teams().owner_of(name.as_str())).or_default();
+            (*turn, *count) = (*count, *count + 1);
         }
         found.sort_by_key(|(turn, _)| *turn);
         found.into_iter().map(|(_, name)| name).collect()

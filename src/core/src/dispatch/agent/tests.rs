@@ -253,3 +253,14 @@ fn detached_agent_launches_what_it_has_accepted_and_does_not_wait_for_its_end() 
     agent.on_persisted(fact);
     assert!(matches!(drain(&mut agent)[..], [Effect::Launch(_)]) && agent.is_settled());
 }
+
+#[test]
+fn order_for_more_slots_than_the_node_has_fails_without_a_start() {
+    let mut agent = Agent::default();
+    agent.set_policy(Some(1), false);
+    agent.on_order(Wall::from_secs(61), Order { slots: Some(2), ..order(3) });
+    let fact = persisted(&mut agent);
+    agent.on_persisted(fact);
+    let Fact::Ended { result, .. } = persisted(&mut agent) else { panic!("it has not ended") };
+    assert!(result.reason.ends_with("max-runs is 1"), "{result:?}");
+}

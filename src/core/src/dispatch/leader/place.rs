@@ -77,6 +77,7 @@ impl Pass<'_> {
         if record.course.cancelled.is_some()
             || record.not_before > now.wall
             || self.turns.waits(state, record)
+            || state.is_held_by_pause(record)
         {
             return None;
         }

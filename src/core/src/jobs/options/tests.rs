@@ -93,10 +93,9 @@ fn flags_and_choices_are_described_with_their_real_default_and_words() {
 #[test]
 fn wrong_type_is_rejected_with_the_name_of_its_option_or_alias() {
     for name in JobOption::all().flat_map(|it| [Some(it.name), it.alias]).flatten() {
-        let error = read(
-            json!({ name: if ["params", "hook", "prefer"].contains(&name) { json!(1) } else { json!({}) } }),
-        )
-        .unwrap_err();
+        let is_object = ["params", "hook", "prefer"].contains(&name);
+        let error =
+            read(json!({ name: if is_object { json!(1) } else { json!({}) } })).unwrap_err();
         assert!(error.starts_with(&format!("Unable to parse payload: {name} must be ")), "{error}");
     }
 }

@@ -21,8 +21,8 @@ use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::{Command, Placement};
 use crate::state::delivery::DeliveryResult;
-use crate::state::known_nodes::KnownNodes;
 use crate::state::level::Level;
+use crate::state::node_table::KnownNodes;
 use crate::time::{Now, Wall};
 
 /// The nodes that can run jobs, and the version of the peers, the teams and the known nodes for

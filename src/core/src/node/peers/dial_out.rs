@@ -1,8 +1,8 @@
 //! Agents that listen on no port, and have one connection to any server.
 //!
-//! Such an agent takes no part in gossip. It dials [`ANY_SERVER`], and the server that answers names
-//! the others. The agent then has a session with each, like any agent. Its driver carries them all
-//! through the one connection, and the first server passes their bytes on.
+//! Such an agent takes no part in gossip. It dials [`ANY_SERVER`], and the server that answers
+//! names the others. The agent then has a session with each, like any agent. Its driver carries
+//! them all through the one connection, and the first server passes their bytes on.
 //!
 //! That server may be cut off from the rest. So an agent that has no session with a leader for a
 //! while gives the connection up, and gets another server sooner or later.

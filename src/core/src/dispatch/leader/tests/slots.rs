@@ -101,7 +101,7 @@ fn nodes_fill_evenly_and_never_beyond_their_slots() {
     bench.define("j", json!({}));
     bench.start(&["j"; 15]);
     assert_eq!(bench.loads(), [1, 2, 3, 4, 5]);
-    // Claims that were all decided on the same state, as by leaders that know nothing of each other.
+    // Claims that were all decided on the same state.
     let claim = bench.ask("j").unwrap();
     bench.change(Command::Claim(vec![claim; 25]));
     assert_eq!((bench.active().len(), bench.state.waiting().count()), (30, 10));
@@ -282,4 +282,37 @@ fn acknowledgement_holds_through_further_failures_until_the_job_recovers() {
         let note = |at| bench.state.acknowledgement(Some(&job), "failed", at).is_some();
         assert_eq!((note(bench.now.wall), note(bench.now.wall + MINUTE * 1_440)), (holds, false));
     }
+}
+
+#[test]
+fn of_jobs_that_are_due_together_the_highest_priority_gets_the_slot() {
+    let mut bench = fleet(&[1]);
+    for (job, priority) in [("a", 0), ("b", 3), ("c", 1)] {
+        bench.define(job, json!({}));
+        let mut spec = JobSpec::clone(&bench.state.job(&JobName::new(job).unwrap()).unwrap().spec);
+        spec.set_rules(crate::jobs::options::Rules { priority, ..Default::default() });
+        bench.put_with("@every 10s", |_| JobSpec { schedule: "@every 10s".into(), ..spec });
+    }
+    bench.pass(Duration::from_secs(10));
+    bench.claim();
+    assert_eq!(bench.active(), ["b@a"]);
+}
+
+#[test]
+fn execution_that_waits_on_its_node_starts_neither_in_a_pause_nor_after_it_was_given_up() {
+    let mut bench = fleet(&[1]);
+    bench.define("all", json!({ "tags": {} }));
+    bench.start(&["all", "all"]);
+    let scope = Scope::Job(JobName::new("all").unwrap());
+    let pause =
+        ClusterRule::Pause { scope: scope.clone(), reason: String::new(), allows_edits: true };
+    bench.change(Command::Rule(pause));
+    bench.end_first(Outcome::Succeeded);
+    assert!(bench.active().is_empty());
+    bench.change(Command::Rule(ClusterRule::Resume { scope }));
+    bench.pass(MINUTE * 61);
+    let Step { placements, lost, .. } = bench.step();
+    assert_eq!((placements.len(), lost.len()), (1, 1));
+    bench.change(Command::Place(placements));
+    assert!(bench.step().orders.is_empty());
 }
