@@ -109,21 +109,6 @@ impl From<Fault> for Detection {
             | Fault::SecretOfAnotherTeam
             | Fault::TeamJobUnconfined
             | Fault::TeamsTakeNoTurns => by(&["teams"]).plan_with("scenarios/teams_at_work", 1..=3),
-            Fault::AgentIgnoresMaxRuns
-            | Fault::AgentStaysWithItsServer
-            | Fault::BrokenNodeChosen
-            | Fault::BusyNodeChosen
-            | Fault::DrainIgnored
-            | Fault::DrainNeverEnds
-            | Fault::FailuresAddUp
-            | Fault::LargeRunStarves
-            | Fault::LowPriorityStarves
-            | Fault::NewRunJumpsTheQueue
-            | Fault::PriorityIgnored
-            | Fault::ResultReleasedEarly
-            | Fault::SlotTooMany
-            | Fault::StalledLeaderFollowed
-            | Fault::StickyIgnored => by(&["fleet"]),
             Fault::AbsentServerNotAsked => {
                 by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
             }
