@@ -109,6 +109,9 @@ impl From<Fault> for Detection {
             | Fault::SecretOfAnotherTeam
             | Fault::TeamJobUnconfined
             | Fault::TeamsTakeNoTurns => by(&["teams"]).plan_with("scenarios/teams_at_work", 1..=3),
+            Fault::StalledLeaderFollowed => {
+                by(&["service"]).plan("corpus/leader-that-hears-no-answers").seen_in(CRONCLAVE)
+            }
             Fault::AbsentServerNotAsked => {
                 by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
             }
