@@ -8,6 +8,7 @@ mod commands;
 mod confined;
 mod contained;
 mod demo;
+mod dial_out;
 mod disks;
 mod dkron;
 mod forming;

@@ -33,7 +33,6 @@ use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_handle::event_feed::Feed;
 use cronclave_handle::http_auth::HttpAuth;
 use cronclave_http::HttpConfig;
-use cronclave_net::peers::{Net, NetLimits};
 use cronclave_net::tls;
 use cronclave_net::tls::HttpCert;
 use cronclave_net::trust::{Role, Trust, Vault};
@@ -146,10 +145,9 @@ async fn live(
     let start = move || config.server.then(&start).transpose();
     let storage = with_space(&reserve, &mut signals, start).await?;
     let history = storage.as_ref().and_then(|storage| storage.archive.found());
-    let trust = Arc::new(trust(config, &data).await?);
+    let trust = Arc::new(trust(config, &data, &sockets).await?);
     let resources = Arc::new(resources(config, &trust, storage.as_ref())?);
-    let (limits_of_net, seals) = (NetLimits::default(), Arc::clone(&trust));
-    let links = Net::start_with(sockets.peers, sockets.gossip, net_events, limits_of_net, seals);
+    let (links, entry) = sockets.peers.start(net_events, &trust);
     let renewal = tokio::spawn(renew(Arc::clone(&trust), data.path().to_owned(), config.clone()));
     let vault = vault(config, &trust);
     let terms = terms(config, data.id(), limits, vault.clone());
@@ -178,7 +176,7 @@ async fn live(
     drop(recovered);
     let tls = resources.https.clone().map(tls::acceptor);
     sockets.http.publish(config);
-    let servers = HttpServers::start(sockets.http, tls, node, http, workers);
+    let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
     // Dropping this set aborts all its tasks.
     let mut reports = report_to_others(config, observed, workers);
     reports.spawn_on(keep_filled(reserve), workers);
@@ -264,6 +262,7 @@ fn runs_jobs(config: &AgentConfig) -> bool {
 
 fn policy(config: &AgentConfig) -> Policy {
     let mut policy = Policy::default();
+    policy.dials_out = sockets::dials_out(config);
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
     policy.max_runs = config.settings().max_runs.get().ok().filter(|slots| *slots > 0);
@@ -339,13 +338,18 @@ fn notifier(
 }
 
 /// Opens the keys and certificates with which this node proves its identity to its peers.
-async fn trust(config: &AgentConfig, data: &DataDir) -> Result<Trust, ExitError> {
+async fn trust(
+    config: &AgentConfig,
+    data: &DataDir,
+    sockets: &Sockets,
+) -> Result<Trust, ExitError> {
     let role = if config.server { Role::Server } else { Role::Agent };
     let second = config.integrations().second_key.as_ref();
-    let opened =
-        Trust::open_with(&config.trust, second, data.path(), &config.node_name, role).await;
+    let (dialer, name) = (sockets.peers.dialer(), &config.node_name);
+    let has_no_port = dialer.is_some();
+    let opened = Trust::open_through(dialer, &config.trust, second, data.path(), name, role).await;
     let trust = opened.map_err(|error| ExitError::Environment(error.to_string()))?;
-    if !(config.bind.ip().is_loopback() || trust.is_there() && trust.seals()) {
+    if !(has_no_port || config.bind.ip().is_loopback() || trust.is_there() && trust.seals()) {
         let what =
             if trust.is_there() { "gossip is" } else { "connections between nodes and gossip are" };
         tracing::warn!(

@@ -69,13 +69,7 @@ pub(crate) fn build(
     let bootstrap_expect = bootstrap_expect(settings, server, &mut warnings)?;
     let trust = trust(settings)?;
     let joins = Joins::read(settings, around, &mut warnings)?;
-    let joins = joins.or_by(trust.join_token.as_ref(), settings, server);
-    check_role(settings, mode, &joins)?;
-    let around = &networks::choose(settings, around, joins.targets(), &mut warnings);
-    let (bind, advertise) = gossip_addrs(settings, around)?;
-    if mode != Mode::Dev && advertise.ip().is_loopback() {
-        check_loopback(settings, around, bind, advertise, joins.targets())?;
-    }
+    let (joins, around, ports) = &network(settings, around, mode, joins, &trust, &mut warnings)?;
     settings.check()?;
     let (http_addr, http_open) = http(settings, around, &mut warnings)?;
     let segment_len = settings.log_segment_size.get()?;
@@ -86,18 +80,18 @@ pub(crate) fn build(
         server,
         bootstrap_expect,
         data_dir: data_dir::choose(settings, around, &mut warnings),
-        bind,
-        advertise,
-        rpc_port: settings.rpc_port.get()?,
-        advertise_rpc_port: advertise_rpc_port(settings)?,
+        bind: ports.bind,
+        advertise: ports.advertise,
+        rpc_port: ports.rpc,
+        advertise_rpc_port: ports.advertise_rpc,
         http_addr,
         http_origins: http_origins(settings)?,
         http_open,
         http_cert: http_cert(settings)?,
         services: services(settings, around, &mut warnings)?,
-        join: joins.join,
-        retry_join: joins.retry_join,
-        finders: joins.finders,
+        join: joins.join.clone(),
+        retry_join: joins.retry_join.clone(),
+        finders: joins.finders.clone(),
         retry_interval: settings.retry_interval.get()?,
         tags: tags(settings)?,
         profile: settings.profile.get()?,
@@ -127,6 +121,39 @@ pub(crate) fn build(
         warnings,
         reload: reload.with_integrations(integrations(settings)?).with_settings(settings.clone()),
     })
+}
+
+/// The addresses and ports of a node for other nodes.
+struct Ports {
+    bind: SocketAddr,
+    advertise: SocketAddr,
+    rpc: u16,
+    advertise_rpc: u16,
+}
+
+/// Returns the nodes to join, the machine with its preferred network first, and the ports.
+fn network(
+    settings: &Settings,
+    around: &Surroundings,
+    mode: Mode,
+    joins: Joins,
+    trust: &TrustConfig,
+    warnings: &mut Vec<String>,
+) -> Result<(Joins, Surroundings, Ports), ExitError> {
+    if dial_out::is_chosen(settings, &joins, warnings)? {
+        let none = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+        let ports = Ports { bind: none, advertise: none, rpc: 0, advertise_rpc: 0 };
+        return Ok((joins, around.clone(), ports));
+    }
+    let joins = joins.or_by(trust.join_token.as_ref(), settings, settings.server.get()?);
+    check_role(settings, mode, &joins)?;
+    let around = networks::choose(settings, around, joins.targets(), warnings);
+    let (bind, advertise) = gossip_addrs(settings, &around)?;
+    if mode != Mode::Dev && advertise.ip().is_loopback() {
+        check_loopback(settings, &around, bind, advertise, joins.targets())?;
+    }
+    let (rpc, advertise_rpc) = (settings.rpc_port.get()?, advertise_rpc_port(settings)?);
+    Ok((joins, around, Ports { bind, advertise, rpc, advertise_rpc }))
 }
 
 /// Returns the warnings of the sources, and one for each setting that is set and not supported yet.
@@ -312,7 +339,8 @@ fn check_role(settings: &Settings, mode: Mode, joins: &Joins) -> Result<(), Exit
         Mode::Normal if !settings.server.get()? && targets.is_empty() => Err(ExitError::Usage(
             "neither --server nor --retry-join is set: a server needs --server (and \
              --bootstrap-expect N to found a cluster), an agent needs --retry-join with the \
-             address of a server; to try it out, run cronclave agent --dev"
+             address of a server, or --connect with its URL; to try it out, run cronclave agent \
+             --dev"
                 .to_owned(),
         )),
         Mode::Dev if !targets.is_empty() => {
@@ -482,6 +510,7 @@ pub(crate) fn place(settings: &Settings, around: &Surroundings) -> Result<Place,
 }
 
 mod data_dir;
+mod dial_out;
 mod joins;
 mod networks;
 mod notify;

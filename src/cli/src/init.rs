@@ -78,6 +78,12 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
          cronclave agent{flags} --join-token TOKEN\n",
         place.data_dir.display()
     ));
+    if role == Role::Agent {
+        complain(&format!(
+            "Or, without open ports, with the URL of the HTTP API of any server or of its proxy:\n  \
+             cronclave agent{flags} --connect https://HOST --join-token TOKEN\n"
+        ));
+    }
     Ok(())
 }
 

@@ -71,7 +71,8 @@ pub struct AgentConfig {
     /// Address where gossip listens. Peers listen on the same address, at
     /// [`rpc_port`](Self::rpc_port).
     pub bind: SocketAddr,
-    /// Address where others reach this node's gossip. Never an unspecified address.
+    /// Address where others reach this node's gossip. It is `0.0.0.0:0` on an agent that only
+    /// dials out, and otherwise never an unspecified address.
     pub advertise: SocketAddr,
     /// The port where this node accepts peers.
     pub rpc_port: u16,

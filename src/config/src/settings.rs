@@ -122,6 +122,14 @@ settings! {
     /// Address of a node to join, if retry-join is not set; repeatable.
     /// Otherwise the same as retry-join.
     join: List;
+    /// URL of a server or its proxy, for an agent that listens on no port; repeatable.
+    /// Such as https://cron.example.com; up to 64. The agent opens one connection, through
+    /// HTTPS_PROXY if that is set. Needs join-token or a key, and replaces retry-join. See
+    /// dial-out.md.
+    connect: ServerUrls;
+    /// Certificate authorities for the HTTPS of connect (PEM; default: CRONCLAVE_CA_FILE).
+    /// They are trusted in addition to those of the machine.
+    connect_ca_file: Text;
     /// Data directory of this node.
     /// Created if it does not exist. Use a local disk, and a directory of its own for each node.
     data_dir: Text = "./cronclave.data";

@@ -141,6 +141,7 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_secrets_and_notifications());
     calls.extend(of_audit());
     calls.push(of_reports());
+    calls.push(of_tunnels());
     calls
 }
 
@@ -205,6 +206,12 @@ fn of_cluster() -> Vec<Call> {
             .takes::<cluster::ZoneView>()
             .gives::<cluster::ZoneView>(),
     ]
+}
+
+fn of_tunnels() -> Call {
+    get("/v1/connect", super::connect::upgrade, "Open the WebSocket of an agent that dials out")
+        .by_anybody()
+        .switches_protocols()
 }
 
 fn of_zone_rules() -> Vec<Call> {

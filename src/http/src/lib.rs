@@ -37,6 +37,7 @@ mod backup;
 mod calls;
 mod changes;
 mod cluster;
+mod connect;
 mod debug_vars;
 mod error;
 mod events;

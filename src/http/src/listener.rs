@@ -98,7 +98,7 @@ pub(super) async fn serve_at_most(
     let stopping = watch::Sender::new(false);
     let mut shutdown = pin!(shutdown);
     loop {
-        let connection = tokio::select! {
+        let (connection, slot) = tokio::select! {
             biased;
             () = &mut shutdown => break,
             connection = listener.accept() => connection,
@@ -106,12 +106,12 @@ pub(super) async fn serve_at_most(
         let (router, tls, alive) = (router.clone(), tls.clone(), alive.clone());
         let stopping = stopping.subscribe();
         tokio::spawn(async move {
-            let usage = Arc::clone(&connection.slot.usage);
             tokio::select! {
                 () = attend(connection, router, tls, stopping) => {}
-                () = usage.dismissed.notified() => tracing::trace!("closed an idle connection"),
+                () = slot.usage.dismissed.notified() => tracing::trace!("closed an idle connection"),
             }
-            drop(alive);
+            // A connection that was upgraded lives on, and no longer counts here.
+            drop((slot, alive));
         });
     }
     drop((listener, alive));
@@ -129,7 +129,7 @@ async fn attend(
     tls: Option<TlsAcceptor>,
     stopping: watch::Receiver<bool>,
 ) {
-    let (remote, usage) = (connection.remote, Arc::clone(&connection.slot.usage));
+    let (remote, usage) = (connection.remote, Arc::clone(&connection.usage));
     let peer = connection.peer.clone();
     let service = service_fn(move |mut call: hyper::Request<Incoming>| {
         call.extensions_mut().insert(peer.clone());
@@ -142,7 +142,7 @@ async fn attend(
     let mut http1 = http1::Builder::new();
     http1.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     let Some(tls) = tls else {
-        let served = http1.serve_connection(TokioIo::new(connection), service);
+        let served = http1.serve_connection(TokioIo::new(connection), service).with_upgrades();
         return finish(served, |served| served.graceful_shutdown(), stopping).await;
     };
     let mut first = [0];
@@ -159,7 +159,7 @@ async fn attend(
         Err(_) => return tracing::debug!("a client sent nothing"),
     };
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
-        let served = http1.serve_connection(TokioIo::new(stream), service);
+        let served = http1.serve_connection(TokioIo::new(stream), service).with_upgrades();
         return finish(served, |served| served.graceful_shutdown(), stopping).await;
     }
     let mut http2 = http2::Builder::new(TokioExecutor::new());
@@ -313,7 +313,7 @@ impl Bounded {
         Self { listener, permits, open, next: 0 }
     }
 
-    async fn accept(&mut self) -> Connection {
+    async fn accept(&mut self) -> (Connection, Slot) {
         let permit = loop {
             match timeout(ROOM_INTERVAL, Arc::clone(&self.permits).acquire_owned()).await {
                 Ok(permit) => break permit.expect("the semaphore is never closed"),
@@ -337,8 +337,8 @@ impl Bounded {
         let number = self.next;
         self.next += 1;
         lock(&self.open).insert(number, Arc::clone(&usage));
-        let slot = Slot { number, usage, open: Arc::clone(&self.open), _permit: permit };
-        Connection { stream, stuck, remote, peer, slot }
+        let connection = Connection { stream, stuck, remote, peer, usage: Arc::clone(&usage) };
+        (connection, Slot { number, usage, open: Arc::clone(&self.open), _permit: permit })
     }
 
     /// Closes the connections that have been idle for longest.
@@ -360,7 +360,7 @@ struct Connection {
     stuck: Pin<Box<Sleep>>,
     remote: Remote,
     peer: Peer,
-    slot: Slot,
+    usage: Arc<Usage>,
 }
 
 impl Connection {
@@ -371,11 +371,11 @@ impl Connection {
         done: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if done.is_ready() {
-            *lock(&self.slot.usage.moved) = Instant::now();
+            *lock(&self.usage.moved) = Instant::now();
             return done;
         }
         while self.stuck.as_mut().poll(context).is_ready() {
-            let deadline = *lock(&self.slot.usage.moved) + STUCK_TIMEOUT;
+            let deadline = *lock(&self.usage.moved) + STUCK_TIMEOUT;
             if deadline <= Instant::now() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }

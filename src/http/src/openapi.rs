@@ -64,6 +64,8 @@ pub(super) enum Shape {
     Metrics,
     /// JSON values, one on each line.
     Lines,
+    /// No body.
+    Empty,
 }
 
 impl Call {
@@ -141,6 +143,10 @@ impl Call {
 
     pub(super) fn streams(self, shape: Shape) -> Self {
         self.answers(200, shape)
+    }
+
+    pub(super) fn switches_protocols(self) -> Self {
+        self.answers(101, Shape::Empty)
     }
 
     fn answers(mut self, status: u16, shape: Shape) -> Self {
@@ -252,6 +258,7 @@ impl Shape {
                         "text/plain": { "schema": { "type": "string" } } })
             }
             Self::Lines => streams("application/x-ndjson"),
+            Self::Empty => json!({}),
         };
         let mut described = json!({ "description": text.unwrap_or("OK"), "content": content });
         if let Self::List(_) = self {

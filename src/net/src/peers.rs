@@ -19,6 +19,8 @@
 //! - A bound on connection attempts and look-ups in progress: each ends by itself, and the node
 //!   starts few.
 
+mod dial_out;
+mod entry;
 mod queue;
 mod session;
 
@@ -37,13 +39,19 @@ use cronclave_core::jobs::access::Access;
 pub use cronclave_core::node::io::DialId;
 use cronclave_core::node::io::{CONNECT_TIMEOUT, Identity, KEEP_ALIVE, SILENCE_MAX};
 use cronclave_handle::counters::REFUSALS;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use self::dial_out::DialOut;
+#[doc(hidden)]
+pub use self::entry::Entry;
 use self::session::{CLOSE_TIMEOUT, Greeted, Session};
+use crate::addresses::cause;
+pub use crate::addresses::look_up;
 use crate::trust::Trust;
+use crate::tunnel::Dialer;
 
 /// Port of a gossip address without a port.
 pub const GOSSIP_PORT_DEFAULT: u16 = 8946;
@@ -53,12 +61,6 @@ const DATAGRAMS_MAX: usize = 1_024;
 
 /// Size of the receive buffer, above the longest datagram that UDP can carry.
 const DATAGRAM_LEN_MAX: usize = 64 * 1024;
-
-/// Number of addresses that are tried for a name.
-const ADDRESSES_MAX: usize = 8;
-
-/// Timeout for resolving a name.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Send buffer of a session in the kernel. A frame of a higher lane cannot pass what is in it, and
 /// by default the kernel takes megabytes, which on a slow link last longer than an election.
@@ -179,6 +181,10 @@ struct Shared {
     limits: NetLimits,
     sessions: Mutex<Sessions>,
     sessions_drawn: AtomicU64,
+    /// One permit for each session that another node can still open.
+    slots: Arc<Semaphore>,
+    /// The connection of an agent that only dials out.
+    dial_out: Option<DialOut>,
     /// Notifies that a session was removed.
     removed: Notify,
     trust: Arc<Trust>,
@@ -188,6 +194,8 @@ struct Shared {
     refused: AtomicU64,
     tasks: Mutex<Option<Tasks>>,
 }
+
+type Datagrams = mpsc::Receiver<Option<(SocketAddr, Bytes)>>;
 
 #[derive(Debug, Default)]
 struct Sessions {
@@ -204,8 +212,7 @@ enum Phase {
 
 #[derive(Debug)]
 struct Tasks {
-    accept: JoinHandle<()>,
-    receive: JoinHandle<()>,
+    listeners: Vec<JoinHandle<()>>,
     send: JoinHandle<()>,
 }
 
@@ -239,29 +246,39 @@ impl Net {
         limits: NetLimits,
         trust: Arc<Trust>,
     ) -> Self {
-        let (datagrams, outgoing) = mpsc::channel(DATAGRAMS_MAX);
-        let sessions_max = limits.sessions_max.min(Semaphore::MAX_PERMITS);
-        let shared = Arc::new(Shared {
-            events,
-            limits,
-            sessions: Mutex::default(),
-            sessions_drawn: AtomicU64::new(0),
-            removed: Notify::new(),
-            trust,
-            datagrams,
-            datagrams_dropped: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
-            tasks: Mutex::default(),
-        });
+        let (shared, outgoing) = Shared::new(events, limits, trust, None);
         let gossip = Arc::new(gossip);
-        let slots = Arc::new(Semaphore::new(sessions_max));
-        let tasks = Tasks {
-            accept: tokio::spawn(accept(Arc::clone(&shared), peers, slots)),
-            receive: tokio::spawn(receive(Arc::clone(&shared), Arc::clone(&gossip))),
-            send: tokio::spawn(send_datagrams(Arc::clone(&shared), gossip, outgoing)),
-        };
-        *lock(&shared.tasks) = Some(tasks);
+        let listeners = vec![
+            tokio::spawn(accept(Arc::clone(&shared), peers)),
+            tokio::spawn(receive(Arc::clone(&shared), Arc::clone(&gossip))),
+        ];
+        let send = tokio::spawn(send_datagrams(Arc::clone(&shared), gossip, outgoing));
+        *lock(&shared.tasks) = Some(Tasks { listeners, send });
         Self { shared }
+    }
+
+    /// Starts a network that listens on no port, and reaches all servers through one connection
+    /// of `dialer`. It drops all datagrams.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    #[doc(hidden)]
+    pub fn start_dialing_out(
+        dialer: Arc<Dialer>,
+        events: mpsc::Sender<NetEvent>,
+        limits: NetLimits,
+        trust: Arc<Trust>,
+    ) -> Self {
+        let (shared, mut outgoing) = Shared::new(events, limits, trust, Some(DialOut::new(dialer)));
+        let send = tokio::spawn(async move { while let Some(Some(_)) = outgoing.recv().await {} });
+        *lock(&shared.tasks) = Some(Tasks { listeners: Vec::new(), send });
+        Self { shared }
+    }
+
+    /// Returns the way into this network for agents that only dial out.
+    #[doc(hidden)]
+    pub fn entry(&self) -> Entry {
+        Entry::new(Arc::clone(&self.shared))
     }
 
     /// Connects to `address` (`host:port`, resolved each time), and reports a
@@ -269,8 +286,11 @@ impl Net {
     pub fn dial(&self, dial: DialId, address: String) {
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
+            if let Some(dial_out) = &shared.dial_out {
+                return dial_out.dial(&shared, dial, &address).await;
+            }
             match connect(&address, &shared).await {
-                Ok((remote, greeted)) => shared.serve(remote, Some(dial), greeted).await,
+                Ok((remote, greeted)) => drop(shared.serve(remote, Some(dial), greeted).await),
                 Err(reason) => shared.report(NetEvent::ConnectFailed { dial, reason }).await,
             }
         });
@@ -336,7 +356,7 @@ impl Net {
         let Some(tasks) = lock(&self.shared.tasks).take() else {
             return;
         };
-        for task in [tasks.accept, tasks.receive] {
+        for task in tasks.listeners {
             task.abort();
             // The task holds its socket until it has ended.
             let _ = task.await;
@@ -356,6 +376,7 @@ impl Net {
         if timeout(CLOSE_TIMEOUT + FAILURE_PAUSE, flushed).await.is_err() {
             send.abort();
         }
+        self.shared.dial_out.iter().for_each(DialOut::hang_up);
     }
 
     fn session(&self, session: SessionId) -> Option<Arc<Session>> {
@@ -364,21 +385,55 @@ impl Net {
 }
 
 impl Shared {
+    /// Returns the state of a network, and the queue of its datagrams.
+    fn new(
+        events: mpsc::Sender<NetEvent>,
+        limits: NetLimits,
+        trust: Arc<Trust>,
+        dial_out: Option<DialOut>,
+    ) -> (Arc<Self>, Datagrams) {
+        let (datagrams, outgoing) = mpsc::channel(DATAGRAMS_MAX);
+        let shared = Self {
+            events,
+            slots: Arc::new(Semaphore::new(limits.sessions_max.min(Semaphore::MAX_PERMITS))),
+            limits,
+            sessions: Mutex::default(),
+            sessions_drawn: AtomicU64::new(0),
+            dial_out,
+            removed: Notify::new(),
+            trust,
+            datagrams,
+            datagrams_dropped: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            tasks: Mutex::default(),
+        };
+        (Arc::new(shared), outgoing)
+    }
+
     async fn report(&self, event: NetEvent) {
         // Sending fails only if the receiver is gone.
         let _ = self.events.send(event).await;
     }
 
-    async fn serve(&self, remote: SocketAddr, dialed: Option<DialId>, greeted: Greeted) {
-        let Some((id, session)) = self.open() else {
-            return;
-        };
+    /// Runs a session, and returns why it has ended. `None` if the network has stopped.
+    async fn serve(
+        &self,
+        remote: SocketAddr,
+        dialed: Option<DialId>,
+        greeted: Greeted,
+    ) -> Option<String> {
+        let (id, session) = self.open()?;
         let identity = greeted.identity.clone();
         self.report(NetEvent::Connected { session: id, remote, dialed, identity }).await;
         let reason = session::serve(id, &session, greeted, &self.events, &self.limits).await;
         lock(&self.sessions).open.remove(&id);
         self.removed.notify_waiters();
-        self.report(NetEvent::Disconnected { session: id, reason }).await;
+        self.report(NetEvent::Disconnected { session: id, reason: reason.clone() }).await;
+        Some(reason)
+    }
+
+    fn has_stopped(&self) -> bool {
+        lock(&self.sessions).phase == Phase::Stopped
     }
 
     fn open(&self) -> Option<(SessionId, Arc<Session>)> {
@@ -426,10 +481,10 @@ impl Shared {
     }
 }
 
-async fn accept(shared: Arc<Shared>, listener: TcpListener, slots: Arc<Semaphore>) {
+async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     loop {
         match listener.accept().await {
-            Ok((stream, remote)) => match Arc::clone(&slots).try_acquire_owned() {
+            Ok((stream, remote)) => match Arc::clone(&shared.slots).try_acquire_owned() {
                 Ok(slot) => {
                     tokio::spawn(serve_accepted(Arc::clone(&shared), stream, remote, slot));
                 }
@@ -456,7 +511,7 @@ async fn serve_accepted(
         }
     });
     match greeted.await {
-        Ok(Some(greeted)) => shared.serve(remote, None, greeted).await,
+        Ok(Some(greeted)) => drop(shared.serve(remote, None, greeted).await),
         Ok(None) => {}
         Err(reason) => shared.refuse(remote, &reason),
     }
@@ -497,32 +552,6 @@ async fn connect(address: &str, shared: &Shared) -> Result<(SocketAddr, Greeted)
     Err(reasons.join("; "))
 }
 
-/// Returns the addresses of `host:port`.
-///
-/// # Errors
-/// If the name cannot be resolved in time.
-pub async fn look_up(address: &str) -> Result<Vec<SocketAddr>, String> {
-    let mut found: Vec<_> = match timeout(RESOLVE_TIMEOUT, lookup_host(address)).await {
-        Ok(Ok(found)) => found.take(ADDRESSES_MAX).collect(),
-        Ok(Err(error)) => return Err(format!("cannot resolve {address}: {error}")),
-        Err(_) => return Err(format!("cannot resolve {address} within {RESOLVE_TIMEOUT:?}")),
-    };
-    found.dedup();
-    if found.is_empty() {
-        return Err(format!("{address} has no address"));
-    }
-    Ok(found)
-}
-
-/// Describes an error briefly, as an operator would.
-fn cause(error: &io::Error) -> String {
-    if error.kind() == io::ErrorKind::ConnectionRefused {
-        "refused".to_owned()
-    } else {
-        error.to_string()
-    }
-}
-
 /// Returns `name` with `port`, unless it has one. A bare IPv6 address is put in brackets.
 pub fn with_port(name: &str, port: u16) -> String {
     match name.matches(':').count() {
@@ -556,11 +585,7 @@ async fn receive(shared: Arc<Shared>, gossip: Arc<UdpSocket>) {
     }
 }
 
-async fn send_datagrams(
-    shared: Arc<Shared>,
-    gossip: Arc<UdpSocket>,
-    mut outgoing: mpsc::Receiver<Option<(SocketAddr, Bytes)>>,
-) {
+async fn send_datagrams(shared: Arc<Shared>, gossip: Arc<UdpSocket>, mut outgoing: Datagrams) {
     while let Some(Some((to, bytes))) = outgoing.recv().await {
         if gossip.send_to(&shared.trust.seal(bytes), to).await.is_err() {
             shared.datagrams_dropped.fetch_add(1, Ordering::Relaxed);

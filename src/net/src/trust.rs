@@ -55,10 +55,11 @@ pub use self::join::joined_at;
 pub use self::join::{JoinToken, ServerAddrs, TokenError};
 use self::key_mismatch::Mismatches;
 use self::node_names::NodeNames;
-pub(crate) use self::peer_stream::Wire;
+pub(crate) use self::peer_stream::{HANDSHAKE, Wire};
 use self::peer_tls::Tls;
 pub use self::secret_encryption::Vault;
 use crate::tls::{certificates, private_key};
+use crate::tunnel::Dialer;
 
 /// Directory in the data directory with the files that a node received when it was admitted.
 pub const TRUST_DIR: &str = "trust";
@@ -211,6 +212,8 @@ pub struct Trust {
     /// Tokens and roles of the cluster, which also say whose certificates are no longer accepted.
     access: RwLock<Arc<Access>>,
     names: NodeNames,
+    /// The way to the servers, on an agent that only dials out.
+    dialer: Option<Arc<Dialer>>,
 }
 
 impl Trust {
@@ -235,8 +238,29 @@ impl Trust {
         name: &NodeName,
         role: Role,
     ) -> Result<Self, TrustError> {
+        Self::open_through(None, config, second, data_dir, name, role).await
+    }
+
+    /// Like [`Trust::open_with`]. With a `dialer`, the node asks for certificates through it, and
+    /// has to have one.
+    #[doc(hidden)]
+    pub async fn open_through(
+        dialer: Option<Arc<Dialer>>,
+        config: &TrustConfig,
+        second: Option<&SecondKey>,
+        data_dir: &Path,
+        name: &NodeName,
+        role: Role,
+    ) -> Result<Self, TrustError> {
         let others = second.map(SecondKey::authorities).transpose()?.unwrap_or_default();
-        let mut trust = Self::load(config, &others, data_dir, name, role).await?;
+        let mut trust =
+            Self::load(config, &others, dialer.as_deref(), data_dir, name, role).await?;
+        if dialer.is_some() && !trust.is_there() {
+            let text = "connect is set, but this agent has no key with which it can prove its \
+                        name: set join-token to a token that cronclave init prints on a server";
+            return Err(TrustError::Unusable(text.to_owned()));
+        }
+        trust.dialer = dialer;
         if second.is_some() && config.key.is_none() && trust.authority.is_none() {
             let text = "encrypt-also is set, but encrypt is not: set it to the key in use";
             return Err(TrustError::Unusable(text.to_owned()));
@@ -252,6 +276,7 @@ impl Trust {
     async fn load(
         config: &TrustConfig,
         others: &[Authority],
+        dialer: Option<&Dialer>,
         data_dir: &Path,
         name: &NodeName,
         role: Role,
@@ -282,7 +307,7 @@ impl Trust {
         }
         if !dir.join(CERT_FILE).exists() {
             let Some(token) = &config.join_token else { return Ok(Self::default()) };
-            join::let_in(token, &dir, name, role).await?;
+            join::let_in(token, dialer, &dir, name, role).await?;
             if let Some(secret) = read_optional(&dir.join(SECRET_FILE))? {
                 return Self::of_authority(Authority::of_text(secret)?, others, stance, name, role);
             }
@@ -373,9 +398,14 @@ impl Trust {
     }
 
     /// Whether the certificate of a node is still accepted.
-    fn believes(&self, identity: &Identity) -> bool {
+    pub(crate) fn believes(&self, identity: &Identity) -> bool {
         let access = self.access.read().unwrap_or_else(PoisonError::into_inner);
         !identity.issued.is_some_and(|issued| access.refuses(&identity.name, issued))
+    }
+
+    /// Whether a server of the cluster accepts peers at this address.
+    pub(crate) fn is_server_addr(&self, addr: &str) -> bool {
+        self.names.is_server_addr(addr)
     }
 
     /// Returns the key that encrypts the secrets of jobs, if the nodes share one.
@@ -455,7 +485,7 @@ impl Trust {
     pub async fn renew(&self, data_dir: &Path, name: &NodeName) -> Result<(), TrustError> {
         let dir = data_dir.join(TRUST_DIR);
         let is_given = self.files.as_ref().is_some_and(|files| files.cert.starts_with(&dir));
-        if is_given && join::renew(&dir, name).await? {
+        if is_given && join::renew(self.dialer.as_deref(), &dir, name).await? {
             self.reload()?;
             tracing::info!("renewed the certificate of this node");
         }

@@ -2,26 +2,40 @@
 
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener as StdListener};
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use cronclave_config::{AgentConfig, Mode};
 use cronclave_handle::client::Client;
 use cronclave_handle::http_auth;
 use cronclave_http as http;
 use cronclave_http::HttpConfig;
-use cronclave_net::peers as net;
+use cronclave_net::peers::{self as net, Entry, Net, NetEvent, NetLimits};
+use cronclave_net::trust::Trust;
+use cronclave_net::tunnel::Dialer;
 use cronclave_process::exit::ExitError;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
+
+/// The environment variable with the certificate authorities that commands trust.
+const CA_VARIABLE: &str = "CRONCLAVE_CA_FILE";
 
 /// Listeners of the node. They are bound before any data is touched, so a port that is in use harms
 /// nothing.
 pub(super) struct Sockets {
-    pub(super) peers: TcpListener,
-    pub(super) gossip: UdpSocket,
+    pub(super) peers: PeerSockets,
     pub(super) http: HttpSockets,
+}
+
+/// The way of the node to other nodes.
+pub(super) enum PeerSockets {
+    /// It listens for sessions and for gossip.
+    Listening(TcpListener, UdpSocket),
+    /// It listens on no port.
+    DialingOut(Arc<Dialer>),
 }
 
 /// Listeners for HTTP. They are standard ones, since the worker threads serve them.
@@ -34,13 +48,7 @@ pub(super) struct HttpSockets {
 
 impl Sockets {
     pub(super) async fn bind(config: &AgentConfig) -> Result<Self, ExitError> {
-        let taken = |what: &str, addr: SocketAddr, error: io::Error| {
-            ExitError::Environment(format!("cannot listen for {what} on {addr}: {error}"))
-        };
-        let peer_addr = SocketAddr::new(config.bind.ip(), config.rpc_port);
-        let peers = net::listen(peer_addr).map_err(|e| taken("peers (tcp)", peer_addr, e))?;
-        let gossip = UdpSocket::bind(config.bind).await;
-        let gossip = gossip.map_err(|e| taken("gossip (udp)", config.bind, e))?;
+        let peers = PeerSockets::open(config).await?;
         let listen = |what: &'static str, addr: SocketAddr| {
             let bound = net::listen(addr).and_then(TcpListener::into_std);
             bound.map_err(|error| taken(what, addr, error))
@@ -58,7 +66,52 @@ impl Sockets {
                 introduce(addr);
             }
         }
-        Ok(Self { peers, gossip, http: HttpSockets { api, metrics } })
+        Ok(Self { peers, http: HttpSockets { api, metrics } })
+    }
+}
+
+fn taken(what: &str, addr: SocketAddr, error: io::Error) -> ExitError {
+    ExitError::Environment(format!("cannot listen for {what} on {addr}: {error}"))
+}
+
+/// Returns whether the node is an agent that only dials out.
+pub(super) fn dials_out(config: &AgentConfig) -> bool {
+    config.settings().connect.get().is_ok_and(|servers| !servers.is_empty())
+}
+
+impl PeerSockets {
+    async fn open(config: &AgentConfig) -> Result<Self, ExitError> {
+        if dials_out(config) {
+            let settings = config.settings();
+            let of_commands = std::env::var_os(CA_VARIABLE).filter(|path| !path.is_empty());
+            let ca_file = settings.connect_ca_file.path().or(of_commands.map(PathBuf::from));
+            let dialer = Dialer::new(settings.connect.get()?, ca_file.as_deref());
+            let dialer =
+                dialer.map_err(|cause| ExitError::Environment(format!("connect: {cause}")));
+            return Ok(Self::DialingOut(Arc::new(dialer?)));
+        }
+        let peer_addr = SocketAddr::new(config.bind.ip(), config.rpc_port);
+        let peers = net::listen(peer_addr).map_err(|e| taken("peers (tcp)", peer_addr, e))?;
+        let gossip = UdpSocket::bind(config.bind).await;
+        Ok(Self::Listening(peers, gossip.map_err(|e| taken("gossip (udp)", config.bind, e))?))
+    }
+
+    pub(super) fn dialer(&self) -> Option<Arc<Dialer>> {
+        match self {
+            Self::Listening(..) => None,
+            Self::DialingOut(dialer) => Some(Arc::clone(dialer)),
+        }
+    }
+
+    /// Starts the network. Returns it, and its entry for the HTTP API.
+    pub(super) fn start(self, events: mpsc::Sender<NetEvent>, trust: &Arc<Trust>) -> (Net, Entry) {
+        let (limits, trust) = (NetLimits::default(), Arc::clone(trust));
+        let net = match self {
+            Self::Listening(peers, gossip) => Net::start_with(peers, gossip, events, limits, trust),
+            Self::DialingOut(dialer) => Net::start_dialing_out(dialer, events, limits, trust),
+        };
+        let entry = net.entry();
+        (net, entry)
     }
 }
 
@@ -110,6 +163,7 @@ impl HttpServers {
     pub(super) fn start(
         sockets: HttpSockets,
         tls: Option<TlsAcceptor>,
+        entry: Entry,
         node: Client,
         config: HttpConfig,
         workers: &Handle,
@@ -120,7 +174,8 @@ impl HttpServers {
             workers.spawn(serve(listener, router, stopped.clone(), None))
         });
         let api = sockets.api.map(|listener| {
-            workers.spawn(serve(listener, http::router(node, config), stopped, tls))
+            let router = http::router(node, config).layer(axum::Extension(entry));
+            workers.spawn(serve(listener, router, stopped, tls))
         });
         Self { stop, tasks: [api, metrics].into_iter().flatten().collect() }
     }

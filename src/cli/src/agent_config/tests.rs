@@ -656,3 +656,15 @@ fn mail_tls_can_be_off_unless_there_is_a_login() {
     let config = with("mail-tls: off\nmail-username: cron");
     assert!(config.services.mail.is_none() && config.warnings.concat().contains("needs TLS"));
 }
+
+#[test]
+fn agent_that_dials_out_has_no_address_and_no_other_way_in() {
+    let dials = || bench().flag("connect", "cron.example.com");
+    let config = Bench { interfaces: Vec::new(), ..dials() }.config();
+    assert_eq!((config.advertise.to_string(), config.rpc_port), ("0.0.0.0:0".to_owned(), 0));
+    for (name, value) in
+        [("server", "true"), ("join", "alpha"), ("retry-join", "alpha"), ("encrypt-mode", "send")]
+    {
+        assert!(dials().flag(name, value).usage().contains(&format!("be used with {name} ")));
+    }
+}

@@ -13,6 +13,7 @@ use cronclave_core::node::config::NODE_TAGS;
 use cronclave_core::schedule::{ScheduleError, parse_zone};
 use cronclave_core::values::{self, ValueError};
 use cronclave_net::trust::{JoinToken, parse_key};
+use cronclave_net::tunnel::ServerUrl;
 use cronclave_process::exit::ExitError;
 
 use super::key::{Kind, nearest_of};
@@ -26,6 +27,8 @@ pub(super) const MILLISECOND: u64 = 1;
 pub(super) const SECOND: u64 = 1_000;
 /// Maximum of a [`Count`]: out of reach, and far from an overflow.
 const COUNT_MAX: u64 = u64::MAX >> 8;
+/// Maximum number of [`ServerUrls`]. An agent may have to wait for each in turn.
+const URLS_MAX: usize = 64;
 
 /// Defines types without parameters: `Name as Kind => Value = function that reads it;`.
 macro_rules! types {
@@ -58,6 +61,16 @@ types! {
     AllowList as AllowList => Arc<[String]> = |it| {
         let entries = it.entries().iter().map(|entry| entry.trim());
         Ok(entries.filter(|entry| !entry.is_empty()).map(str::to_owned).collect())
+    };
+    /// URLs of the HTTP API of servers.
+    ServerUrls as List => Vec<ServerUrl> = |it| {
+        let entries = it.entries().iter().filter(|entry| !entry.trim().is_empty());
+        let count = entries.clone().count();
+        if count > URLS_MAX {
+            let right = format!("at most {URLS_MAX} URLs");
+            return Err(it.wrong_part(&format!("{count} URLs"), right));
+        }
+        entries.map(|url| url.parse().map_err(|right| it.wrong_part(url, right))).collect()
     };
     /// Tags of a node, as a map or as a list of `key=value`.
     Tags as Tags => BTreeMap<String, String> = tags;

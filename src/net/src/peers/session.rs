@@ -118,7 +118,7 @@ pub(super) async fn serve(
             let halves = stream.split();
             move_frames(id, session, halves, reader, events, limits).await
         }
-        Wire::Tls(stream) => {
+        stream @ (Wire::Tls(_) | Wire::Tunneled(_)) => {
             move_frames(id, session, tokio::io::split(stream), reader, events, limits).await
         }
     }

@@ -39,9 +39,10 @@ use tokio::time::timeout;
 use super::authority::{Authority, Role, VALID_FOR};
 use super::peer_tls::{JOIN, check_issuer, client, connect};
 use super::{
-    CA_FILE, CERT_FILE, GOSSIP_FILE, KEY_FILE, SECRET_FILE, TRUST_DIR, TrustError, TrustFiles, at,
-    of_files, unusable,
+    CA_FILE, CERT_FILE, GOSSIP_FILE, KEY_FILE, Names, SECRET_FILE, TRUST_DIR, TrustError,
+    TrustFiles, at, identity_of, of_files, unusable,
 };
+use crate::tunnel::{Channel, Dialer};
 
 /// Prefix of every token.
 const PREFIX: &str = "cronclave_join_";
@@ -49,7 +50,7 @@ const PREFIX: &str = "cronclave_join_";
 /// File with the address of the server that has admitted the node.
 const SERVER_FILE: &str = "server";
 
-/// File with the gossip address of that server.
+/// File with the gossip address of that server. It is empty on an agent that has dialed out.
 const JOIN_FILE: &str = "join";
 
 /// Timeout for admitting a node, on both sides.
@@ -263,6 +264,7 @@ pub(super) fn give(
 /// Asks a server to admit this node, and stores the answer in `dir`.
 pub(super) async fn let_in(
     token: &JoinToken,
+    dialer: Option<&Dialer>,
     dir: &Path,
     name: &NodeName,
     role: Role,
@@ -286,8 +288,10 @@ pub(super) async fn let_in(
     });
     let mut config = client.with_no_client_auth();
     config.alpn_protocols = vec![JOIN.to_vec()];
-    let (given, key) = ask(&token.server, Arc::new(config), Some(token), name).await?;
-    keep(dir, &[(JOIN_FILE, token.gossip.as_bytes())])?;
+    let (given, key) = ask(&token.server, dialer, Arc::new(config), Some(token), name).await?;
+    // Otherwise a later start without `connect` would open ports unasked.
+    let gossip = if dialer.is_some() { "" } else { &token.gossip };
+    keep(dir, &[(JOIN_FILE, gossip.as_bytes())])?;
     let secret = given.secret.filter(|_| role == Role::Server);
     if let Some(secret) = secret {
         return keep(dir, &[(SECRET_FILE, STANDARD.encode(secret).as_bytes())]);
@@ -300,12 +304,17 @@ pub(super) async fn let_in(
 pub fn joined_at(data_dir: &Path, role: Role) -> Option<String> {
     let read = |name| fs::read_to_string(data_dir.join(TRUST_DIR).join(name)).ok();
     read(if role == Role::Server { SECRET_FILE } else { CERT_FILE })?;
-    read(JOIN_FILE).or_else(|| Some(read(SERVER_FILE)?.rsplit_once(':')?.0.to_owned()))
+    let host = || Some(read(SERVER_FILE)?.rsplit_once(':')?.0.to_owned());
+    read(JOIN_FILE).or_else(host).filter(|addr| !addr.is_empty())
 }
 
 /// Renews the certificate in `dir` after a third of its lifetime. Returns whether there is a new
 /// one.
-pub(super) async fn renew(dir: &Path, name: &NodeName) -> Result<bool, TrustError> {
+pub(super) async fn renew(
+    dialer: Option<&Dialer>,
+    dir: &Path,
+    name: &NodeName,
+) -> Result<bool, TrustError> {
     let files = TrustFiles::given(dir);
     let made = fs::metadata(&files.cert).and_then(|file| file.modified()).map_err(at(dir))?;
     if made.elapsed().unwrap_or_default() < VALID_FOR / 3 {
@@ -313,7 +322,7 @@ pub(super) async fn renew(dir: &Path, name: &NodeName) -> Result<bool, TrustErro
     }
     let server = fs::read_to_string(dir.join(SERVER_FILE)).map_err(at(dir))?;
     let config = of_files(&files)?.joining();
-    let (given, key) = ask(server.trim(), config, None, name).await?;
+    let (given, key) = ask(server.trim(), dialer, config, None, name).await?;
     keep_given(dir, &given, &key, server.trim())?;
     Ok(true)
 }
@@ -337,8 +346,10 @@ fn keep_given(dir: &Path, given: &Given, key: &KeyPair, server: &str) -> Result<
     )
 }
 
+/// Asks for a certificate: any server that `dialer` reaches, or without one `server`.
 async fn ask(
     server: &str,
+    dialer: Option<&Dialer>,
     config: Arc<rustls::ClientConfig>,
     token: Option<&JoinToken>,
     name: &NodeName,
@@ -348,15 +359,48 @@ async fn ask(
     let grant = token.map(|token| (token.grant, token.tag));
     let team = token.and_then(|token| token.team.clone());
     let ask = Ask { grant, name: name.to_string(), key: key.subject_public_key_info(), team };
-    let talk = async {
-        let stream = TcpStream::connect(server).await.map_err(|error| error.to_string())?;
-        let mut stream = connect(config, stream).await.map_err(|error| error.to_string())?;
-        say(&mut stream, &ask).await?;
-        hear::<Result<Given, String>>(&mut stream).await?
+    let given = match dialer {
+        Some(dialer) => ask_any(dialer, &config, &ask).await,
+        None => {
+            let given = patiently(async {
+                let stream = TcpStream::connect(server).await.map_err(|error| error.to_string())?;
+                let mut stream =
+                    connect(config, stream).await.map_err(|error| error.to_string())?;
+                say(&mut stream, &ask).await?;
+                hear::<Result<Given, String>>(&mut stream).await?
+            });
+            given.await.map_err(|reason| format!("{server}: {reason}"))
+        }
     };
-    let given = timeout(PATIENCE, talk).await;
-    let given = given.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")));
-    Ok((given.map_err(|reason| TrustError::Refused(format!("{server}: {reason}")))?, key))
+    Ok((given.map_err(TrustError::Refused)?, key))
+}
+
+/// Asks the first server that answers through `dialer`.
+async fn ask_any(
+    dialer: &Dialer,
+    config: &Arc<rustls::ClientConfig>,
+    ask: &Ask,
+) -> Result<Given, String> {
+    let talk = |stream: Channel| {
+        patiently(async move {
+            let stream = connect(Arc::clone(config), stream).await;
+            let mut stream = stream.map_err(|error| error.to_string())?;
+            // Proxies are on the way, and one with the certificate of an agent must get no token.
+            let cert = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            if !cert.and_then(|it| identity_of(it, Names::Given)).is_some_and(|it| it.is_server) {
+                return Err("an agent has answered in the place of a server".to_owned());
+            }
+            say(&mut stream, ask).await?;
+            hear::<Result<Given, String>>(&mut stream).await
+        })
+    };
+    let reached = dialer.reach(talk).await.map_err(|reasons| reasons.join("; "))?;
+    reached.answer.map_err(|reason| format!("{}: {reason}", reached.way))
+}
+
+async fn patiently<T>(talk: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let answer = timeout(PATIENCE, talk).await;
+    answer.unwrap_or_else(|_| Err(format!("no answer within {PATIENCE:?}")))
 }
 
 async fn say(stream: &mut (impl AsyncWrite + Unpin), value: &impl Serialize) -> Result<(), String> {

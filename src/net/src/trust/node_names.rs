@@ -78,6 +78,11 @@ impl NodeNames {
         Ok(())
     }
 
+    /// Returns whether a server of the cluster accepts peers at this address.
+    pub(super) fn is_server_addr(&self, addr: &str) -> bool {
+        lock(&self.servers).values().any(|server| server.addr == addr)
+    }
+
     fn is_server(&self, name: &NodeName) -> bool {
         lock(&self.servers).values().any(|server| server.name == name.as_str())
     }

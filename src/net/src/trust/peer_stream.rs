@@ -10,17 +10,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::peer_tls::{JOIN, connect};
+use super::peer_tls::{JOIN, Tls, connect};
 use super::{Stance, Trust, join};
+use crate::tls::Connection;
+use crate::tunnel::Channel;
 
 /// First byte of a TLS connection. Without TLS, peers begin with a letter.
-const HANDSHAKE: u8 = 0x16;
+pub(crate) const HANDSHAKE: u8 = 0x16;
 
 /// A stream to a peer.
-#[derive(Debug)]
 pub(crate) enum Wire {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+    Tunneled(Box<TlsStream<Channel>>),
 }
 
 impl AsyncRead for Wire {
@@ -32,6 +34,7 @@ impl AsyncRead for Wire {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
+            Self::Tunneled(stream) => Pin::new(stream).poll_read(context, buffer),
         }
     }
 }
@@ -45,6 +48,7 @@ impl AsyncWrite for Wire {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::Tunneled(stream) => Pin::new(stream).poll_write(context, bytes),
         }
     }
 
@@ -52,6 +56,7 @@ impl AsyncWrite for Wire {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_flush(context),
             Self::Tls(stream) => Pin::new(stream).poll_flush(context),
+            Self::Tunneled(stream) => Pin::new(stream).poll_flush(context),
         }
     }
 
@@ -59,6 +64,7 @@ impl AsyncWrite for Wire {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(context),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(context),
+            Self::Tunneled(stream) => Pin::new(stream).poll_shutdown(context),
         }
     }
 }
@@ -86,6 +92,63 @@ impl Trust {
                 Stance::Accept | Stance::Send => Ok(Some((Wire::Plain(stream), None))),
             };
         }
+        let accepted = self.accept_tls(&tls, stream).await?;
+        Ok(accepted.map(|(stream, identity)| (Wire::Tls(stream), identity)))
+    }
+
+    /// Like [`accept`](Self::accept), for a stream of a tunnel, which always needs TLS.
+    pub(crate) async fn accept_tunneled(
+        &self,
+        stream: Channel,
+    ) -> Result<Option<(Wire, Option<Identity>)>, String> {
+        let accepted = self.accept_tls(&*self.tls_of_tunnels()?, stream).await?;
+        Ok(accepted.map(|(stream, identity)| (Wire::Tunneled(stream), identity)))
+    }
+
+    /// Like [`dial`](Self::dial), for a stream of a tunnel, at whose end a server has to be.
+    pub(crate) async fn dial_tunneled(
+        &self,
+        stream: Channel,
+    ) -> Result<(Wire, Option<Identity>), String> {
+        let tls = self.tls_of_tunnels()?;
+        let stream = connect(Arc::clone(&tls.client), stream).await.map_err(|error| {
+            let is_foreign = error.get_ref().and_then(|it| it.downcast_ref());
+            match is_foreign {
+                Some(rustls::Error::InvalidCertificate(why)) => format!(
+                    "the server has no valid certificate of the cluster of this agent ({why}): \
+                     check connect, and that the agent has the keys of that cluster"
+                ),
+                Some(_) | None => format!("TLS between the nodes: {error}"),
+            }
+        })?;
+        let identity = tls.identity(stream.get_ref().1.peer_certificates())?;
+        if let Some(agent) = identity.as_ref().filter(|identity| !identity.is_server) {
+            return Err(format!("the agent {} has answered in the place of a server", agent.name));
+        }
+        Ok((Wire::Tunneled(Box::new(stream.into())), identity))
+    }
+
+    /// Checks that this node can use tunnels: only the TLS inside them proves who connects.
+    pub(crate) fn check_tunnels(&self) -> Result<(), &'static str> {
+        self.tls_of_tunnels().map(drop)
+    }
+
+    fn tls_of_tunnels(&self) -> Result<Arc<Tls>, &'static str> {
+        let tls = self.tls().ok_or(
+            "the nodes of this cluster have no keys, and agents that dial out need them: set \
+             encrypt on all nodes, see security.md",
+        )?;
+        (self.stance == Stance::Require).then_some(tls).ok_or(
+            "this server accepts nodes without encryption: agents that dial out need \
+             encrypt-mode require",
+        )
+    }
+
+    async fn accept_tls<S: Connection>(
+        &self,
+        tls: &Tls,
+        stream: S,
+    ) -> Result<Option<(Box<TlsStream<S>>, Option<Identity>)>, String> {
         let stream = TlsAcceptor::from(Arc::clone(&tls.server)).accept(stream).await;
         let stream = stream.map_err(|error| format!("TLS: {error}"))?;
         let (_, session) = stream.get_ref();
@@ -105,7 +168,7 @@ impl Trust {
             self.names.check(&self.teams(), identity)?;
             self.names.note(identity);
         }
-        Ok(Some((Wire::Tls(Box::new(stream.into())), identity)))
+        Ok(Some((Box::new(stream.into()), identity)))
     }
 
     /// Like [`accept`](Self::accept), for a connection that this side has opened.

@@ -10,12 +10,11 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, Error, RootCertStore, ServerConfig};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{Names, TrustError, identity_of, unusable};
-use crate::tls::{Trusted, client_verifier, first_end, provider, server_verifier};
+use crate::tls::{Connection, Trusted, client_verifier, first_end, provider, server_verifier};
 
 /// ALPN protocol of peers.
 const PEERS: &[u8] = b"cronclave";
@@ -121,10 +120,10 @@ pub(super) fn check_issuer(
     verify_server_cert_signed_by_trust_anchor(&cert, roots, between, now, all)
 }
 
-pub(super) async fn connect(
+pub(super) async fn connect<S: Connection>(
     config: Arc<ClientConfig>,
-    stream: TcpStream,
-) -> io::Result<TlsStream<TcpStream>> {
+    stream: S,
+) -> io::Result<TlsStream<S>> {
     let host = ServerName::try_from(HOST).expect("it can be the name of a host");
     TlsConnector::from(config).connect(host, stream).await
 }
