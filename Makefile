@@ -19,6 +19,7 @@
 #   make page                        the page of three servers, tried in Chromium; make test-lab: the lab
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
 #   make test-containers             the executor docker, the images and compose.yaml, with Podman
+#   make test-dial-out               an agent without open ports, behind NAT, nginx and a forward proxy
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
 #   make test-rehearsal              a rehearsal, compared with the same faults of real servers
@@ -32,6 +33,7 @@
 #   make upgrade FROM=REV            three servers of that commit become those of this tree, under load
 #   make bench                       what a write costs; bench-peers: beside etcd; bench-failover
 #   make bench-change                one change of 100,000 jobs and its undo, also while leaders are killed
+#   make bench-fleet AGENTS=200      what real agents cost the leader; KIND=gossip for those with open ports
 #   make bench-reads                 how many reads a server answers
 #   make bench-runs N_JOBS=1000000   what jobs at rest cost, and how late jobs start
 #   make bench-page MINUTES=60       what the page costs in Chromium with 100,000 jobs
@@ -117,6 +119,12 @@ test-package:
 # whose build it uses.
 test-services:
 	tests/services/run.sh --features sim
+
+# With the program of `test`. Needs root.
+.PHONY: test-dial-out
+test-dial-out:
+	$(TEST) -q --no-run --test processes
+	tests/dial-out/run.sh
 
 # Plugins of Dkron, with one that is built on HashiCorp's library. Needs Go, and the build of `test`.
 test-plugins:
@@ -309,6 +317,11 @@ bench:
 bench-change:
 	$(CARGO) build --locked --release --bin cronclave
 	benches/large_change.py target/release/cronclave $(N_JOBS)
+
+.PHONY: bench-fleet
+bench-fleet:
+	$(CARGO) build --locked --release --bin cronclave
+	benches/fleet.py target/release/cronclave $(or $(AGENTS),200) $(or $(KIND),connect)
 
 # The same for etcd in the same run. Installs it from Debian if it is not there.
 bench-peers:

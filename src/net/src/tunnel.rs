@@ -110,6 +110,7 @@ impl Tunnel {
 
     /// Ends the connection and all its streams.
     pub(crate) fn close(&self) {
+        self.end.get_or_init(|| "closed by this node".to_owned());
         self.task.abort();
     }
 }
