@@ -51,8 +51,9 @@ def start(name, flags):
 
 
 def start_servers():
+    joins = each("--retry-join {}")
     for name, host in SERVERS.items():
-        start(name, f"--server --bootstrap-expect 3 --bind-addr {host} --http-addr {host}:8080 {each('--retry-join {}')}")
+        start(name, f"--server --bootstrap-expect 3 --bind-addr {host} --http-addr {host}:8080 {joins}")
     wait("a leader", lambda: call("s1", "/v1/leader"))
     return call("s1", "/v1/leader")["Name"]
 
