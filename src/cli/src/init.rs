@@ -80,7 +80,7 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
     ));
     if role == Role::Agent {
         complain(&format!(
-            "Or, without open ports, with the URL of the HTTP API of any server or of its proxy:\n  \
+            "Or, without open ports, with the URL of any server or of its proxy:\n  \
              cronclave agent{flags} --connect https://HOST --join-token TOKEN\n"
         ));
     }

@@ -108,7 +108,9 @@ pub(super) async fn serve_at_most(
         tokio::spawn(async move {
             tokio::select! {
                 () = attend(connection, router, tls, stopping) => {}
-                () = slot.usage.dismissed.notified() => tracing::trace!("closed an idle connection"),
+                () = slot.usage.dismissed.notified() => {
+                    tracing::trace!("closed an idle connection");
+                }
             }
             // A connection that was upgraded lives on, and no longer counts here.
             drop((slot, alive));
