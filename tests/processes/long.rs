@@ -1,7 +1,7 @@
 //! Tests that keep the processor busy: kills by the hundred, large changes and large outputs.
 //! `make test-long` and the gate run them. `cargo test` has those with kills in a short form.
 
-use crate::{apply, outputs, snapshots, sudden};
+use crate::{apply, fleet, outputs, snapshots, sudden};
 
 #[test]
 #[ignore = "long: make test-long"]
@@ -37,4 +37,10 @@ fn change_beyond_one_log_entry_is_saved_and_undone_whole() {
 #[ignore = "long: make test-long"]
 fn a_hundred_megabytes_are_kept_and_fetched_whole_from_another_node() {
     outputs::fetch_a_hundred_megabytes();
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_hundred_jobs_share_the_slots_of_five_nodes_through_kills_of_the_leader() {
+    fleet::share_slots_through_kills();
 }

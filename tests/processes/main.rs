@@ -10,6 +10,7 @@ mod contained;
 mod demo;
 mod disks;
 mod dkron;
+mod fleet;
 mod forming;
 mod golden;
 mod hooks;

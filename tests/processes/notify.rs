@@ -12,14 +12,14 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, wait};
 
 /// Somebody who wants to be told, and does not listen at first.
-struct Receiver {
-    url: String,
-    listens: Arc<AtomicBool>,
-    heard: Arc<Mutex<Vec<Value>>>,
+pub(crate) struct Receiver {
+    pub(crate) url: String,
+    pub(crate) listens: Arc<AtomicBool>,
+    pub(crate) heard: Arc<Mutex<Vec<Value>>>,
 }
 
 impl Receiver {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("there is a free port");
         let url = format!("http://{}/", listener.local_addr().expect("it is bound"));
         let (listens, heard) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<Value>>>::default());

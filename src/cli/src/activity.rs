@@ -11,7 +11,7 @@ use cronclave_process::exit::ExitError;
 use serde_json::Value;
 
 use crate::cluster_client::{
-    ClusterClient, Format, TeamFilter, plain, rows, table, text, with_steps,
+    ClusterClient, Format, TeamFilter, list, plain, rows, table, text, with_steps,
 };
 use crate::complain;
 use crate::terminal::printable;
@@ -19,8 +19,11 @@ use crate::terminal::printable;
 /// The commands that show what a cluster does.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ActivityCommand {
-    /// List the executions that run now, longest first
+    /// List the executions that run now, longest first, and those that wait for slots
     Running {
+        /// Add all executions that have not started. Without it, JSON and YAML have none of them
+        #[arg(long)]
+        waiting: bool,
         #[command(flatten)]
         team: TeamFilter,
         #[command(flatten)]
@@ -78,7 +81,7 @@ pub(crate) struct EventsArgs {
 /// Runs one of the commands.
 pub(crate) fn run(command: &ActivityCommand) -> Result<(), ExitError> {
     match command {
-        ActivityCommand::Running { team, asking } => running(&team.on(asking))?,
+        ActivityCommand::Running { waiting, team, asking } => running(&team.on(asking), *waiting)?,
         ActivityCommand::Forecast(args) => forecast(args)?,
         ActivityCommand::Stats { days, team, asking } => {
             let asking = &team.on(asking);
@@ -95,18 +98,31 @@ pub(crate) fn run(command: &ActivityCommand) -> Result<(), ExitError> {
     Ok(())
 }
 
-fn running(asking: &ClusterClient) -> Result<(), ExitError> {
-    let all = asking.get(&["v1", "busy"], &[])?;
-    let rows = all.as_array().into_iter().flatten().map(|row| {
+fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitError> {
+    let has_waiting = has_all_waiting || asking.format() == Format::Table;
+    let query = Vec::from_iter(has_waiting.then_some(("waiting", "true")));
+    let mut all = asking.get(&["v1", "busy"], &query)?;
+    let waits = |row: &Value| row["outcome"] == "waiting" || row["outcome"] == "claimed";
+    if let Some(rows) = all.as_array_mut().filter(|_| !has_all_waiting) {
+        // Only those that wait for room have a reason.
+        rows.retain(|row| !waits(row) || row["reason"] != "");
+    }
+    let has_reasons = list(&all).iter().any(waits);
+    let rows = list(&all).iter().map(|row| {
         let [job, id, node, started] =
             ["job_name", "id", "node_name", "started_at"].map(|field| text(row, field));
-        let secs = DateTime::parse_from_rfc3339(&started)
-            .map_or(0, |at| (Utc::now() - at.to_utc()).num_seconds());
-        let elapsed = format_go_duration(Duration::from_secs(secs.try_into().unwrap_or(0)));
+        let elapsed = DateTime::parse_from_rfc3339(&started).map_or(String::new(), |at| {
+            let secs = (Utc::now() - at.to_utc()).num_seconds();
+            format_go_duration(Duration::from_secs(secs.try_into().unwrap_or(0)))
+        });
         let mark = ["cancelled", "overdue"].into_iter().find(|mark| row[*mark] == true);
-        vec![job, id, node, started, elapsed, mark.unwrap_or("running").to_owned()]
+        let status = mark.unwrap_or(if waits(row) { "waiting" } else { "running" });
+        let mut cells = vec![job, id, node, started, elapsed, status.to_owned()];
+        cells.extend(has_reasons.then(|| text(row, "reason")));
+        cells
     });
-    let headings = ["JOB", "ID", "NODE", "STARTED", "RUNNING FOR", "STATUS"];
+    let mut headings = vec!["JOB", "ID", "NODE", "STARTED", "RUNNING FOR", "STATUS"];
+    headings.extend(has_reasons.then_some("REASON"));
     asking.show(&all, || with_steps(&headings, rows.collect(), &all));
     Ok(())
 }

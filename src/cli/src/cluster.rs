@@ -1,4 +1,4 @@
-//! `cronclave members`, `status`, `pause`, `resume` and `schedule`: commands for the whole cluster.
+//! `cronclave status`, `pause`, `resume` and `schedule`: commands for the whole cluster.
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -9,30 +9,10 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list as entries, plain, text};
 use crate::job_problems::{JobProblems, in_seconds};
+use crate::node::{slot_counts, status_lines, with_notes};
 use crate::terminal::{Tone, paint};
-
-/// Lists all members.
-pub(crate) fn members(asking: &ClusterClient) -> Result<(), ExitError> {
-    let members = asking.get(&["v1", "members"], &[])?;
-    asking.show(&members, || {
-        let members = members.as_array().into_iter().flatten();
-        let has_teams = members.clone().any(|member| member["team"].is_string());
-        let rows = members.map(|member| {
-            let addr = format!("{}:{}", text(member, "Addr"), text(member, "Port"));
-            let version = text(&member["Tags"], "version");
-            let (name, status) = (text(member, "Name"), text(member, "statusText"));
-            let mut row = vec![name, addr, status, text(member, "raft"), version];
-            row.extend(has_teams.then(|| member["team"].as_str().unwrap_or("-").to_owned()));
-            row
-        });
-        let mut headings = vec!["NAME", "ADDRESS", "STATUS", "RAFT", "VERSION"];
-        headings.extend(has_teams.then_some("TEAM"));
-        table(&headings, rows)
-    });
-    Ok(())
-}
 
 /// Shows the leader, missing servers, how many more servers can be lost, and all problems. With
 /// `is_check` it fails if the cluster has a problem; a job that fails is none.
@@ -54,6 +34,10 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
     };
     let problems = health["problems"].as_array().cloned().unwrap_or_default();
     let of_jobs = JobProblems::fetch(asking)?;
+    // The problems are shown in any case.
+    let members = node.is_object().then(|| asking.get(&["v1", "members"], &[]).ok());
+    let members = members.flatten().unwrap_or_default();
+    let members = entries(&members);
     let value = json!({
         "leader": leader,
         "voters": voters,
@@ -61,6 +45,8 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         "missing": missing,
         "may_be_lost": spare,
         "timezone_rules": node["agent"]["tzdata"],
+        "slots": slot_counts(members).map(|(used, all)| json!({ "in_use": used, "all": all })),
+        "nodes": with_notes(members),
         "problems": problems,
         "job_problems": of_jobs.listed,
         "job_problems_total": of_jobs.total,
@@ -88,7 +74,7 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
             version => format!("time zone rules: {}\n", plain(&version)),
         };
         let problems: String = problems.iter().map(shown).collect();
-        format!("{leads}; {servers}\n{rules}{problems}{of_jobs}")
+        format!("{leads}; {servers}\n{rules}{}{problems}{of_jobs}", status_lines(members))
     });
     if leader.is_empty() {
         return Err(ExitError::Environment("the cluster has no leader".to_owned()));

@@ -47,7 +47,8 @@ impl fmt::Display for JobProblems {
             };
             let since = in_seconds(&text(problem, "since"));
             writeln!(f, "\n{label}: {} (since {since})", field("text"))?;
-            for (label, name) in [("reason", "reason"), ("output", "last_line")] {
+            for (label, name) in [("reason", "reason"), ("output", "last_line"), ("pause", "pause")]
+            {
                 if !field(name).is_empty() {
                     writeln!(f, "  {label}: {}", field(name))?;
                 }

@@ -31,7 +31,7 @@
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
 //! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
 //! | `backup` | `backup`, `restore` |
-//! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
+//! | `cluster` | `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
 //! | `demo` | `demo`: a cluster on this machine |
 //! | `import` | `import`: jobs from Dkron, a crontab, systemd or Kubernetes |
@@ -40,6 +40,7 @@
 //! | `leave` | `leave` |
 //! | `log` | `log`: inspects, verifies and repairs a data directory |
 //! | `manual` | `completions`, `man` |
+//! | `node` | `node`, `members`: the nodes and their maintenance |
 //! | `notify` | `notify`: notification rules |
 //! | `raft` | `raft`: voters, leader, recovery without a quorum |
 //! | `rehearse` | `rehearse`: starts the program `cronclave-rehearse` |
@@ -97,6 +98,7 @@ mod log;
 pub mod logging;
 mod machine_timezone;
 mod manual;
+mod node;
 mod notify;
 mod print_config;
 mod raft;
@@ -205,8 +207,17 @@ enum Command {
     },
     /// List the members of the cluster
     Members {
+        #[command(subcommand)]
+        command: Option<node::Forget>,
         #[command(flatten)]
         team: cluster_client::TeamFilter,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// List the nodes with their slots; drain, resume or forget one
+    Node {
+        #[command(subcommand)]
+        command: node::NodeCommand,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -357,7 +368,10 @@ fn carry_out(
         Command::Rehearse(args) => Err(rehearse::start(&args)),
         Command::Import { command, asking } => import::run(&command, &asking),
         Command::Status { check, team, asking } => cluster::status(check, &team.on(&asking)),
-        Command::Members { team, asking } => cluster::members(&team.on(&asking)),
+        Command::Members { command, team, asking } => {
+            node::members(command.as_ref(), &team.on(&asking))
+        }
+        Command::Node { command, asking } => node::run(&command, &asking),
         Command::Expel { agent, asking } => access::expel(&agent, &asking),
         Command::Pause { args, asking } => cluster::pause(&args, &asking),
         Command::Resume { scope, asking } => cluster::resume(&scope, &asking),

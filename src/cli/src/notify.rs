@@ -38,8 +38,8 @@ pub(crate) struct SetArgs {
     /// Address or key for the channel; can contain ${secret:NAME}
     #[arg(long, value_name = "ADDRESS", default_value = "")]
     to: String,
-    /// When to notify: start, success, failure, recovery, missed, late, overdue, lost, approval;
-    /// repeatable (default: failure, recovery, missed, lost)
+    /// When to notify: start, success, failure, recovery, missed, late, overdue, lost, approval,
+    /// paused; repeatable (default: failure, recovery, missed, lost, paused)
     #[arg(long, value_name = "OCCASION")]
     on: Vec<String>,
     /// Only for jobs with this name, in which * matches any text; repeatable

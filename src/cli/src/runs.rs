@@ -210,7 +210,10 @@ fn described(run: &Value) -> String {
 
 fn row_of(step: &Value) -> Vec<String> {
     let mut executions = list(&step["executions"]).iter().filter(|it| it["round"] == step["round"]);
-    let is_started = |it: &Value| it["outcome"] == "running" || it["outcome"] == "claimed";
+    // One that waits for slots on its node has a reason.
+    let is_started = |it: &Value| {
+        it["outcome"] == "running" || (it["outcome"] == "claimed" && it["reason"] == "")
+    };
     let status = text(step, "status");
     let outcome = match status.as_str() {
         "active" if executions.clone().any(is_started) => "running",

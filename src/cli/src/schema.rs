@@ -252,10 +252,12 @@ fn job_option(option: &JobOption) -> Value {
         OptionKind::Duration => duration(),
         OptionKind::Names => list(),
         OptionKind::Choice(words) => choice(words.iter().copied()),
-        OptionKind::Object | OptionKind::Tags => json!({ "type": ["object", "null"] }),
+        OptionKind::Object => json!({ "type": ["object", "null"] }),
+        OptionKind::Tags => map_of(&text()),
         OptionKind::Objects => json!({ "type": ["array", "null"] }),
         OptionKind::Priority => {
-            json!({ "type": ["integer", "string", "null"], "minimum": -PRIORITY_MAX, "maximum": PRIORITY_MAX })
+            let types = ["integer", "string", "null"];
+            json!({ "type": types, "minimum": -PRIORITY_MAX, "maximum": PRIORITY_MAX })
         }
         OptionKind::Text | _ => text(),
     };

@@ -165,7 +165,7 @@ pub struct NotificationEntry {
     /// Other settings of the channel.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
-    /// When to notify. The default is `failure`, `recovery`, `missed` and `lost`.
+    /// When to notify. The default is `failure`, `recovery`, `missed`, `lost` and `paused`.
     #[serde(default)]
     pub on: Vec<String>,
     /// Only for jobs with one of these names, in which `*` matches any text.

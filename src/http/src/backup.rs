@@ -143,6 +143,10 @@ enum Line<'a> {
         team: Option<&'a str>,
         #[serde(skip_serializing_if = "std::ops::Not::not")]
         runs_no_jobs: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        max_runs: Option<u32>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        drained: bool,
     },
     Job {
         #[serde(flatten)]
@@ -352,6 +356,8 @@ async fn write_nodes(asked: &ApiCall, state: &State, to: &mut Writer) -> Result<
             leader: member.raft == RaftRole::Leader,
             team: audience.team(),
             runs_no_jobs: !audience.runs_jobs(),
+            max_runs: member.work.max_runs,
+            drained: member.work.drain.is_some(),
         })
         .await?;
     }

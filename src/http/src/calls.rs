@@ -15,6 +15,7 @@ use cronclave_core::schedule::ZoneRulesJson;
 use cronclave_formats::cluster_file::ClusterFile;
 use serde_json::Value;
 
+use super::nodes;
 use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
 use super::{
@@ -113,6 +114,14 @@ const LISTS_JOBS: &[Param] = &[
     WAIT,
 ];
 
+const LISTS_BUSY: &[Param] = &[
+    Param::flag("waiting", "Add the executions that have not started, with their wait for slots."),
+    Param::text("node", "Only executions on this node."),
+    STALE,
+    INDEX,
+    WAIT,
+];
+
 const LISTS_EXECUTIONS: &[Param] = &[
     Param::choice("_sort", executions::SORTS, "Field to sort by."),
     ORDER,
@@ -128,6 +137,7 @@ const LISTS_EXECUTIONS: &[Param] = &[
 /// Returns all calls.
 pub(super) fn all() -> Vec<Call> {
     let mut calls = of_cluster();
+    calls.extend(of_nodes());
     calls.extend(of_zone_rules());
     calls.extend(of_everything());
     calls.extend(of_jobs());
@@ -204,6 +214,25 @@ fn of_cluster() -> Vec<Call> {
         put("/v1/timezone", cluster::set_timezone, "Set the default time zone")
             .takes::<cluster::ZoneView>()
             .gives::<cluster::ZoneView>(),
+    ]
+}
+
+fn of_nodes() -> Vec<Call> {
+    const DRAIN: &[Param] = &[
+        Param::duration("for", "End the drain after this time, such as 2h."),
+        Param::text("reason", "Reason, which is shown with the node."),
+        Param::flag("dry_run", "Change nothing, and list the jobs that would have no node left."),
+    ];
+    vec![
+        post("/v1/members/{member}/drain", nodes::drain, "Give a node no new runs")
+            .by(Rank::Operator)
+            .asks(DRAIN)
+            .gives::<nodes::DrainAnswer<'static>>(),
+        post("/v1/members/{member}/resume", nodes::resume, "End the drain or avoidance of a node")
+            .by(Rank::Operator)
+            .gives::<cluster::Done>(),
+        post("/v1/members/{member}/forget", nodes::forget, "Forget a node that is gone for good")
+            .gives::<cluster::Done>(),
     ]
 }
 
@@ -373,7 +402,7 @@ fn of_runs() -> Vec<Call> {
             .gives::<runs::Answer<'static>>()
             .gives_with::<JobView<'static>>(202),
         get("/v1/busy", executions::busy, "List active executions")
-            .asks(&[STALE, INDEX, WAIT])
+            .asks(LISTS_BUSY)
             .lists::<ExecutionView<'static>>(),
         get("/v1/jobs/{job}/executions", executions::list, "List the executions of a job")
             .asks(LISTS_EXECUTIONS)

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::node::io::Event;
-use cronclave_core::node::request::{Consistency, Reply, Request};
+use cronclave_core::node::request::{Consistency, Reply, Request, View};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::error::ApiError;
@@ -25,11 +25,11 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(3_600);
 
 impl ApiCall {
     /// Reads the index of this server's state, for the header `X-Cronclave-Index`.
-    pub(super) async fn look(&self) -> Result<(), ApiError> {
+    pub(super) async fn look(&self) -> Result<Box<View>, ApiError> {
         let reply = self.ask(Self::deadline(), Request::Read(Consistency::Stale)).await?;
         let Reply::View(view) = reply else { return Err(mismatch(&reply)) };
         self.see(&view);
-        Ok(())
+        Ok(view)
     }
 
     /// If the call asks for it, waits for a change to `job` or its runs, or to any job if it is

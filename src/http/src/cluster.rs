@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::error::ApiError;
+use super::member_work::WorkView;
 use super::query::invalid;
 use super::{ApiCall, mismatch, with_total};
 
@@ -85,7 +86,11 @@ pub(super) async fn members(asked: ApiCall) -> Result<Response, ApiError> {
     let until = ApiCall::deadline();
     let members = fetch_members(&asked, until).await?;
     let status = status(&asked, until).await?;
-    let mut views: Vec<_> = members.iter().map(|it| MemberView::full(it, &status)).collect();
+    let view = |it| MemberView {
+        work: WorkView::new(it, &asked.caller.role),
+        ..MemberView::full(it, &status)
+    };
+    let mut views: Vec<_> = members.iter().map(view).collect();
     if let Some(own) = views.iter_mut().find(|view| view.name == status.name.as_str()) {
         own.warning = status.divided.as_deref();
     }
@@ -355,6 +360,8 @@ pub(super) struct MemberView<'a> {
     /// answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<&'a str>,
+    #[serde(flatten)]
+    work: WorkView<'a>,
 }
 
 impl<'a> MemberView<'a> {
@@ -395,6 +402,7 @@ impl<'a> MemberView<'a> {
             },
             team: member.audience.team(),
             warning: None,
+            work: WorkView::default(),
         }
     }
 }

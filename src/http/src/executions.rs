@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::named;
 use super::query::{self, Params, invalid};
-use super::{ApiCall, with_total};
+use super::{ApiCall, nodes, slot_waits, with_total};
 
 /// Maximum number of executions in one answer. `X-Total-Count` has the number of all.
 const ROWS_MAX: usize = 1_000;
@@ -36,11 +36,12 @@ pub(super) async fn list(
     let select = part(&asked.params)?;
     asked.change(Some(&name)).await?;
     // Read first, so that the executions are at least as new as the reported index.
-    asked.look().await?;
-    let page = asked.executions(ApiCall::deadline(), &name, select).await?;
+    let view = asked.look().await?;
+    let mut page = asked.executions(ApiCall::deadline(), &name, select).await?;
     // Long outputs take time to write, so this does not run on a thread that handles the node's
     // messages.
     let work = spawn_blocking(move || {
+        slot_waits::add_reasons(&view.state, &mut page.rows, asked.api.now());
         let views: Vec<_> = page.rows.iter().map(|row| ExecutionView::from(&**row)).collect();
         let total = usize::try_from(page.total).unwrap_or(usize::MAX);
         with_total(asked.answer_read(&views), total)
@@ -60,8 +61,11 @@ pub(super) async fn one(
     let id = execution.parse().unwrap_or_default();
     let page = asked.executions(ApiCall::deadline(), &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
-    let row = page.rows.first().ok_or_else(missing)?;
-    Ok(asked.answer_read(&ExecutionView::from(&**row)))
+    let mut row = page.rows.into_iter().next().ok_or_else(missing)?;
+    if row.outcome.is_open() && row.started_at.is_none() {
+        slot_waits::add_reasons(&asked.api.local_state().await, [&mut row], asked.api.now());
+    }
+    Ok(asked.answer_read(&ExecutionView::from(&*row)))
 }
 
 /// `DELETE /v1/jobs/:job/executions`: deletes the execution history of a job and resets its
@@ -117,18 +121,25 @@ pub(super) async fn cancel(
     Ok(asked.answer(StatusCode::ACCEPTED, &ExecutionView::from(&row)))
 }
 
-/// `GET /v1/busy`: the running executions of the whole cluster, longest first.
+/// `GET /v1/busy`: the running executions of the whole cluster, longest first. `?waiting` adds
+/// those that have not started, oldest first.
 pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     asked.change(None).await?;
     let begun = Instant::now();
     let view = asked.view(ApiCall::deadline()).await?;
     // Dkron measures the list of running executions under this name.
     DKRON.time("agent_run", begun.elapsed());
-    let mut rows: Vec<&Arc<Execution>> =
-        view.state.open().filter(|row| row.outcome == Outcome::Running).collect();
-    rows.sort_by_key(|row| (row.started_at, row.id));
-    let views: Vec<_> = rows.iter().map(|row| ExecutionView::from(&***row)).collect();
-    Ok(with_total(asked.answer_read(&views), views.len()))
+    let (has_waiting, node) = (asked.params.flag("waiting"), asked.params.value("node"));
+    let rows = view.state.open().filter(|row| has_waiting || row.outcome == Outcome::Running);
+    let rows = rows.filter(|row| node.is_none_or(|node| nodes::is_on(row, node)));
+    let mut rows: Vec<Arc<Execution>> = rows.cloned().collect();
+    let work = spawn_blocking(move || {
+        rows.sort_by_key(|row| (row.outcome != Outcome::Running, row.started_at, row.id));
+        slot_waits::add_reasons(&view.state, &mut rows, asked.api.now());
+        let views: Vec<_> = rows.iter().map(|row| ExecutionView::from(&**row)).collect();
+        with_total(asked.answer_read(&views), views.len())
+    });
+    Ok(work.await.expect("a list is only ever read"))
 }
 
 /// Reads which executions `GET /v1/jobs/:job/executions` returns.

@@ -117,7 +117,7 @@ fn setting(key: &str, kind: &str, name: &str, known: &[&str]) -> String {
 }
 
 /// Returns the end of a warning, which suggests a similar name if there is one.
-fn hint(name: &str, known: &[&str]) -> String {
+pub(super) fn hint(name: &str, known: &[&str]) -> String {
     let name = name.to_lowercase();
     let rated =
         known.iter().map(|known| (strsim::jaro_winkler(&name, &known.to_lowercase()), known));

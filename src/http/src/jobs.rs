@@ -32,7 +32,7 @@ use super::audit::written;
 use super::cluster::{check_zones, fetch_members, fetch_plugins};
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
-use super::{ApiCall, X_WARNING, job_warnings, older_nodes, runs, teams};
+use super::{ApiCall, X_WARNING, failure_pauses, job_warnings, older_nodes, runs, teams};
 
 /// `POST` and `PATCH /v1/jobs`: creates or replaces the job in the body.
 pub(super) async fn create(
@@ -232,6 +232,7 @@ async fn put(
     let job = if let Applied::Put { job, .. } = &applied {
         warnings.extend(never_due(job));
         warnings.extend(about_teams(&asked, &spec).await.unwrap_or_default());
+        warnings.extend(about_placement(&asked, &spec).await.unwrap_or_default());
         // The job is saved, so a failed read must not fail the call.
         if spec.rules().parents.len() > 1
             && let Ok(view) = asked.view(until).await
@@ -279,6 +280,20 @@ async fn about_teams(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, Api
     let members = teams::members(asked).await?;
     let nodes = members.iter().map(|member| &member.audience);
     warnings.extend(teams::without_node(&spec.name, state.teams(), nodes));
+    Ok(warnings)
+}
+
+/// Returns the warnings about the slots, the choice of nodes and the pause of a saved job. A job
+/// without these options is spared the read.
+async fn about_placement(asked: &ApiCall, spec: &JobSpec) -> Result<Vec<String>, ApiError> {
+    let rules = spec.rules();
+    let has_numbers = rules.slots.or(rules.pause_after_failures).is_some();
+    if !has_numbers && !rules.sticky && rules.prefer.is_empty() {
+        return Ok(Vec::new());
+    }
+    let state = asked.whole_state(Consistency::Stale).await?;
+    let mut warnings = if spec.disabled { Vec::new() } else { state.placement_warnings(spec) };
+    warnings.extend(failure_pauses::notice(&state, &spec.name));
     Ok(warnings)
 }
 

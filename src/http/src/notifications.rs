@@ -16,6 +16,7 @@ use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_core::schedule::format_go_duration;
 use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::level::Level;
 use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::values;
 use cronclave_notify as notify;
@@ -29,8 +30,11 @@ use super::tokens::{Gone, all_checked, checked, read};
 use super::{ApiCall, selection};
 
 /// The default events of a rule.
-const USUAL: [Occasion; 4] =
-    [Occasion::Failure, Occasion::Recovery, Occasion::Missed, Occasion::Lost];
+const USUAL: &[Occasion] =
+    &[Occasion::Failure, Occasion::Recovery, Occasion::Missed, Occasion::Lost, Occasion::Paused];
+
+/// The default events before version 0.5.
+const USUAL_BEFORE: &[Occasion] = USUAL.split_at(4).0;
 
 /// The default time between two messages.
 const GAP: Duration = Duration::from_secs(60);
@@ -51,7 +55,8 @@ pub(super) struct NotifyBody {
     #[serde(default)]
     settings: BTreeMap<String, String>,
     /// When to notify: `start`, `success`, `failure`, `recovery`, `missed`, `late`, `overdue`,
-    /// `lost`, `approval`. The default is `failure`, `recovery`, `missed` and `lost`.
+    /// `lost`, `approval`, `paused`. The default is `failure`, `recovery`, `missed`, `lost` and
+    /// `paused`.
     #[serde(default)]
     on: Vec<String>,
     /// Only for jobs with one of these names, in which `*` matches any text.
@@ -142,8 +147,12 @@ pub(super) async fn put(
     let name = name(path)?;
     let body: NotifyBody = selection::read(&asked, body, &selection::LISTS).await?;
     let (has_events, has_gap) = (!body.on.is_empty(), body.gap.is_some());
-    let rule = Arc::new(rule(body)?);
+    let mut rule = rule(body)?;
     let view = asked.view(ApiCall::deadline()).await?;
+    if !has_events {
+        rule.on = usual_events(&view.state, &name);
+    }
+    let rule = Arc::new(rule);
     let warning =
         view.state.outlet(&name).and_then(|it| loss(&it.rule, &rule, has_events, has_gap));
     set(&asked, ClusterRule::Notify { name: name.clone(), rule: Some(rule) }).await?;
@@ -229,6 +238,13 @@ pub(super) async fn test(
 fn name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
     let Path(name) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     checked("name", &name)
+}
+
+/// Returns the events of a rule that names none. Older servers do not know `paused`. A rule with
+/// their default keeps it, so an upgrade makes no file differ from the cluster.
+pub(super) fn usual_events(state: &State, name: &str) -> Vec<Occasion> {
+    let is_older = state.outlet(name).is_some_and(|it| it.rule.on == USUAL_BEFORE);
+    if is_older || state.level() < Level::FLEET { USUAL_BEFORE } else { USUAL }.to_vec()
 }
 
 pub(super) fn rule(body: NotifyBody) -> Result<Notify, ApiError> {

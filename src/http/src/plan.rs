@@ -53,7 +53,7 @@ use self::request::{Context, Nodes};
 use super::cluster::fetch_plugins;
 use super::error::ApiError;
 use super::query::invalid;
-use super::{ApiCall, job_warnings, read_body, secrets, teams};
+use super::{ApiCall, failure_pauses, job_warnings, read_body, secrets, teams};
 
 /// Maximum length of a body, in bytes: enough for 100,000 jobs as `GET /v1/jobs` returns them.
 const BODY_LEN_MAX: usize = 128 << 20;
@@ -287,8 +287,8 @@ pub(super) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
     let owner = asked.params.value("owner").map(str::to_owned);
     let write = move || {
         let mut file = json!({});
-        for item in state.items().filter(|it| belongs_in_files(it) && state.has_in_files(&role, it))
-        {
+        let items = state.items().filter(|it| belongs_in_files(it) && !failure_pauses::is_one(it));
+        for item in items.filter(|it| state.has_in_files(&role, it)) {
             let kind = item.key().kind;
             let item = match &owner {
                 Some(owner) if item.owner() != owner => continue,

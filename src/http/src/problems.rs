@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::ApiCall;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
+use super::failure_pauses;
 use super::health::ProblemView;
 
 /// Default number of problems of jobs in an answer.
@@ -100,6 +101,9 @@ struct JobProblemView {
     reason: String,
     /// The last line of the execution's output; may be empty.
     last_line: String,
+    /// The reason and the remedy, if `pause_after_failures` has paused the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause: Option<String>,
 }
 
 impl From<JobProblem> for JobProblemView {
@@ -118,6 +122,7 @@ impl From<JobProblem> for JobProblemView {
             exit_code: problem.exit_code,
             reason: problem.reason,
             last_line: problem.last_line,
+            pause: None,
         }
     }
 }
@@ -132,6 +137,10 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let Problems { cluster, jobs, jobs_total, count } =
         list(&asked, &status, &members, view.as_ref().map(|view| &view.state), max);
     let cluster = cluster.into_iter().map(Into::into).collect();
-    let jobs = jobs.into_iter().map(Into::into).collect();
+    let with_pause = |problem: JobProblem| JobProblemView {
+        pause: view.as_ref().and_then(|view| failure_pauses::notice(&view.state, &problem.job)),
+        ..problem.into()
+    };
+    let jobs = jobs.into_iter().map(with_pause).collect();
     Ok(asked.answer(StatusCode::OK, &ProblemsView { count, cluster, jobs, jobs_total }))
 }

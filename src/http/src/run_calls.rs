@@ -28,6 +28,7 @@ use super::job_in_path::{find, named};
 use super::query::invalid;
 use super::run_records::{self, Run};
 use super::run_view::RunView;
+use super::slot_waits;
 use super::{ApiCall, selection};
 
 /// Number of runs in a list by default.
@@ -104,9 +105,15 @@ pub(super) async fn list(
     let most = if asked.params.value("_end").is_some() { RUNS_MAX } else { RUNS_USUAL };
     let (skip, count) = asked.params.page()?.window(most);
     asked.change(Some(&name)).await?;
-    let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
-    let runs = run_records::newest(&asked, &name, skip.saturating_add(count)).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
+    let zone = zone_of(&view.state, &name)?;
+    let mut runs = run_records::newest(&asked, &name, skip.saturating_add(count)).await?;
     let work = spawn_blocking(move || {
+        slot_waits::add_reasons(
+            &view.state,
+            runs.iter_mut().flat_map(Run::all_mut),
+            asked.api.now(),
+        );
         let views = runs.iter().skip(skip).map(|run| RunView::new(run, &zone));
         asked.answer_read(&views.collect::<Vec<_>>())
     });
@@ -117,8 +124,10 @@ pub(super) async fn list(
 pub(super) async fn one(path: RunPath, mut asked: ApiCall) -> Result<Response, ApiError> {
     let (name, id) = job_and_run(path)?;
     asked.change(Some(&name)).await?;
-    let zone = zone_of(&asked.view(ApiCall::deadline()).await?.state, &name)?;
-    let run = run_records::load(&asked, &name, &id).await?;
+    let view = asked.view(ApiCall::deadline()).await?;
+    let zone = zone_of(&view.state, &name)?;
+    let mut run = run_records::load(&asked, &name, &id).await?;
+    slot_waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
     Ok(show(asked, StatusCode::OK, run, zone).await)
 }
 
@@ -130,7 +139,8 @@ pub(super) async fn of_any_job(
     let Path(id) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
     let view = asked.view(ApiCall::deadline()).await?;
     let name = run_records::job_of(&asked, &view.state, &id).await?;
-    let run = run_records::load(&asked, &name, &id).await?;
+    let mut run = run_records::load(&asked, &name, &id).await?;
+    slot_waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
     Ok(show(asked, StatusCode::OK, run, zone_of(&view.state, &name)?).await)
 }
 

@@ -48,6 +48,11 @@ impl Run {
     pub(super) fn all(&self) -> impl Iterator<Item = &Arc<Execution>> + Clone {
         std::iter::once(&self.record).chain(&self.others)
     }
+
+    /// Returns all executions, to be changed.
+    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut Arc<Execution>> {
+        std::iter::once(&mut self.record).chain(&mut self.others)
+    }
 }
 
 /// Reads the id of a run or of an execution. An invalid one becomes an id that nothing has.

@@ -121,6 +121,11 @@ impl<'a> RunView<'a> {
         let decisive = decisive(&own).unwrap_or(record);
         let started_at = own.iter().filter_map(|row| row.started_at).min();
         let outcome = match decisive.outcome {
+            Outcome::Claimed
+                if started_at.is_none() && own.iter().all(|it| it.course.awaits_slots) =>
+            {
+                Outcome::Waiting
+            }
             Outcome::Claimed => Outcome::Running,
             _ if decisive.outcome.is_open() && started_at.is_some() => Outcome::Running,
             _ if decisive.is_spare() && !decisive.outcome.is_open() => Outcome::Succeeded,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use cronclave_core::history::audit_entry::{Act, AuditEntry, Author};
 use cronclave_core::history::query::{Page, Select, Subject};
 use cronclave_core::history::store::DEEDS_PAGE_MAX;
-use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::access::Role;
+use cronclave_core::id::{ExecutionId, JobName, NodeName};
+use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::teams::{Audience, Teams};
 use cronclave_core::node::request::{Consistency, Member, NodeStatus, RaftRole, Reply, Request};
@@ -51,6 +51,11 @@ impl Api {
         let mut reply = self.backend.request(request).await;
         match &mut reply {
             Reply::View(view) => view.state = view.state.seen_by(role),
+            // The reason is about a job, which may be outside of the role.
+            Reply::Members(members) if !is_of_teams => {
+                let avoided = members.iter_mut().filter_map(|it| it.work.avoided.as_mut());
+                avoided.for_each(|it| it.reason.clear());
+            }
             _ if !is_of_teams => {}
             Reply::Members(members) => members.retain_mut(|member| show_member(role, member)),
             Reply::Status(status) => show_status(role, status, &self.local_state().await),
@@ -110,7 +115,8 @@ pub(super) fn is_own(role: &Role, job: &JobName) -> bool {
 }
 
 /// Returns whether a role in teams sees a member: a node of its teams, a shared node that runs
-/// their jobs, or a server. A server of another team loses the name of that team.
+/// their jobs, or a server. A server of another team loses the name of that team. What the jobs
+/// of others cause on a node is left out.
 fn show_member(role: &Role, member: &mut Member) -> bool {
     let is_used = match member.audience.team() {
         Some(team) => role.rank_in(team).is_some(),
@@ -118,6 +124,10 @@ fn show_member(role: &Role, member: &mut Member) -> bool {
     };
     if !is_used {
         member.audience = Audience::new(&Teams::default(), &member.name, None, false);
+        member.work.drain = None;
+    }
+    if member.audience.team().is_none() {
+        (member.work.slots_in_use, member.work.avoided) = (0, None);
     }
     is_used || member.raft != RaftRole::None
 }
@@ -140,9 +150,22 @@ fn show_entries(role: &Role, entries: &mut Vec<Arc<AuditEntry>>, state: &State) 
     entries.retain(|entry| match (&entry.job, &entry.setting) {
         (Some(job), _) => is_own(role, job),
         (None, Some(setting)) => state.shows(role, setting),
-        (None, None) => false,
+        (None, None) => entry.act == Act::Node && is_about_own_node(role, entry, state),
     });
     hide_names(role, entries, state);
+}
+
+/// Returns whether an entry is about a node that belongs to a team of the role. What another team
+/// has done while the node was theirs stays hidden.
+fn is_about_own_node(role: &Role, entry: &AuditEntry, state: &State) -> bool {
+    // The note begins with the name, which has no blanks.
+    let name = entry.note.split_once(": ").and_then(|(name, _)| NodeName::new(name).ok());
+    let Some(name) = name.filter(|_| !is_of_other_teams(role, &entry.by, state)) else {
+        return false;
+    };
+    let by_token = state.known_node(&name).and_then(|node| node.profile.team.as_deref());
+    let audience = Audience::new(state.teams(), &name, by_token, true);
+    audience.team().is_some_and(|team| role.rank_in(team) == Some(Rank::Admin))
 }
 
 /// Removes the names of tokens and jobs of other teams from entries about the teams of a role.

@@ -133,7 +133,10 @@ impl Message {
     /// Returns the reason, if the message is about one notice that has one.
     pub(super) fn reason(&self) -> Option<&str> {
         let [notice] = self.notices.as_slice() else { return None };
-        Some(notice.reason.as_str()).filter(|reason| !reason.is_empty())
+        // The headline of a pause says that already.
+        let rest = notice.reason.strip_prefix("the job is paused, since ");
+        let rest = rest.filter(|_| notice.occasion == Occasion::Paused);
+        Some(rest.unwrap_or(&notice.reason)).filter(|reason| !reason.is_empty())
     }
 
     /// Returns the summary without the reason.
@@ -162,6 +165,13 @@ impl Message {
                 return format!(
                     "{job} waits for an approval{why}\n\
                      to decide, see: cronclave run show {id} --job {job}\n"
+                );
+            }
+            if notice.occasion == Occasion::Paused {
+                let (job, due) = (&notice.job, notice.due);
+                return format!(
+                    "{job} has failed{node}, due {due}{why}\n\
+                     to let it run again: cronclave resume --job {job}\n"
                 );
             }
             format!("{} {}{node}, due {}{why}\n", notice.job, notice.occasion.about(), notice.due)

@@ -146,6 +146,11 @@ impl Case<'_> {
             Cause::RetryWithoutNode(host) => &(down(&[*host]) + ", and the retry finds no node"),
             Cause::NoLeader => "the cluster has no leader",
             Cause::Limit(label) => &format!("the limit of {label} is reached"),
+            Cause::Slots(hosts) => &format!("no slots are free on {}", self.backup.names(hosts)),
+            Cause::TooLarge(hosts) => {
+                let (slots, names) = (self.job.spec.slots(), self.backup.names(hosts));
+                &format!("it takes {slots} slots, more than max-runs of {names}")
+            }
             Cause::EarlierRun if matches!(self.kind, Kind::Overlap | Kind::Replaced) => "",
             Cause::EarlierRun => "an earlier run has not ended",
             Cause::Parent => "a parent job does not succeed",
@@ -235,6 +240,10 @@ impl Case<'_> {
                 )
             }
             (_, Cause::Limit(_)) => "Raise the limit, or spread the schedules.",
+            (_, Cause::Slots(_)) => {
+                "Raise max-runs or the job's priority, or spread the schedules."
+            }
+            (_, Cause::TooLarge(_)) => "Lower the job's slots, or raise max-runs.",
             (_, Cause::EarlierRun) => "Leave more time between the runs, or change concurrency.",
             (_, Cause::Parent) => "Remove the cause at the earlier job, or give that job retries.",
             (_, Cause::Duration) => "Make the job faster, or raise expect_end_by and max_runtime.",

@@ -47,6 +47,10 @@ pub(super) struct Node {
     pub(super) tags: BTreeMap<String, String>,
     pub(super) alive: bool,
     pub(super) leader: bool,
+    #[serde(default)]
+    pub(super) max_runs: Option<u32>,
+    #[serde(default)]
+    drained: bool,
 }
 
 impl Node {
@@ -156,6 +160,7 @@ impl Backup {
             );
         }
         backup.complete_nodes(options, notes)?;
+        backup.set_slots(options, notes)?;
         backup.set_durations(&text, options, notes)?;
         Ok(backup)
     }
@@ -267,6 +272,53 @@ impl Backup {
         Ok(())
     }
 
+    /// Returns the machines that any item of a list names: `db1,db2` or `site=b`.
+    pub(super) fn select(&self, list: &str) -> Result<Vec<usize>, String> {
+        let mut hosts = Vec::new();
+        for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+            let tag = item.split_once('=').map(|(key, value)| real_tag(key.trim(), value.trim()));
+            let found = self.hosts(|node| match &tag {
+                Some((key, value)) => node.tags.get(key) == Some(value),
+                None => node.name.as_str() == item,
+            });
+            if found.is_empty() {
+                return Err(self.unknown(item));
+            }
+            hosts.extend(found);
+        }
+        if hosts.is_empty() { Err(self.unknown(list)) } else { Ok(hosts) }
+    }
+
+    /// Returns the error for a name or a tag that no node has.
+    pub(super) fn unknown(&self, item: &str) -> String {
+        let all = self.names(&self.hosts(|_| true));
+        format!("no node has the name or tag {item:?}: the nodes are {all}")
+    }
+
+    fn set_slots(&mut self, options: &Options, notes: &mut Vec<String>) -> Result<(), String> {
+        for text in given(&options.max_runs) {
+            let wrong = |why: String| format!("--max-runs {text}: {why}");
+            let (hosts, slots) = match text.rsplit_once('=') {
+                Some((nodes, slots)) => (self.select(nodes).map_err(wrong)?, slots),
+                None => (self.hosts(|_| true), text),
+            };
+            let expected = |_| wrong("expected a number of slots, as in 8 or db1=4".to_owned());
+            let slots = slots.trim().parse().map_err(expected)?;
+            hosts.into_iter().for_each(|host| self.nodes[host].max_runs = Some(slots));
+        }
+        for node in &mut self.nodes {
+            node.max_runs.take_if(|slots| *slots == 0);
+        }
+        let drained = self.names(&self.hosts(|node| node.drained && node.alive));
+        if !drained.is_empty() {
+            notes.push(format!(
+                "Drained at the time of the backup, but not here: {drained}. --stop has the effect \
+                 of a drain on jobs."
+            ));
+        }
+        Ok(())
+    }
+
     fn set_durations(
         &mut self,
         text: &[u8],
@@ -365,7 +417,7 @@ fn read_node(text: &str, is_server: bool, region: &str) -> Result<Node, String> 
     tags.remove("server");
     tags.extend(is_server.then_some(("server", "true")));
     let tags = tags.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    Ok(Node { name, tags, alive: true, leader: false })
+    Ok(Node { name, tags, alive: true, leader: false, max_runs: None, drained: false })
 }
 
 /// Returns the executions in a backup.

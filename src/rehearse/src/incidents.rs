@@ -36,7 +36,7 @@ pub(super) enum Kind {
     /// The run had fewer nodes than it would without faults.
     Partial,
     Late,
-    /// At the end of the period it still waits for a limit or an earlier run.
+    /// At the end of the period it still waits for a limit, for slots or for an earlier run.
     Queued,
     /// It started while an earlier run of its job was running.
     Overlap,
@@ -64,6 +64,10 @@ pub(super) enum Cause {
     RetryWithoutNode(usize),
     NoLeader,
     Limit(String),
+    /// These nodes have no free slots for it.
+    Slots(Vec<usize>),
+    /// These nodes have fewer slots than it takes.
+    TooLarge(Vec<usize>),
     EarlierRun,
     Parent,
     /// The duration of the run itself.
@@ -226,6 +230,8 @@ impl<'a> Finder<'a> {
             limits.find(|(label, full)| job.spec.has_label(label) && matters(full))
         {
             Cause::Limit(label.clone())
+        } else if let Some(cause) = self.lack_of_slots(job, host, matters) {
+            cause
         } else if self.record.leaderless.during(due, due).next().is_some() {
             Cause::NoLeader
         } else if job.spec.concurrency != Concurrency::Allow {
@@ -233,6 +239,34 @@ impl<'a> Finder<'a> {
         } else {
             Cause::Unknown
         }
+    }
+
+    /// Returns the cause if a run waits for slots. `matters` says whether periods explain its wait.
+    fn lack_of_slots(
+        &self,
+        job: &Job,
+        host: Option<usize>,
+        matters: impl Fn(&Periods) -> bool,
+    ) -> Option<Cause> {
+        // An execution of a job for all matching nodes waits for its own one.
+        let has_count = job.spec.tags.iter().any(|(_, value)| value.contains(':'));
+        let mut hosts =
+            host.filter(|_| !has_count).map_or_else(|| job.hosts.clone(), |it| vec![it]);
+        hosts.retain(|&it| Some(it) == host || !matters(&self.record.outages[it]));
+        let full = hosts.iter().map(|host| self.record.full.get(host));
+        let full: Vec<_> = full.collect::<Option<_>>()?;
+        if full.is_empty() || job.spec.is_workflow() {
+            return None;
+        }
+        let slots = job.spec.slots();
+        if hosts.iter().all(|&host| self.backup.nodes[host].max_runs < Some(slots)) {
+            return Some(Cause::TooLarge(hosts));
+        }
+        let has_no_room = full.iter().all(|sizes| sizes.get(&slots).is_some_and(&matters));
+        // A run also waits while free slots are kept for a larger one.
+        let is_behind = job.spec.concurrency == Concurrency::Allow
+            && full.iter().any(|sizes| sizes.values().any(&matters));
+        (has_no_room || is_behind).then_some(Cause::Slots(hosts))
     }
 
     /// Returns why an execution did not start on time.
@@ -304,6 +338,13 @@ impl<'a> Finder<'a> {
             Outcome::Running | Outcome::Claimed if self.record.unreported.contains(&row.id) => {
                 Some((Kind::Lost, node()))
             }
+            // It has waited for slots on its node for too long, or the node is too small.
+            Outcome::Failed if row.attempt == 1 && row.reason.contains("max-runs") => {
+                let hosts = Vec::from_iter(self.host_of(row));
+                let is_small = |&it: &usize| self.backup.nodes[it].max_runs < Some(row.slots());
+                let cause = if hosts.iter().any(is_small) { Cause::TooLarge } else { Cause::Slots };
+                Some((Kind::Missed, cause(hosts)))
+            }
             Outcome::Succeeded | Outcome::Failed | Outcome::Running => None,
             // The first attempt of the run has been reported, or has failed by itself.
             Outcome::Missed
@@ -343,7 +384,12 @@ impl<'a> Finder<'a> {
     fn waiting(&self, job: &Job, host: Option<usize>) -> Kind {
         let lasts = |periods: &Periods| periods.0.last().is_some_and(|last| last.end == NEVER);
         let is_down = |host: usize| lasts(&self.record.outages[host]);
-        let has_no_node = host.is_some_and(is_down) || job.hosts.iter().copied().all(is_down);
+        let is_small = |host: usize| {
+            let max = self.backup.nodes[host].max_runs.filter(|_| !job.spec.is_workflow());
+            max.is_some_and(|max| max < job.spec.slots())
+        };
+        let is_out = |host: usize| is_down(host) || is_small(host);
+        let has_no_node = host.is_some_and(is_down) || job.hosts.iter().copied().all(is_out);
         if has_no_node || lasts(&self.record.leaderless) { Kind::Blocked } else { Kind::Queued }
     }
 

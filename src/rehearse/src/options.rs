@@ -50,6 +50,10 @@ pub struct Options {
     /// Add an agent, or replace the node with this name: db3,role=db
     #[cfg_attr(feature = "program", arg(long, value_name = "NAME[,TAG=VALUE...]"))]
     pub agent: Vec<String>,
+    /// Slots of all nodes (8), or of some (db1=4, role=db=4); 0 for no limit. By default those of
+    /// the backup
+    #[cfg_attr(feature = "program", arg(long, value_name = "[NODES=]SLOTS"))]
+    pub max_runs: Vec<String>,
     /// Duration of a job (export=40m), or of all jobs without a history (by default 1s)
     #[cfg_attr(feature = "program", arg(long, value_name = "[JOB=]DURATION"))]
     pub duration: Vec<String>,

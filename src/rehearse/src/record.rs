@@ -65,6 +65,9 @@ pub(super) struct Record {
     pub(super) leaderless: Periods,
     /// For each label, the periods in which its limit was reached.
     pub(super) limits: BTreeMap<String, Periods>,
+    /// For each machine with `max-runs`, and each number of slots that jobs take: the periods in
+    /// which fewer were free.
+    pub(super) full: BTreeMap<usize, BTreeMap<u32, Periods>>,
     /// The faults and their ends, in words.
     pub(super) faults: Vec<(Wall, String)>,
     /// Starts, ends and roles of nodes, with times since the start of the period.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::schedule::Zone;
 use cronclave_core::time::Wall;
 use cronclave_sim_engine::story::page::count;
@@ -58,6 +59,10 @@ pub(super) struct Summary {
     longest_without_leader: f64,
     /// The time that each label spent at its limit.
     limits_reached: BTreeMap<String, f64>,
+    /// The time in which all slots of each node were in use.
+    nodes_full: BTreeMap<String, f64>,
+    /// The jobs that `pause_after_failures` has paused, in words.
+    pauses: Vec<String>,
     busiest_minutes: Vec<Minute>,
     pub(super) findings: Vec<Finding>,
     incidents: Vec<Incident>,
@@ -105,6 +110,13 @@ impl Report {
         let total = |full: &Periods| full.lengths(from, to).sum::<Duration>().as_secs_f64();
         let limits = record.limits.iter().map(|(label, full)| (label.clone(), total(full)));
         let faults = record.faults.iter().filter(|(at, _)| *at >= from);
+        let full = record.full.iter().filter_map(|(host, sizes)| {
+            Some((backup.nodes[*host].name.to_string(), total(sizes.get(&1)?)))
+        });
+        let pauses = record.state.pauses().open().filter(|it| it.from >= from).filter_map(|it| {
+            let Scope::Job(job) = &it.scope else { return None };
+            Some(format!("{job} is paused from {} on: {}.", clock(it.from, &self.zone), it.reason))
+        });
         let summary = Summary {
             name: scenario.name.clone(),
             from,
@@ -115,6 +127,8 @@ impl Report {
             longest_delay: late.filter_map(|it| it.lateness).fold(0.0, f64::max),
             longest_without_leader: leaderless.as_secs_f64(),
             limits_reached: limits.filter(|(_, secs)| *secs > 0.0).collect(),
+            nodes_full: full.filter(|(_, secs)| *secs > 0.0).collect(),
+            pauses: pauses.collect(),
             busiest_minutes: busiest_minutes(record),
             findings: findings(backup, scenario, record, &incidents, usual),
             chart: page::chart(backup, scenario, record, &incidents),
@@ -225,6 +239,10 @@ impl Report {
             };
             let minutes: Vec<String> = summary.busiest_minutes.iter().map(minute).collect();
             let mut facts: Vec<String> = summary.limits_reached.iter().map(limit).collect();
+            facts.extend(summary.nodes_full.iter().map(|(node, secs)| {
+                format!("All slots of {node} are in use for {} in all.", seconds(*secs))
+            }));
+            facts.extend(summary.pauses.iter().cloned());
             facts.extend(
                 (!minutes.is_empty()).then(|| format!("Busiest minutes: {}.", minutes.join(", "))),
             );

@@ -65,12 +65,17 @@ pub(super) fn simulate(
 ) -> Result<Record, String> {
     let (nodes, jobs) = (backup.nodes.len(), setup::jobs_in_order(backup, scenario)?);
     let cluster = setup::cluster(backup, scenario, &jobs);
+    let sizes = scenario.jobs.values().map(|job| job.spec.slots()).chain([1]);
+    let sizes: BTreeMap<u32, Periods> = sizes.map(|slots| (slots, Periods::default())).collect();
+    let limited = backup.hosts(|node| node.max_runs.is_some()).into_iter();
+    let (full, outages) =
+        (limited.map(|host| (host, sizes.clone())).collect(), vec![Periods::default(); nodes]);
     let mut run = Run {
         backup,
         scenario,
         settled_at: cluster.now() + SETTLE,
         cluster,
-        record: Record { outages: vec![Periods::default(); nodes], ..Record::default() },
+        record: Record { outages, full, ..Record::default() },
         agenda: BTreeMap::new(),
         running: BTreeMap::new(),
         writes: BTreeMap::new(),
@@ -174,6 +179,15 @@ impl Run<'_> {
         for (label, max, count) in state.limits().iter() {
             let periods = self.record.limits.entry(label.to_owned()).or_default();
             periods.set(self.cluster.now(), count >= max);
+        }
+        for (host, sizes) in &mut self.record.full {
+            let node = &self.backup.nodes[*host];
+            let used =
+                state.known_node(&node.name).map_or(0, |it| state.slots_in_use(it.profile.id));
+            let free = node.max_runs.unwrap_or(u32::MAX).saturating_sub(used);
+            for (slots, periods) in sizes {
+                periods.set(self.cluster.now(), free < *slots);
+            }
         }
     }
 

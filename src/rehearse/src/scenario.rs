@@ -8,7 +8,7 @@ use cronclave_core::id::JobName;
 use cronclave_core::time::Wall;
 use cronclave_sim_engine::plan::{Action, Plan, Target};
 
-use super::backup::{Backup, Job, real_tag};
+use super::backup::{Backup, Job};
 use super::options::{Options, given};
 use super::times::{read_duration, read_time};
 
@@ -141,7 +141,7 @@ impl Scenario {
             return Err("the end has to be after the start".to_owned());
         }
         let is_leader = nodes.trim().eq_ignore_ascii_case("leader");
-        let hosts = (!is_leader).then(|| select(backup, nodes)).transpose()?;
+        let hosts = (!is_leader).then(|| backup.select(nodes)).transpose()?;
         self.add(backup, from, Fault::Outage { hosts, ending, lasts })
     }
 
@@ -186,31 +186,9 @@ impl Scenario {
         }
         for target in action.targets() {
             if matches!(target, Target::Host(host) if host >= backup.nodes.len()) {
-                return Err(unknown(backup, &target.to_string()));
+                return Err(backup.unknown(&target.to_string()));
             }
         }
         self.add(backup, at, Fault::Step(action)).map(|()| true)
     }
-}
-
-/// Returns the machines that any item of a list names: `db1,db2` or `site=b`.
-fn select(backup: &Backup, list: &str) -> Result<Vec<usize>, String> {
-    let mut hosts = Vec::new();
-    for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
-        let tag = item.split_once('=').map(|(key, value)| real_tag(key.trim(), value.trim()));
-        let found = backup.hosts(|node| match &tag {
-            Some((key, value)) => node.tags.get(key) == Some(value),
-            None => node.name.as_str() == item,
-        });
-        if found.is_empty() {
-            return Err(unknown(backup, item));
-        }
-        hosts.extend(found);
-    }
-    if hosts.is_empty() { Err(unknown(backup, list)) } else { Ok(hosts) }
-}
-
-fn unknown(backup: &Backup, item: &str) -> String {
-    let all = backup.names(&backup.hosts(|_| true));
-    format!("no node has the name or tag {item:?}: the nodes are {all}")
 }

@@ -297,3 +297,27 @@ fn workflow_ends_later_if_the_node_of_a_step_is_down() {
     );
     says(&report, "The run ends at Thu 04:10");
 }
+
+#[test]
+fn runs_wait_for_slots_by_their_priority() {
+    let jobs = [
+        job("first", "0 1 * * *", json!({ "slots": 2 })),
+        job("low", "5 1 * * *", json!({ "slots": 2 })),
+        job("urgent", "10 1 * * *", json!({ "slots": 2, "priority": 9 })),
+    ];
+    // The limit also holds after a restart of the node.
+    let options = json!({ "hours": 3, "duration": ["20m"], "max_runs": ["role=db=2"],
+                          "kill": ["db@00:30..00:35"] });
+    let report = run(&jobs, options);
+    says(&report, "urgent: the run of Thu 01:10 is 10m late, because no slots are free on db");
+    says(&report, "low: the run of Thu 01:05 is 35m late");
+    says(&report, "All slots of db are in use for 1h in all");
+    assert!(incidents(&report, "your faults").contains(&"low late 01:05:00".to_owned()));
+    let large = run(
+        &[job("huge", "5 0 * * *", json!({ "slots": 3 }))],
+        json!({ "hours": 2, "max_runs": ["2"] }),
+    );
+    says(&large, "is missed, because it takes 3 slots, more than max-runs of db");
+    let wrong = try_run(backup(&[]).as_bytes(), json!({ "max_runs": ["db=many"] }));
+    assert!(wrong.unwrap_err().starts_with("--max-runs db=many: expected a number"));
+}

@@ -4,6 +4,8 @@
 //! Counters of the cluster are replicated, so they never decrease and count nothing twice. Counters
 //! of a node start with its process.
 
+mod slots;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -148,6 +150,7 @@ impl Metrics {
         metrics.of_problems(&sources.problems(now));
         if let Some(state) = sources.state {
             metrics.of_runs(state);
+            metrics.of_slots(state, sources.members, now);
             metrics.of_schedule(state, now);
             metrics.of_ends(state);
             metrics.of_jobs(state);
@@ -266,6 +269,7 @@ impl Metrics {
             match row.outcome {
                 Outcome::Running => running += 1,
                 Outcome::Waiting => waiting += 1,
+                Outcome::Claimed if row.course.awaits_slots => waiting += 1,
                 Outcome::Claimed
                 | Outcome::Succeeded
                 | Outcome::Failed

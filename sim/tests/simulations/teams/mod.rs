@@ -77,6 +77,7 @@ fn a_team_receives_the_same_bytes_whatever_another_team_has() {
         ("viewer: GET /runs", "web-failing"),
         ("viewer: GET /nodes/shared", "web-failing"),
         ("admin: GET /v1/audit?limit=1000", "(another team)"),
+        ("admin: GET /v1/audit?limit=1000", "web-1: drain for 1h"),
     ] {
         let has_it = |it: &Seen| it.subject == subject && it.text.contains(text);
         assert!(seen[0].iter().any(has_it), "{subject} never has {text:?}, so it proves nothing");

@@ -23,7 +23,7 @@ use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 
 use super::calls::{Expect, Line, lines};
-use super::world::{HttpAnswer, OTHER_NODES, OWN_SECRET, SERVER, Seen, World};
+use super::world::{GONE_NODE, HttpAnswer, OTHER_NODES, OWN_SECRET, SERVER, Seen, World};
 
 /// A turn of the other team ends 1.5 s after a multiple of these seconds, before `web-tick` runs.
 const TICK_SECS: i64 = 20;
@@ -258,6 +258,7 @@ impl<'a> Run<'a> {
             self.world.cluster.act(&Action::Kill(Target::Host(host)));
         }
         self.world.until(self.world.cluster.now() + Duration::from_secs(5));
+        self.world.cluster.act(&Action::Kill(Target::Host(GONE_NODE)));
         self.lead(0);
         self.set_team("web", &["web-"], "web-*", "web");
         self.set_team("shop", &["shop-"], "shop-*", "");

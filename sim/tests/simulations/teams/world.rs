@@ -48,6 +48,9 @@ pub(super) const SERVER: usize = 2;
 const OWN_NODE: usize = 3;
 pub(super) const OTHER_NODES: [usize; 2] = [5, 6];
 
+/// A node of `web` that dies before the team exists.
+pub(super) const GONE_NODE: usize = 7;
+
 /// The time after a write in which the cluster does all that follows from it.
 const SETTLE: Duration = Duration::from_millis(5);
 
@@ -107,17 +110,17 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Starts three servers, a node of `web`, a shared node, and the two `nodes` of the other team,
-    /// whose tags contain `word`.
+    /// Starts three servers, two nodes of `web`, a shared node, and the two `nodes` of the other
+    /// team, whose tags contain `word`.
     pub(super) fn start(nodes: [&str; 2], word: &str, vault: &Vault) -> Self {
         let none = Range::micros(0, 0);
         let (latency, sync) = (none, none);
         let options =
-            Options { agents: 4, latency, sync, skew: 0, clients: 0, ..Options::default() };
-        let names = ["n1", "n2", "n3", "web-1", "shared", nodes[0], nodes[1]];
+            Options { agents: 5, latency, sync, skew: 0, clients: 0, ..Options::default() };
+        let names = ["n1", "n2", "n3", "web-1", "shared", nodes[0], nodes[1], "web-gone"];
         let name = |host: usize| NodeName::new(names[host]).expect("a valid name");
         let mut cluster = Cluster::start(options, BEGIN, |host, config| {
-            let pool = ["", "", "server", "own", "shared", "own", "own"][host];
+            let pool = ["", "", "server", "own", "shared", "own", "own", "gone"][host];
             config.name = name(host);
             config.tags = [("pool".to_owned(), pool.to_owned())].into();
             if OTHER_NODES.contains(&host) {

@@ -5,6 +5,7 @@ use axum::response::Response;
 use cronclave_core::node::request::{Member, RaftRole};
 use cronclave_net::url::escape;
 
+use super::node_work::Work;
 use super::{Frame, Look, page};
 use crate::ApiCall;
 use crate::error::ApiError;
@@ -20,6 +21,7 @@ struct Cluster {
     frame: Frame,
     members: Vec<Shown>,
     has_teams: bool,
+    has_slots: bool,
     term: u64,
     applied: String,
     cluster: String,
@@ -41,6 +43,7 @@ pub(super) struct Shown {
     pub(super) running: usize,
     pub(super) votes: bool,
     pub(super) leads: bool,
+    pub(super) work: Work,
 }
 
 impl Shown {
@@ -74,6 +77,7 @@ impl Shown {
             votes: matches!(member.raft, RaftRole::Voter | RaftRole::Leader),
             leads: member.raft == RaftRole::Leader,
             name: member.name.to_string(),
+            work: Work::new(look, member),
         }
     }
 }
@@ -85,6 +89,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     page(&Cluster {
         members: members.collect(),
         has_teams: !state.teams().is_empty(),
+        has_slots: look.members.iter().any(|member| member.work.max_runs.is_some()),
         term: look.status.term.0,
         applied: look.view.applied.map_or_else(String::new, |index| index.to_string()),
         cluster: state.cluster().map_or_else(String::new, |id| id.to_string()),

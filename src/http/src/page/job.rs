@@ -66,6 +66,8 @@ struct Job {
     usual: Option<Usual>,
     /// Warnings about parts of the job that have no effect, or another than it seems.
     warnings: Vec<String>,
+    /// Its slots, its priority and its choice of nodes, in words.
+    placement: String,
     schedule: String,
     words: String,
     zone: String,
@@ -183,7 +185,8 @@ pub(super) async fn show(
         standing: look.standing(job),
         is_disabled: spec.disabled,
         is_workflow: spec.is_workflow(),
-        warnings: job_warnings::of(spec, &[]),
+        warnings: [job_warnings::of(spec, &[]), state.placement_warnings(spec)].concat(),
+        placement: super::placement::sentences(job),
         pause,
         troubles: problems.iter().map(|it| Trouble::new(state, it)).collect(),
         usual: Usual::of(&rows),

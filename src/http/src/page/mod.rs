@@ -30,9 +30,11 @@ mod login;
 mod logout;
 mod month;
 mod node;
+mod node_work;
 mod oidc_login;
 mod overview;
 mod period;
+mod placement;
 mod repeat;
 mod run;
 mod run_form;
@@ -237,7 +239,11 @@ impl Look {
         let node = row.node.as_ref().filter(|_| row.outcome.is_open());
         let member = node.and_then(|node| self.members.iter().find(|it| it.id == node.id));
         let is_silent = member.is_some_and(|member| member.status == MemberStatus::Failed);
-        Run { is_silent, ..Run::new(row, self.now) }
+        let run = Run { is_silent, ..Run::new(row, self.now) };
+        match crate::slot_waits::reason(&self.view.state, row, self.now) {
+            Some(reason) => Run { outcome: "waiting", reason, ..run },
+            None => run,
+        }
     }
 
     /// Returns the status of a job in a word or two.

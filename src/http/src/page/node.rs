@@ -4,7 +4,6 @@ use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use cronclave_core::dispatch::leader::fits;
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::options::CatchUp;
@@ -19,6 +18,7 @@ use super::formatting::{Duration, Moment, Run, counted, link};
 use super::{Frame, Look, aside, history, page};
 use crate::ApiCall;
 use crate::error::ApiError;
+use crate::member_work::shows_load;
 
 /// Maximum number of rows in each list.
 const ROWS: usize = 30;
@@ -81,26 +81,18 @@ fn if_lost(state: &State, row: &Execution) -> &'static str {
     }
 }
 
-/// Returns whether the user may see the load of a node. That of a shared one shows other teams.
-fn shows_usage(look: &Look, member: &Member) -> bool {
-    !look.role.is_of_teams() || member.audience.team().is_some()
-}
-
 fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> Node {
     let (state, node) = (&look.view.state, Shown::new(look, member));
-    let is_other = |other: &&Member| other.id != member.id && other.status == MemberStatus::Alive;
+    let is_other = |other: &&Member| other.id != member.id && other.takes_runs();
     let others: Vec<&Member> = look.members.iter().filter(is_other).collect();
     let (mut shared, mut only) = (0, Vec::new());
     for job in state.jobs().filter(|job| !job.spec.disabled) {
         let steps = job.spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
         let steps: Vec<JobSpec> = steps.map(|step| job.spec.of_step(step)).collect();
         let all = steps.iter().chain((!job.spec.is_workflow()).then_some(&*job.spec));
-        let can_run = |node: &Member, spec: &JobSpec| {
-            node.audience.takes(&job.spec.name) && fits(&spec.tags, &node.tags)
-        };
-        let here = all.filter(|spec| can_run(member, spec));
+        let here = all.filter(|spec| member.suits(spec));
         // One step that needs this node makes the whole job depend on it.
-        match here.map(|spec| others.iter().any(|other| can_run(other, spec))).min() {
+        match here.map(|spec| others.iter().any(|other| other.suits(spec))).min() {
             Some(true) => shared += 1,
             Some(false) => only.push(job),
             None => {}
@@ -120,7 +112,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         only_count: only.len(),
         only: only.iter().take(ROWS).map(|job| Only::new(state, job)).collect(),
         shared: (shared > 0).then(|| counted(shared, "job")),
-        shows_usage: shows_usage(look, member),
+        shows_usage: shows_load(&look.role, member),
         node,
         usage,
         runs,
@@ -141,7 +133,7 @@ pub(super) async fn show(
     let rows = history::on_node(&asked, &look.view.state, member.id, ROWS as u64).await;
     let request = Request::Output { node: member.id, question: machine_usage::QUESTION };
     let mut usage = None;
-    if shows_usage(&look, &member)
+    if shows_load(&look.role, &member)
         && let Ok(Reply::Output(answer)) = asked.ask(ApiCall::deadline(), request).await
     {
         usage = Usage::read(&answer);

@@ -17,6 +17,7 @@ const FILES: &[(&str, &str)] = files![
     "bulk.js",
     "conflict.js",
     "dom.js",
+    "drain.js",
     "edit.js",
     "fresh.js",
     "icon.svg",

@@ -160,8 +160,11 @@ impl Reader<'_> {
             "channel": channel, "to": to, "settings": settings, "on": on, "jobs": jobs,
             "labels": labels, "gap": gap,
         });
-        let rule = Arc::new(notifications::rule(typed(&body)?)?);
-        Ok((Definition::Notification(name, Some(rule)), entry.managed_by))
+        let mut rule = notifications::rule(typed(&body)?)?;
+        if on.iter().all(|it| it.trim().is_empty()) {
+            rule.on = notifications::usual_events(self.state, &name);
+        }
+        Ok((Definition::Notification(name, Some(Arc::new(rule))), entry.managed_by))
     }
 
     fn pause(&self, entry: PauseEntry) -> Result<(Definition, Option<String>), ApiError> {

@@ -214,7 +214,7 @@ struct PlannedRun {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Collision")]
 struct CollisionView {
-    /// `overlap`, `limit`, `node`, `peak`, `clock_change` or `holiday`.
+    /// `overlap`, `limit`, `slots`, `node`, `peak`, `clock_change` or `holiday`.
     kind: &'static str,
     /// The job, label or node; empty for a peak.
     name: String,

@@ -36,7 +36,7 @@ use crate::job_warnings::steps_of;
 use crate::jobs::never_due;
 use crate::query::invalid;
 use crate::selection::typed;
-use crate::{secrets, teams};
+use crate::{failure_pauses, secrets, teams};
 
 /// Maximum number of calendars and pauses of labels in one request, and of renames. Each takes a
 /// search through all jobs, or all settings.
@@ -346,6 +346,8 @@ impl Draft<'_> {
             return Err(wrong("the request has no entries, so prune would delete everything"));
         }
         let (mut extra, mut others) = owner.prune(state, &self.wanted, &kinds);
+        extra.retain(|item| !failure_pauses::is_one(item));
+        others.retain(|item| !failure_pauses::is_one(item));
         if writer.is_of_teams() {
             // Files of a team say nothing about the cluster, or about a team that it only reads.
             let least = Some(writer.rank.min(Rank::Editor));
@@ -444,6 +446,8 @@ fn warnings(context: &Context, (after, nodes): After<'_>, item: &Item) -> Vec<St
     let Some(spec) = item.job().filter(|spec| !spec.disabled) else { return Vec::new() };
     let mut warnings = Vec::from_iter(after.job(&spec.name).and_then(|job| never_due(job)));
     warnings.extend(after.too_many_first_jobs(spec));
+    warnings.extend(after.placement_warnings(spec));
+    warnings.extend(failure_pauses::notice(after, &spec.name));
     warnings.extend(teams::unknown_teams(spec, after.teams(), &context.reader));
     warnings.extend(teams::without_node(&spec.name, after.teams(), nodes.iter().map(|it| &it.1)));
     if let Some(hook) = &spec.rules().hook {

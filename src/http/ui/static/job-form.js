@@ -13,6 +13,7 @@ const hasBlanks = (config) => assignments(config).some((it) => /\s/.test(it));
 
 /** For each field, the conversion of a value to text, and back. */
 const TEXT = [textOf, (text) => text.trim()];
+const NUMBER = [textOf, Number];
 const MAP = [
   (values) => assignments(only(values, (it) => !hasLines(it))).join("\n"),
   (text, before) => ({ ...only(before, hasLines), ...pairs(lines(text)) }),
@@ -21,6 +22,7 @@ const FIELDS = {
   name: TEXT, owner: TEXT, schedule: TEXT, timezone: TEXT, concurrency: TEXT, tags: MAP, metadata: MAP,
   parents: [textOf, (text) => entries(text)],
   retries: [(count) => textOf(count ?? 0), Number],
+  slots: NUMBER, priority: NUMBER, pause_after_failures: NUMBER, prefer: MAP, sticky: [(is) => textOf(is || ""), Boolean],
   processors: [
     (all) => Object.entries(only(all, (it) => !hasBlanks(it))).map(([name, config]) => [name, ...assignments(config)].join(" ")).join("\n"),
     (text, before) => ({

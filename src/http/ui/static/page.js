@@ -73,6 +73,7 @@ document.addEventListener("click", ({ target }) => {
   const button = target.closest("button");
   const { call, keys, close, pause } = button?.dataset ?? {};
   if (call) once(button, press);
+  if (button?.dataset.drain) once(button, async () => (await import("./drain.js")).drain(button.dataset.drain));
   if (keys !== undefined) document.getElementById("keys").showModal();
   if (close !== undefined) button.closest("dialog").close();
   if (pause !== undefined) once(button, async () => (await import("./pause.js")).pause(entries(pause)));

@@ -71,13 +71,17 @@ pub(super) fn cluster(backup: &Backup, scenario: &Scenario, jobs: &Levels) -> Cl
         segment_kb: 1_024,
         ..Options::default()
     };
-    Cluster::start(options, first - STAGE * 2, |host, config| {
+    let mut cluster = Cluster::start(options, first - STAGE * 2, |host, config| {
         config.name = backup.nodes[host].name.clone();
         config.tags = backup.nodes[host].tags.clone();
         config.timezone = backup.zone.name().to_owned();
         config.patience = backup.patience;
         config.dead_server_grace = GRACE_DEFAULT;
-    })
+    });
+    for (host, node) in backup.nodes.iter().enumerate() {
+        node.max_runs.into_iter().for_each(|slots| cluster.set_max_runs(host, slots));
+    }
+    cluster
 }
 
 impl Run<'_> {

@@ -1,0 +1,25 @@
+//! Finds the pauses that the option `pause_after_failures` has begun.
+//!
+//! They are a state of the cluster and no setting, so files neither get nor delete them.
+
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::definitions::{Definition, Item};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::State;
+
+/// The end of the reason that the core gives to such a pause.
+const MARK: &str = "(pause_after_failures)";
+
+/// Returns whether an item is such a pause, and has no owner.
+pub(super) fn is_one(item: &Item) -> bool {
+    let it = &item.definition;
+    matches!(it, Definition::Pause(Scope::Job(_), Some(pause)) if pause.reason.ends_with(MARK))
+        && item.owner().is_empty()
+}
+
+/// Returns a sentence with the reason and the remedy, if a job has such a pause.
+pub(super) fn notice(state: &State, job: &JobName) -> Option<String> {
+    let reason = &state.pauses().get(&Scope::Job(job.clone()))?.reason;
+    let remedy = "to let it run again: cronclave resume --job";
+    reason.ends_with(MARK).then(|| format!("it stays paused, since {reason}; {remedy} {job}"))
+}
