@@ -79,7 +79,15 @@ fn answers_as_it_did(cluster: &Cluster, format: &str) {
         let text = text.expect("it is part of the sources");
         let before: Value = serde_json::from_str(&text).expect("it is JSON");
         let answer = wait("an answer", || cluster.get(0, path).filter(|found| found.status == 200));
-        let after = answer.json();
+        let mut after = answer.json();
+        // A time that has passed since is replaced as soon as the leader looks at the job.
+        for (at, job) in after.as_array_mut().into_iter().flatten().enumerate() {
+            let next = &before[at]["next"];
+            let has_passed = |it: &str| !it.starts_with("0001") && is_past(it);
+            if next.as_str().is_some_and(has_passed) && job["next"].as_str() > next.as_str() {
+                job["next"] = next.clone();
+            }
+        }
         assert!(says_all_of(&after, &before), "{format} {path}: {after:#} and not {before:#}");
     }
 }
@@ -104,6 +112,10 @@ fn the_history_of_every_version_is_made_anew_from_its_snapshot_and_its_log() {
         });
         answers_as_it_did(&cluster, format);
     }
+}
+
+fn is_past(time: &str) -> bool {
+    chrono::DateTime::parse_from_rfc3339(time).is_ok_and(|time| time < chrono::Utc::now())
 }
 
 fn job(name: &str, schedule: &str, command: &str) -> Value {

@@ -309,8 +309,8 @@ fn runs_wait_for_slots_by_their_priority() {
     let options = json!({ "hours": 3, "duration": ["20m"], "max_runs": ["role=db=2"],
                           "kill": ["db@00:30..00:35"] });
     let report = run(&jobs, options);
-    says(&report, "urgent: the run of Thu 01:10 is 10m late, because no slots are free on db");
-    says(&report, "low: the run of Thu 01:05 is 35m late");
+    // In the order of their times, the longest delay would be 30 minutes.
+    says(&report, "Thu 01:10 are up to 35m late, because no slots are free on db");
     says(&report, "All slots of db are in use for 1h in all");
     assert!(incidents(&report, "your faults").contains(&"low late 01:05:00".to_owned()));
     let large = run(
