@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use cronclave_core::history::audit_entry::Act;
 use cronclave_core::history::audit_entry::{AuditEntry, Versions};
 use cronclave_core::history::query::{Select, Subject};
 use cronclave_core::history::store::DEEDS_PAGE_MAX;
@@ -177,7 +178,8 @@ fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool {
             name.strip_prefix("label ").and_then(|label| role.rank_for_name(label))
         }
         (None, Some(Key { name, .. })) => role.rank_for_name(&name),
-        (None, None) => None,
+        // `visibility` has kept only the entries about nodes of teams in which it is an admin.
+        (None, None) => (entry.act == Act::Node).then_some(Rank::Admin),
     };
     rank == Some(Rank::Admin)
 }
