@@ -11,6 +11,7 @@ mod demo;
 mod dial_out;
 mod disks;
 mod dkron;
+mod fleet;
 mod forming;
 mod golden;
 mod hooks;

@@ -255,7 +255,8 @@ fn job_option(option: &JobOption) -> Value {
         OptionKind::Duration => duration(),
         OptionKind::Names => list(),
         OptionKind::Choice(words) => choice(words.iter().copied()),
-        OptionKind::Object | OptionKind::Tags => json!({ "type": ["object", "null"] }),
+        OptionKind::Object => json!({ "type": ["object", "null"] }),
+        OptionKind::Tags => map_of(&text()),
         OptionKind::Objects => json!({ "type": ["array", "null"] }),
         OptionKind::Priority => {
             let types = ["integer", "string", "null"];
