@@ -40,21 +40,21 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: 'Failed runs within ten minutes: 3.'
-              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavejobsfail'
+              runbook_url: 'http://a/docs/runbooks#cronclavejobsfail'
       - eval_time: 15m
         alertname: CronclaveMayLoseNoServer
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: Cronclave cannot lose another server.
-              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavemaylosenoserver'
+              runbook_url: 'http://a/docs/runbooks#cronclavemaylosenoserver'
       - eval_time: 15m
         alertname: CronclaveIsLate
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: A run is late by 1m 30s and has not started.
-              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclaveislate'
+              runbook_url: 'http://a/docs/runbooks#cronclaveislate'
       - { eval_time: 9m, alertname: CronclaveHasProblems }
       - eval_time: 15m
         alertname: CronclaveHasProblems
@@ -62,15 +62,16 @@ tests:
           - exp_labels: { severity: warning, name: paused }
             exp_annotations:
               summary: 'Cronclave has the problem paused: see cronclave status.'
-              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#paused'
+              runbook_url: 'http://a/docs/runbooks#paused'
       - eval_time: 7m
         alertname: CronclaveDiskIsFull
         exp_alerts:
           - exp_labels: { severity: critical, instance: b }
             exp_annotations:
               summary: The disk of b is full.
-              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavediskisfull'
+              runbook_url: 'http://a/docs/runbooks#cronclavediskisfull'
   - interval: 1m
+    external_labels: { cronclave_url: 'https://cron.example.com' }
     input_series:
       - series: cronclave_has_leader{instance="a"}
         values: 0x9
@@ -81,4 +82,4 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: 'Cronclave has no leader, so no runs start.'
-              runbook_url: 'https://github.com/cronclave/cronclave/blob/main/docs/runbooks.md#cronclavehasnoleader'
+              runbook_url: 'https://cron.example.com/docs/runbooks#cronclavehasnoleader'

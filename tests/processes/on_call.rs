@@ -171,7 +171,7 @@ fn servers_that_are_silent_or_outside_of_the_cluster_are_passed_over() {
 
     // The local token also serves the details of problems, and requests with a streamed body.
     says(&cluster, "status", "disks");
-    says(&cluster, "status", "docs/runbooks.md#paused");
+    says(&cluster, "status", &cluster.url(0, "/docs/runbooks#paused"));
     says(&cluster, "backup saved", "");
     says(&cluster, "restore saved --dry-run", "can be restored");
 }

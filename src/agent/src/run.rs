@@ -317,6 +317,7 @@ fn http_config(
         notifier: Some(notifier),
         provider: provider.map_err(ExitError::Environment)?.map(scoped),
         has_dkron_names: config.services.telemetry.has_dkron_names,
+        page_url: config.integrations().page_url.clone(),
         ..HttpConfig::new(config.node_name.clone())
     })
 }

@@ -103,7 +103,6 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
 
 /// Returns the answers of a server to `GET /v1` and `GET /health?verbose`.
 fn state_and_health(asking: &ClusterClient) -> Result<(Value, Value), ExitError> {
-    let health = |asking: &ClusterClient| asking.get(&["health"], &[("verbose", "true")]);
     let node = asking.call(&Method::GET, &["v1"], &[], None, ANSWER_TIMEOUT)?;
     if node.body["code"] != "starting" {
         return Ok((node.good()?.body, health(asking)?));
@@ -111,6 +110,18 @@ fn state_and_health(asking: &ClusterClient) -> Result<(Value, Value), ExitError>
     // A server that has not joined knows no tokens. Without one it names its problems, and
     // describes them to callers on its own machine.
     Ok((Value::Null, health(&asking.with_token(""))?))
+}
+
+/// Returns the answer to `GET /health?verbose`, with runbooks at the address that has answered.
+fn health(asking: &ClusterClient) -> Result<Value, ExitError> {
+    let query = [("verbose", "true")];
+    let mut answer =
+        asking.call(&Method::GET, &["health"], &query, None, ANSWER_TIMEOUT)?.good()?;
+    let problems = answer.body.get_mut("problems").and_then(Value::as_array_mut);
+    for problem in problems.into_iter().flatten().filter(|problem| problem.is_object()) {
+        problem["runbook"] = format!("{}{}", answer.origin, runbook(&text(problem, "name"))).into();
+    }
+    Ok(answer.body)
 }
 
 /// Returns the voters that do not answer, from the list of members. For servers of older versions,
@@ -131,7 +142,7 @@ fn shown(problem: &Value) -> String {
     let what = if what.is_empty() { text(problem, "name") } else { what };
     let remedy = if remedy.is_empty() { remedy } else { format!("  -> {remedy}\n") };
     let severity = paint(Tone::of(&severity).unwrap_or(Tone::Strong), &severity.to_uppercase());
-    format!("\n{severity}: {what}\n{remedy}     {}\n", runbook(&plain(&text(problem, "name"))))
+    format!("\n{severity}: {what}\n{remedy}     {}\n", plain(&text(problem, "runbook")))
 }
 
 /// The flags that select what is paused or resumed.

@@ -86,15 +86,18 @@ pub(super) struct Answer {
     pub(super) location: Option<String>,
     /// Id of the first execution of the run that the request has started.
     pub(super) run: Option<String>,
+    /// Scheme, host and port of the server that has answered, for links to its manual.
+    pub(super) origin: String,
 }
 
 impl Answer {
     async fn read(response: Response) -> Result<Self, reqwest::Error> {
         let status = response.status();
         let [location, run] = ["location", "x-cronclave-run"].map(|name| header(&response, name));
+        let origin = response.url().origin().ascii_serialization();
         let text = response.text().await?;
         let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-        Ok(Self { status, body, location, run })
+        Ok(Self { status, body, location, run, origin })
     }
 
     /// Returns whether the server has changed nothing, and another one may answer better.
@@ -115,7 +118,10 @@ impl Answer {
             Some("no_leader") => "; see cronclave status, and add --stale to read without a leader",
             Some(_) | None => "",
         };
-        Err(ExitError::Environment(format!("{reason} ({}){hint}", self.status.as_u16())))
+        let runbook = self.body["runbook"].as_str();
+        let runbook = runbook.map(|path| format!("; runbook: {}{}", self.origin, plain(path)));
+        let (status, runbook) = (self.status.as_u16(), runbook.unwrap_or_default());
+        Err(ExitError::Environment(format!("{reason} ({status}){hint}{runbook}")))
     }
 }
 
@@ -316,7 +322,8 @@ impl ClusterClient {
                 ExitError::Environment(format!("cannot write the received data: {cause}"))
             })?;
         }
-        Ok(Ok(Answer { status, body: Value::Null, location: None, run: None }))
+        let origin = response.url().origin().ascii_serialization();
+        Ok(Ok(Answer { status, body: Value::Null, location: None, run: None, origin }))
     }
 
     /// Sends a request that changes something, and returns the body of the answer.

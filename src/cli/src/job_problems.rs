@@ -20,6 +20,8 @@ pub(super) struct JobProblems {
     pub(super) listed: Vec<Value>,
     /// Number of all problems.
     pub(super) total: u64,
+    /// URL of the runbook for problems of jobs.
+    runbook: String,
 }
 
 impl JobProblems {
@@ -29,9 +31,10 @@ impl JobProblems {
         if answer.status.as_u16() == 404 || answer.body["code"] == "starting" {
             return Ok(Self::default());
         }
+        let runbook = format!("{}{}", answer.origin, runbook("job-problems"));
         let body = answer.good()?.body;
         let listed = body["jobs"].as_array().cloned().unwrap_or_default();
-        Ok(Self { listed, total: body["jobs_total"].as_u64().unwrap_or_default() })
+        Ok(Self { listed, total: body["jobs_total"].as_u64().unwrap_or_default(), runbook })
     }
 }
 
@@ -57,7 +60,7 @@ impl fmt::Display for JobProblems {
             }
         }
         if self.listed.iter().any(|problem| !problem["recovered_at"].is_string()) {
-            writeln!(f, "\nrunbook for jobs: {}", runbook("job-problems"))?;
+            writeln!(f, "\nrunbook for jobs: {}", self.runbook)?;
         }
         match self.total.saturating_sub(SHOWN_MAX as u64) {
             0 => Ok(()),

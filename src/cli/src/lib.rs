@@ -123,6 +123,7 @@ const COMPLAINT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Highly available cron: a cluster of servers that runs every job at its time.
 #[derive(Debug, Parser)]
 #[command(name = "cronclave", version, long_version = version::long(), propagate_version = true)]
+#[command(after_help = "Every server has the manual at /docs, such as http://127.0.0.1:8080/docs")]
 struct Cli {
     #[command(subcommand)]
     command: Command,

@@ -9,6 +9,7 @@ use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use cronclave_core::id::JobName;
+use cronclave_core::node::problems::runbook;
 use cronclave_core::node::request::RequestError;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_handle::counters::REFUSALS;
@@ -61,7 +62,7 @@ pub(super) enum ApiError {
     #[error("not run: {0}")]
     Skipped(String),
     /// The path does not exist.
-    #[error("{0} does not exist; the API is under /v1")]
+    #[error("{0} does not exist; the API is under /v1, and the manual under /docs")]
     NoRoute(String),
     /// The path does not support this method.
     #[error("{1} does not support the method {0}")]
@@ -264,13 +265,17 @@ pub(super) struct ErrorBody {
     error: String,
     /// Code of the error, for programs. Its meaning never changes.
     code: &'static str,
+    /// Path of the runbook on this server, for `no_leader` and `disk_full`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    runbook: Option<String>,
 }
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let (status, code) = self.class();
         REFUSALS.count_call(code);
-        let body = ErrorBody { error: self.to_string(), code };
+        let runbook = matches!(code, "no_leader" | "disk_full").then(|| runbook(code));
+        let body = ErrorBody { error: self.to_string(), code, runbook };
         let mut response = (status, Json(body)).into_response();
         if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
             let after = HeaderValue::from_static(RETRY_AFTER_SECS);

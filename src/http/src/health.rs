@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::cluster::{fetch_members, fetch_stale, no_leader, status};
 use super::error::ApiError;
+use super::public_url::PublicUrl;
 use super::{ApiCall, NO_ANSWER};
 
 /// How long a check of liveness waits for the state of the node. Probes usually allow a second.
@@ -57,13 +58,13 @@ pub(super) struct ProblemView {
     /// What to do about the problem, for the same callers.
     #[serde(skip_serializing_if = "String::is_empty")]
     remedy: String,
-    /// URL of the runbook for the problem.
+    /// URL of the runbook for the problem, on this server.
     runbook: String,
 }
 
-impl From<Problem> for ProblemView {
-    fn from(problem: Problem) -> Self {
-        let runbook = problem.runbook();
+impl ProblemView {
+    pub(super) fn new(problem: Problem, url: &PublicUrl) -> Self {
+        let runbook = url.of(&problem.runbook());
         let Problem { name, severity, text, remedy } = problem;
         Self { name, severity: severity.as_str(), text, remedy, runbook }
     }
@@ -82,7 +83,7 @@ struct Part {
 /// `GET /health`: returns 200 while the process is alive. With `?ready` it returns 503 if no leader
 /// is known, if a read fails, and while the node is stopping, although it answers calls until its
 /// executions have ended. `?verbose` adds the state of each part.
-pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, ApiError> {
     let mut health = Health {
         status: "healthy",
         leader: None,
@@ -112,7 +113,8 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
             if health.parts.values().any(|part| !part.ok) || found.iter().any(is_bad) {
                 health.status = "degraded";
             }
-            let mut shown: Vec<ProblemView> = found.into_iter().map(Into::into).collect();
+            let mut shown: Vec<_> =
+                found.into_iter().map(|it| ProblemView::new(it, &url)).collect();
             if asked.is_unauthenticated() {
                 health.parts.values_mut().for_each(|part| part.about.clear());
                 for problem in &mut shown {

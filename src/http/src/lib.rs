@@ -58,6 +58,7 @@ mod output;
 mod page;
 mod plan;
 mod problems;
+mod public_url;
 mod query;
 mod report;
 mod restore;
@@ -188,6 +189,8 @@ pub struct HttpConfig {
     pub provider: Option<Arc<Provider>>,
     /// Whether `/metrics` also contains Dkron's names.
     pub has_dkron_names: bool,
+    /// The URL of the web UI behind a proxy, for links to the manual.
+    pub page_url: Option<String>,
 }
 
 impl HttpConfig {
@@ -208,6 +211,7 @@ impl HttpConfig {
             notifier: None,
             provider: None,
             has_dkron_names: false,
+            page_url: None,
         }
     }
 }
@@ -257,7 +261,7 @@ fn all_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         .with_state(api)
 }
 
-/// Returns a router with `GET /metrics` and `GET /health` only, without authentication.
+/// Returns a router with `/metrics`, `/health` and the manual only, without authentication.
 pub fn gauges<B: Backend>(backend: B, config: HttpConfig) -> Router {
     gauge_routes(AnyBackend::new(backend), config)
 }
@@ -278,6 +282,7 @@ fn gauge_routes(backend: AnyBackend, config: HttpConfig) -> Router {
     Router::new()
         .route("/metrics", get(metrics::show))
         .route("/health", get(health::show))
+        .merge(page::manual_routes())
         .fallback(no_route)
         .method_not_allowed_fallback(no_method)
         .layer(from_fn_with_state(config, around))

@@ -30,6 +30,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Remote;
 use super::local_callers::Peer;
+use super::public_url::OverTls;
 
 /// If all connections are in use, a new client waits this long before idle connections are closed.
 const ROOM_INTERVAL: Duration = Duration::from_millis(10);
@@ -130,9 +131,12 @@ async fn attend(
     stopping: watch::Receiver<bool>,
 ) {
     let (remote, usage) = (connection.remote, Arc::clone(&connection.slot.usage));
-    let peer = connection.peer.clone();
+    let (peer, is_tls) = (connection.peer.clone(), tls.is_some());
     let service = service_fn(move |mut call: hyper::Request<Incoming>| {
         call.extensions_mut().insert(peer.clone());
+        if is_tls {
+            call.extensions_mut().insert(OverTls);
+        }
         let (router, busy) = (router.clone(), Busy::begin(&usage));
         async move {
             let answer = TowerToHyperService::new(router).call(with_origin(call, remote)).await?;

@@ -14,6 +14,7 @@ use super::ApiCall;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
 use super::health::ProblemView;
+use super::public_url::PublicUrl;
 
 /// Default number of problems of jobs in an answer.
 const LISTED_DEFAULT: usize = 100;
@@ -123,7 +124,7 @@ impl From<JobProblem> for JobProblemView {
 }
 
 /// `GET /v1/problems`: lists the problems. It reads this server's state, so it needs no leader.
-pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
+pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, ApiError> {
     let max = asked.params.number("limit")?.unwrap_or(LISTED_DEFAULT).min(LISTED_MAX);
     let until = ApiCall::deadline();
     let status = status(&asked, until).await?;
@@ -131,7 +132,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let view = fetch_stale(&asked, until, &status).await?;
     let Problems { cluster, jobs, jobs_total, count } =
         list(&asked, &status, &members, view.as_ref().map(|view| &view.state), max);
-    let cluster = cluster.into_iter().map(Into::into).collect();
+    let cluster = cluster.into_iter().map(|it| ProblemView::new(it, &url)).collect();
     let jobs = jobs.into_iter().map(Into::into).collect();
     Ok(asked.answer(StatusCode::OK, &ProblemsView { count, cluster, jobs, jobs_total }))
 }

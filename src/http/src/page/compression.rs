@@ -24,7 +24,9 @@ pub(super) async fn around(call: Call, next: Next) -> Response {
     let is_foreign = matches!(text("sec-fetch-site"), Some("cross-site" | "same-site"));
     let (mut parts, body) = next.run(call).await.into_parts();
     parts.headers.append(header::VARY, HeaderValue::from_static("accept-encoding"));
-    if !accepts || is_foreign {
+    // Pictures are compressed already.
+    let kind = parts.headers.get(header::CONTENT_TYPE);
+    if !accepts || is_foreign || kind.is_some_and(|kind| kind.as_bytes().starts_with(b"image/")) {
         return Response::from_parts(parts, body);
     }
     // All pages are in memory already.

@@ -28,6 +28,7 @@ mod load;
 mod local_time;
 mod login;
 mod logout;
+mod manual;
 mod month;
 mod node;
 mod oidc_login;
@@ -117,7 +118,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/login/provider", get(oidc_login::go))
         .route("/login/back", get(oidc_login::back))
         .route("/logout", post(logout::sign_out))
-        .route("/static/{version}/{file}", get(static_files::file))
+        .merge(public_routes())
         // The paths of Dkron's web UI.
         .route("/ui", get(|| async { Redirect::temporary("./") }))
         .route("/ui/", get(|| async { Redirect::temporary("../") }))
@@ -126,6 +127,23 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         // Scripts call these, and expect errors as JSON.
         .route("/editor/jobs", post(definitions::list))
         .route("/editor/convert", post(definitions::convert))
+}
+
+/// Returns the routes that need no token and no leader: the manual, and the static files.
+fn public_routes() -> Router<Api> {
+    Router::new()
+        .route("/docs", get(manual::show))
+        .route("/docs/", get(manual::show))
+        .route("/docs/{*page}", get(manual::show))
+        .route("/static/{version}/{file}", get(static_files::file))
+}
+
+/// Returns the manual alone, for the address of the metrics: its alerts link to it.
+pub(super) fn manual_routes() -> Router<Api> {
+    public_routes()
+        .layer(axum::Extension(manual::WithoutUi))
+        .layer(from_fn_with_state(None, around))
+        .layer(from_fn(compression::around))
 }
 
 /// Middleware for all pages: shows errors as HTML, and adds security headers.

@@ -22,6 +22,7 @@ const FILES: &[(&str, &str)] = files![
     "icon.svg",
     "job-form.js",
     "jobs.js",
+    "manual.css",
     "morph.js",
     "page.css",
     "page.js",
