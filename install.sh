@@ -1,7 +1,7 @@
 #!/bin/sh
 # Installs `cronclave` and `cronclave-rehearse` from a release, after a look at its checksum:
 #
-#   curl -fsSL https://github.com/cronclave/cronclave/releases/latest/download/install.sh | sh
+#   CRONCLAVE_RELEASES=URL sh install.sh
 #
 # Options: --version 0.5.0 (default: the newest), --dir DIR (default: /usr/local/bin for root, else ~/.local/bin).
 # CRONCLAVE_RELEASES is the address of the releases, for a mirror.

@@ -10,7 +10,6 @@ Summary:        Highly available cron
 License:        Apache-2.0
 Group:          System/Daemons
 Packager:       Cronclave <cronclave@users.noreply.github.com>
-URL:            https://github.com/cronclave/cronclave
 Requires(pre):  shadow-utils
 
 %description

@@ -5,12 +5,9 @@ type: application
 version: 0.5.0
 appVersion: 0.5.0
 kubeVersion: ">=1.21.0-0"
-home: https://github.com/cronclave/cronclave
-sources: [https://github.com/cronclave/cronclave]
 keywords: [cron, scheduler, jobs, raft, dkron]
 maintainers:
   - name: Cronclave
-    url: https://github.com/cronclave
 # What Artifact Hub shows: https://artifacthub.io/docs/topics/annotations/helm
 annotations:
   artifacthub.io/category: integration-delivery
@@ -19,8 +16,3 @@ annotations:
     - name: cronclave
       image: ghcr.io/cronclave/cronclave:0.5.0
       platforms: [linux/amd64, linux/arm64]
-  artifacthub.io/links: |
-    - name: Documentation
-      url: https://github.com/cronclave/cronclave/tree/main/docs
-    - name: Changelog
-      url: https://github.com/cronclave/cronclave/blob/main/CHANGELOG.md

@@ -6,7 +6,7 @@ use cronclave::jobs::json::FIELDS;
 use cronclave::jobs::options::JobOption;
 use cronclave::node::problems::{NAMES, runbook};
 
-use super::{report, root};
+use super::{files, pages, report, root};
 
 fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_default()
@@ -104,7 +104,9 @@ fn each_problem_and_each_alert_has_a_runbook() {
     let mut names = NAMES.to_vec();
     for rule in rules.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
-        let links = [runbook(&name.to_lowercase()), runbook("{{ $labels.name }}")];
+        // The address of a node comes before the path.
+        let link = |section: &str| format!("{{{{ end }}}}{}'", runbook(section));
+        let links = [link(&name.to_lowercase()), link("{{ $labels.name }}")];
         assert!(links.iter().any(|link| rule.contains(link)), "{name} needs a runbook_url");
         names.push(name);
     }
@@ -112,4 +114,32 @@ fn each_problem_and_each_alert_has_a_runbook() {
     names.retain(|name| !page.contains(&format!("\n### {name}\n")));
     let broken: Vec<String> = names.into_iter().map(str::to_owned).collect();
     report("docs/runbooks.md has a section for each problem and alert", "Add one", &broken);
+}
+
+#[test]
+fn nothing_links_to_a_repository_or_registry_of_the_project() {
+    let others = ["contrib/prometheus/alerts.yml", "packaging/helm/README.md", "SECURITY.md"];
+    let paths = pages().into_iter().chain(others.map(|path| root().join(path)));
+    let texts = paths.map(|it| (it.display().to_string(), fs::read_to_string(&it).unwrap()));
+    let code = files().into_iter().filter(|file| file.path.starts_with("src/"));
+    let links = |text: &str| text.contains("github.com/cronclave") || text.contains("oci://ghcr");
+    let all = texts.chain(code.map(|file| (file.path, file.text)));
+    let broken: Vec<String> = all.filter(|(_, text)| links(text)).map(|(path, _)| path).collect();
+    report("Nothing is published, so nothing links there", "Link to /docs instead", &broken);
+}
+
+#[test]
+fn the_quorum_table_of_the_readme_is_that_of_the_simulations() {
+    let page = read("docs/internals/quorum.md");
+    let rows = page.lines().filter(|line| line.ends_with("| green |"));
+    let rows: Vec<Vec<&str>> = rows.map(|row| row.split('|').map(str::trim).collect()).collect();
+    assert_eq!(rows.len(), 7, "the table was not found");
+    // The ninth column counts the runs that have lost nothing, which all have to.
+    for (name, column) in
+        [("servers", 1), ("quorum", 2), ("tolerated losses", 3), ("runs that verify it", 9)]
+    {
+        let cells: Vec<&str> = rows.iter().map(|row| row[column]).collect();
+        let row = format!(" {name} | {} |\n", cells.join(" | "));
+        assert!(read("README.md").contains(&row), "README.md lacks the row{row}");
+    }
 }
