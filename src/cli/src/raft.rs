@@ -13,7 +13,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 
 use crate::cluster_client::{table, text};
-use crate::{cluster_client, leave, say};
+use crate::{cluster_client, leave};
 
 /// Time limit for the election of a server after a leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
