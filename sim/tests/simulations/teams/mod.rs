@@ -115,7 +115,8 @@ fn every_call_and_every_page_is_compared() {
                 _ if !line.method.eq_ignore_ascii_case(method) || !line.has_route(path) => false,
                 Expect::From(_) => call["x-teams"] != false,
                 Expect::Forbidden => call["x-teams"] == false,
-                Expect::Error => false,
+                // A call that only opens a WebSocket has no answer that could succeed here.
+                Expect::Error => call["responses"]["101"].is_object(),
             };
             missing.extend((!lines.iter().any(covers)).then(|| format!("{method} {path}")));
         }
