@@ -127,10 +127,10 @@ impl From<Fault> for Detection {
                 by(&["steps"]).plan_with("scenarios/steps_on_lost_agents", 1..=4)
             }
             Fault::BatchSavedInPart | Fault::PlanIgnoresPauses => {
-                by(&["planned runs"]).plan("scenarios/folder_through_outages")
+                by(&["planned runs"]).plan_with("scenarios/folder_through_outages", 2..=2)
             }
             Fault::CommitWithoutDroppedParts => {
-                by(&["all or nothing"]).plan_with(TRANSACTIONS, 1..=4)
+                by(&["all or nothing"]).plan_with(TRANSACTIONS, 10..=10)
             }
             Fault::RekeyOverwritesASecret => by(&["rekey"]).plan_with(TRANSACTIONS, 1..=4),
             Fault::RenameEndsThePause => by(&["rename", "undo"]).plan_with(TRANSACTIONS, 1..=4),
@@ -150,7 +150,7 @@ impl From<Fault> for Detection {
             Fault::DeadCopyKeepsItsPlace => {
                 by(&["expectations"]).plan("corpus/original-after-its-copy").seen_in(CRONCLAVE)
             }
-            Fault::DeadNodeChosen => by(&["targets"]).plan("scenarios/agent_long_gone"),
+            Fault::DeadNodeChosen => by(&["targets"]).plan_with("scenarios/agent_long_gone", 2..=2),
             Fault::DeadSinceTheLeadership => by(&["membership"])
                 .plan_with("corpus/reborn-before-gossip-knows", 1..=3)
                 .seen_in(CRONCLAVE),
@@ -158,7 +158,7 @@ impl From<Fault> for Detection {
                 by(&["notices"]).plan("scenarios/deferred_mail_through_outages")
             }
             Fault::DeposedLeaderObeyed => {
-                by(&["run ledger"]).plan("scenarios/late_orders_of_a_deposed_leader")
+                by(&["run ledger"]).plan_with("scenarios/late_orders_of_a_deposed_leader", 1..=1)
             }
             Fault::ExpelledAgentStays => by(&["access"]).plan("scenarios/administrator_at_work"),
             Fault::FailedSyncForgotten => by(&["failed syncs"])
@@ -180,10 +180,10 @@ impl From<Fault> for Detection {
                 .seen_in(CRONCLAVE),
             Fault::JoinMixesRuns => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::JudgedBeforeTheCut => by(&["halts"])
-                .plan_with("corpus/replaced-tail-accuses-its-leader", 5..=5)
+                .plan_with("corpus/replaced-tail-accuses-its-leader", 12..=12)
                 .seen_in(CRONCLAVE),
             Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
-                .plan_with("corpus/started-again-behind-a-late-snapshot", 2..=2)
+                .plan_with("corpus/started-again-behind-a-late-snapshot", 12..=12)
                 .seen_in(CRONCLAVE),
             Fault::LateSuccessStartsNoChild => {
                 by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
@@ -215,7 +215,7 @@ impl From<Fault> for Detection {
                 by(&["reasons"]).plan("scenarios/clock_of_a_lone_server_put_forward")
             }
             Fault::MoreLateThanTheMax => by(&["reasons"])
-                .plan_with("scenarios/late_runs_after_an_outage", 8..=10)
+                .plan_with("scenarios/late_runs_after_an_outage", 6..=6)
                 .seen_in(CRONCLAVE),
             Fault::DistanceIgnored => by(&["leader at the fault", "writes"])
                 .plan("scenarios/servers_half_a_second_apart")
@@ -258,7 +258,7 @@ impl From<Fault> for Detection {
                 by(&["pauses"]).plan("scenarios/many_pauses_end_together").seen_in(CRONCLAVE)
             }
             Fault::PauseEndForgotten => {
-                by(&["pauses", "settles"]).plan("scenarios/pauses_with_an_end")
+                by(&["pauses", "settles"]).plan_with("scenarios/pauses_with_an_end", 3..=3)
             }
             Fault::PauseEndsWithItsEntry => by(&["pauses"]).plan("scenarios/pauses_with_an_end"),
             Fault::PauseIgnoredByTheNextLeader => {
@@ -276,16 +276,16 @@ impl From<Fault> for Detection {
             }
             Fault::PruneIgnoresOwners => by(&["owners"]).plan("scenarios/several_owners"),
             Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 18..=18)
+                .plan_with("scenarios/pauses_while_an_agent_restarts", 7..=7)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
-                .plan("scenarios/agents_later_than_the_new_leader")
+                .plan_with("scenarios/agents_later_than_the_new_leader", 1..=1)
                 .seen_in("etcd #7331, RedisRaft PR 22, raft-rs 8c95a3f"),
             Fault::RefusalHidesEarlierAttempt => {
                 by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
             }
             Fault::ResultBehindADeletion => by(&["notices"])
-                .plan("corpus/result-behind-the-deletion-of-its-rule")
+                .plan_with("corpus/result-behind-the-deletion-of-its-rule", 4..=4)
                 .seen_in(CRONCLAVE),
             Fault::ResultForADeletedRule => {
                 by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
@@ -321,7 +321,7 @@ impl From<Fault> for Detection {
                 by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")
             }
             Fault::StartNotSealed => by(&["run ledger", "settles"])
-                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 4..=4),
+                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 6..=6),
             Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
             Fault::StopWithoutHandOver => by(&["failover"]).plan("scenarios/leaders_are_stopped"),
             Fault::YoungLeaderChoosesAtOnce => {
@@ -333,7 +333,7 @@ impl From<Fault> for Detection {
             Fault::AgentKeepsADoubt => {
                 by(&["reports"]).plan("corpus/agent-meets-a-server-in-doubt").seen_in(CRONCLAVE)
             }
-            Fault::DisabledNotShown => by(&["views"]).plan(CALM),
+            Fault::DisabledNotShown => by(&["views"]).plan_with(CALM, 2..=2),
             Fault::LastRetryLeftOut => by(&["retry follows"]).plan(CALM),
             Fault::PeriodIncludesItsEnd => by(&["history queries"]).plan(CALM),
             Fault::StartNotReported => by(&["events"]).plan(CALM),
@@ -364,9 +364,9 @@ impl From<Fault> for Detection {
                 by(&["election"]).seen_in("openraft ee460f37, Yugabyte #32875")
             }
             Fault::WindowLost => by(&["run ledger"]).seen_in("dkron #998, #1210"),
-            Fault::OlderZoneRulesTaken
-            | Fault::ZoneRulesKeepNextTimes
-            | Fault::ZoneRulesRewriteThePast => {
+            Fault::OlderZoneRulesTaken => by(&["run ledger", "next instants", "equal states"])
+                .plan_with("scenarios/zone_rules_change_between_leaders", 5..=5),
+            Fault::ZoneRulesKeepNextTimes | Fault::ZoneRulesRewriteThePast => {
                 by(&["run ledger", "next instants", "equal states"])
                     .plan("scenarios/zone_rules_change_between_leaders")
             }
