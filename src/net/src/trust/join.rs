@@ -42,6 +42,7 @@ use super::{
     CA_FILE, CERT_FILE, GOSSIP_FILE, KEY_FILE, Names, SECRET_FILE, TRUST_DIR, TrustError,
     TrustFiles, at, identity_of, of_files, unusable,
 };
+use crate::tls::Connection;
 use crate::tunnel::{Channel, Dialer};
 
 /// Prefix of every token.
@@ -364,10 +365,7 @@ async fn ask(
         None => {
             let given = patiently(async {
                 let stream = TcpStream::connect(server).await.map_err(|error| error.to_string())?;
-                let mut stream =
-                    connect(config, stream).await.map_err(|error| error.to_string())?;
-                say(&mut stream, &ask).await?;
-                hear::<Result<Given, String>>(&mut stream).await?
+                ask_over(stream, config, &ask).await?
             });
             given.await.map_err(|reason| format!("{server}: {reason}"))
         }
@@ -381,21 +379,25 @@ async fn ask_any(
     config: &Arc<rustls::ClientConfig>,
     ask: &Ask,
 ) -> Result<Given, String> {
-    let talk = |stream: Channel| {
-        patiently(async move {
-            let stream = connect(Arc::clone(config), stream).await;
-            let mut stream = stream.map_err(|error| error.to_string())?;
-            // Proxies are on the way, and one with the certificate of an agent must get no token.
-            let cert = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            if !cert.and_then(|it| identity_of(it, Names::Given)).is_some_and(|it| it.is_server) {
-                return Err("an agent has answered in the place of a server".to_owned());
-            }
-            say(&mut stream, ask).await?;
-            hear::<Result<Given, String>>(&mut stream).await
-        })
-    };
+    let talk = |stream: Channel| patiently(ask_over(stream, Arc::clone(config), ask));
     let reached = dialer.reach(talk).await.map_err(|reasons| reasons.join("; "))?;
     reached.answer.map_err(|reason| format!("{}: {reason}", reached.way))
+}
+
+/// Asks the server at the other end of `stream`, and returns its answer.
+async fn ask_over(
+    stream: impl Connection,
+    config: Arc<rustls::ClientConfig>,
+    ask: &Ask,
+) -> Result<Result<Given, String>, String> {
+    let mut stream = connect(config, stream).await.map_err(|error| error.to_string())?;
+    // An agent that got a token could join as a server with it, or under any name.
+    let cert = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    if !cert.and_then(|it| identity_of(it, Names::Given)).is_some_and(|it| it.is_server) {
+        return Err("an agent has answered in the place of a server".to_owned());
+    }
+    say(&mut stream, ask).await?;
+    hear(&mut stream).await
 }
 
 async fn patiently<T>(talk: impl Future<Output = Result<T, String>>) -> Result<T, String> {

@@ -180,6 +180,10 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
     let addrs = ServerAddrs { peers: peers.clone(), gossip: String::new() };
     let foreign = JoinToken::issue(&other, addrs, Role::Agent, Duration::from_secs(60));
     assert!(refused(foreign, Role::Agent).await.contains("another cluster"));
+    let addrs = ServerAddrs { peers: doorman(agent).await, gossip: String::new() };
+    let misled = JoinToken::issue(&authority, addrs, Role::Server, Duration::from_secs(60));
+    let reason = refused(misled, Role::Server).await;
+    assert!(reason.contains("an agent has answered"), "it gets no token: {reason}");
     let mut forged = token(Role::Agent, 60).to_string();
     forged.truncate(forged.len() - 4);
     assert!(forged.parse::<JoinToken>().is_err());
