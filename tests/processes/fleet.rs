@@ -78,8 +78,9 @@ fn waits_for_slots_are_shown_and_a_drain_waits_for_the_executions() {
     let large =
         cluster.post(0, "/v1/jobs", &job("large", "true", &json!({ "slots": 3 })).to_string());
     assert!(large.unwrap().text.contains("it needs 3 slots, but max-runs is at most 2"));
-    for name in ["long", "one", "each"] {
-        says(&cluster, &format!("job run {name}"), 0, name);
+    says(&cluster, "job run long", 0, "long has started");
+    for name in ["one", "each"] {
+        says(&cluster, &format!("job run {name}"), 0, &format!("{name} waits ("));
     }
     will_say(&cluster, "running", "running");
     let running = says(&cluster, "running", 0, "it waits for free slots on a0");
@@ -102,7 +103,8 @@ fn waits_for_slots_are_shown_and_a_drain_waits_for_the_executions() {
 
     says(&cluster, "node drain a00", 1, "did you mean a0?");
     says(&cluster, "node drain a0 --for 2", 1, "for");
-    says(&cluster, "node drain a0 --dry-run", 0, "2 executions go on there");
+    let preview = says(&cluster, "node drain a0 --dry-run", 0, "2 executions go on there");
+    assert!(preview.contains("waiting") && !preview.contains("claimed"), "{preview}");
     says(&cluster, "node drain a0", 2, "3 jobs would have no node left");
     shows(&cluster, "/metrics", "cronclave_nodes_drained 0\n");
     let mut drain = command(&cluster, "node drain a0 --yes --wait --reason <b>");

@@ -86,6 +86,8 @@ pub(super) struct Answer {
     pub(super) location: Option<String>,
     /// Id of the first execution of the run that the request has started.
     pub(super) run: Option<String>,
+    /// Whether that run cannot start yet.
+    pub(super) waits: bool,
     /// Scheme, host and port of the server that has answered, for links to its manual.
     pub(super) origin: String,
 }
@@ -94,10 +96,11 @@ impl Answer {
     async fn read(response: Response) -> Result<Self, reqwest::Error> {
         let status = response.status();
         let [location, run] = ["location", "x-cronclave-run"].map(|name| header(&response, name));
+        let waits = header(&response, "x-cronclave-waits").is_some();
         let origin = response.url().origin().ascii_serialization();
         let text = response.text().await?;
         let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-        Ok(Self { status, body, location, run, origin })
+        Ok(Self { status, body, location, run, waits, origin })
     }
 
     /// Returns whether the server has changed nothing, and another one may answer better.
@@ -323,7 +326,14 @@ impl ClusterClient {
             })?;
         }
         let origin = response.url().origin().ascii_serialization();
-        Ok(Ok(Answer { status, body: Value::Null, location: None, run: None, origin }))
+        Ok(Ok(Answer {
+            status,
+            body: Value::Null,
+            location: None,
+            run: None,
+            waits: false,
+            origin,
+        }))
     }
 
     /// Sends a request that changes something, and returns the body of the answer.

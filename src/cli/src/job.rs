@@ -320,6 +320,7 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
             Some(true) => format!("{job} has {}{id}\n", paint(Tone::Good, "succeeded")),
             Some(false) => format!("{job} has {}{id}\n", paint(Tone::Bad, "failed")),
             None if wait.is_some() => format!("{job} has not ended yet{id}\n"),
+            None if answer.waits => format!("{job} waits{id}: see cronclave job explain {job}\n"),
             None => format!("{job} has started{id}\n"),
         }
     });

@@ -241,7 +241,14 @@ fn preview(effect: &Value) -> String {
             more(count)
         ),
     };
-    let shown: Value = list(&effect["executions"]).iter().take(SHOWN_MAX).cloned().collect();
+    let shown = list(&effect["executions"]).iter().take(SHOWN_MAX).cloned().map(|mut row| {
+        // As `cronclave running` shows it.
+        if row["outcome"] == "claimed" {
+            row["outcome"] = "waiting".into();
+        }
+        row
+    });
+    let shown: Value = shown.collect();
     let cells = rows(&shown, &["job_name", "id", "outcome", "started_at"]);
     match total("executions_total") {
         0 => stranded,

@@ -14,6 +14,7 @@ use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::jobs::view::{ExecutionView, JobView};
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request, RunOptions, Write};
+use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Fate, Rows};
 use cronclave_handle::event_feed::{Listener, RunCall};
 use cronclave_net::url::escape;
@@ -28,7 +29,7 @@ use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
 use super::open_calls::lost_access;
 use super::run_options::Given;
-use super::{ApiCall, X_WARNING, mismatch, run_records};
+use super::{ApiCall, X_WARNING, mismatch, run_records, slot_waits};
 
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
@@ -38,6 +39,9 @@ const X_RUN: &str = "x-cronclave-run";
 
 /// The header that says that an earlier request with the same key has created the run.
 const X_REPLAYED: &str = "x-cronclave-replayed";
+
+/// The header that says that a new run cannot start yet.
+const X_WAITS: &str = "x-cronclave-waits";
 
 /// `POST /v1/jobs/:job` and `/v1/jobs/:job/run`: runs the job now. `Location` is the URL of the
 /// execution, or of the list if there are several. The body can contain `params`, `for` and an
@@ -96,7 +100,28 @@ pub(super) async fn run(
     // Clients of Dkron accept only 200.
     let status = if patience.is_some() { StatusCode::ACCEPTED } else { StatusCode::OK };
     let answer = asked.answer(status, &Answer::Started(Box::new(job)));
-    Ok(([(header::LOCATION, location)], run, notes, answer).into_response())
+    let waits = match rows.filter(|_| patience.is_none()) {
+        Some(rows) => waits(&asked, until, &view.state, rows).await.then_some([(X_WAITS, "true")]),
+        None => None,
+    };
+    Ok(([(header::LOCATION, location)], run, notes, waits, answer).into_response())
+}
+
+/// Returns whether all executions of a new run are known to be held back. `before` is the state
+/// before it was claimed.
+async fn waits(asked: &ApiCall, until: Instant, before: &State, rows: Rows) -> bool {
+    let has_slots = || before.known_nodes().any(|node| node.profile.max_runs.is_some());
+    if rows.fate != Fate::Waits && !has_slots() {
+        return false;
+    }
+    let Ok(view) = asked.view(until).await else { return false };
+    let state = &view.state;
+    let is_held = |row: &Arc<Execution>| {
+        let job = state.job_of(row).filter(|_| row.outcome == Outcome::Waiting);
+        job.is_some_and(|job| state.kept_back(&job, row).is_some())
+            || slot_waits::reason(state, row, asked.api.now()).is_some()
+    };
+    rows.count > 0 && rows.ids().all(|id| state.open_execution(id).is_some_and(is_held))
 }
 
 /// Starts a manual run. Returns its executions, or `None` if the result is no longer known.
