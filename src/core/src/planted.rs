@@ -57,8 +57,38 @@ macro_rules! faults {
 faults! {
     /// A fault in the code of a node.
     pub enum Fault {
+        /// A node starts what it is ordered to although lost executions still fill its slots.
+        AgentIgnoresMaxRuns = "agent-ignores-max-runs",
+        /// An agent that only dials out stays with a server that is cut off from the leader.
+        AgentStaysWithItsServer = "agent-stays-with-its-server",
+        /// A node on which no job can start is chosen like any other.
+        BrokenNodeChosen = "broken-node-chosen",
+        /// A run goes to any node with room, however busy that is.
+        BusyNodeChosen = "busy-node-chosen",
+        /// A cancelled execution goes on if it was given up as lost before its node heard of that.
+        CancelForgottenWhenLost = "cancel-forgotten-when-lost",
+        /// A drained node gets new runs.
+        DrainIgnored = "drain-ignored",
+        /// A drain with an end lasts for ever.
+        DrainNeverEnds = "drain-never-ends",
+        /// A success does not reset the count for `pause_after_failures`.
+        FailuresAddUp = "failures-add-up",
+        /// Small runs take every slot that becomes free, while a large one waits.
+        LargeRunStarves = "large-run-starves",
+        /// A run of low priority waits as long as any of higher priority does.
+        LowPriorityStarves = "low-priority-starves",
+        /// A new run takes a free slot for which an older one waits.
+        NewRunJumpsTheQueue = "new-run-jumps-the-queue",
+        /// Waiting runs start by their age alone.
+        PriorityIgnored = "priority-ignored",
+        /// A result that waits for its agent is dropped before the agent has written it down.
+        ResultReleasedEarly = "result-released-early",
+        /// A node gets executions for one slot more than it has.
+        SlotTooMany = "slot-too-many",
         /// Voters follow a leader without a quorum for as long as its heartbeats arrive.
         StalledLeaderFollowed = "stalled-leader-followed",
+        /// A sticky job goes to any node.
+        StickyIgnored = "sticky-ignored",
         /// The level is raised without a server that is down, whose version is unknown.
         AbsentServerNotAsked = "absent-server-not-asked",
         /// The members of a team see the calendars of all teams.

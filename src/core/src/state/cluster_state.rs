@@ -342,6 +342,11 @@ impl State {
         self.open.contains_key(&id) || self.lost.contains_key(&id)
     }
 
+    /// Returns why an execution was cancelled, if it was given up as lost before it had ended.
+    pub(crate) fn cancel_of_lost(&self, id: ExecutionId) -> Option<&String> {
+        self.lost.get(&id)?.course.cancelled.as_ref()
+    }
+
     /// Returns the node of an execution that is open or was given up as lost, if it has one.
     pub fn node_of(&self, id: ExecutionId) -> Option<NodeId> {
         let record = self.open.get(&id).or_else(|| self.lost.get(&id))?;

@@ -198,6 +198,14 @@ impl Lead {
         if has_ended && !self.has_room(context, bytes) {
             return;
         }
+        // Its node was away when it was cancelled. This is repeated with each report of its start.
+        if let Some(reason) = context.state.cancel_of_lost(execution).filter(|_| !has_ended)
+            && context.peers.get(from).is_none_or(|peer| peer.hello.level >= Level::RULES)
+            && !is_planted(Fault::CancelForgottenWhenLost)
+        {
+            let (term, reason) = (context.raft().term, reason.clone());
+            self.send_dispatch(from, Dispatch::Cancel { term, execution, reason });
+        }
         // Nodes repeat all starts every few seconds.
         let open = context.state.open_execution(execution);
         if !has_ended && open.is_some_and(|record| record.outcome == Outcome::Running) {
