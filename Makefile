@@ -35,6 +35,7 @@
 #   make bench                       what a write costs; bench-peers: beside etcd; bench-failover
 #   make bench-change                one change of 100,000 jobs and its undo, also while leaders are killed
 #   make bench-fleet AGENTS=200      what real agents cost the leader; KIND=gossip for those with open ports
+#   make bench-fleet-sim AGENTS=1000 the same in the simulator
 #   make bench-reads                 how many reads a server answers
 #   make bench-runs N_JOBS=1000000   what jobs at rest cost, and how late jobs start
 #   make bench-page MINUTES=60       what the page costs in Chromium with 100,000 jobs
@@ -326,6 +327,11 @@ bench-change:
 bench-fleet:
 	$(CARGO) build --locked --release --bin cronclave
 	benches/fleet.py target/release/cronclave $(or $(AGENTS),200) $(or $(KIND),connect)
+
+.PHONY: bench-fleet-sim
+bench-fleet-sim:
+	$(CARGO) run --locked --release -q -p cronclave-sim --features cost --bin fleet-cost -- $(or $(AGENTS),1000) \
+	  $(if $(filter gossip,$(KIND)),--gossip)
 
 # The same for etcd in the same run. Installs it from Debian if it is not there.
 bench-peers:

@@ -11,6 +11,7 @@
 //! | [`mod@run`] | runs a plan and returns the result |
 //! | [`live_run`] | a run that advances piece by piece and accepts new steps, for the lab |
 //! | [`rehearsed`] | a cluster whose caller runs the processes, for rehearsals |
+//! | [`fleet_cost`] | measures what many agents cost their leader |
 //! | `cluster` | the simulated cluster |
 //! | `heap`, `madsim_world` | the two worlds that move it; madsim needs the feature `sim` |
 //! | [`random`] | independent streams of random numbers |
@@ -46,4 +47,4 @@ pub mod story;
 mod trace;
 mod words;
 
-pub use self::cluster::rehearsed;
+pub use self::cluster::{fleet_cost, rehearsed};

@@ -57,7 +57,7 @@ impl Class {
         match checker {
             "halts" | "unwinds" => Self::Crash,
             "progress" | "service" | "settles" | "answers" | "writes" | "workload" | "spins"
-            | "failover" | "promptness" => Self::Liveness,
+            | "failover" | "promptness" | "dialling out" => Self::Liveness,
             _ => Self::Correctness,
         }
     }

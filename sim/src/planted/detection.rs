@@ -112,6 +112,27 @@ impl From<Fault> for Detection {
             Fault::StalledLeaderFollowed => {
                 by(&["service"]).plan("corpus/leader-that-hears-no-answers").seen_in(CRONCLAVE)
             }
+            Fault::AgentStaysWithItsServer => {
+                by(&["dialling out"]).plan("scenarios/agents_that_dial_out")
+            }
+            Fault::AgentIgnoresMaxRuns => by(&["fleet"]).plan("scenarios/fleet_through_outages"),
+            Fault::DrainIgnored
+            | Fault::DrainNeverEnds
+            | Fault::FailuresAddUp
+            | Fault::LargeRunStarves
+            | Fault::LowPriorityStarves
+            | Fault::NewRunJumpsTheQueue
+            | Fault::PriorityIgnored
+            | Fault::SlotTooMany => by(&["fleet"]).plan("scenarios/fleet_that_is_full"),
+            Fault::BrokenNodeChosen | Fault::BusyNodeChosen | Fault::StickyIgnored => {
+                by(&["fleet"]).plan("scenarios/fleet_with_room")
+            }
+            Fault::CancelForgottenWhenLost => {
+                by(&["service"]).plan("corpus/cancelled-while-its-agent-is-away").seen_in(CRONCLAVE)
+            }
+            Fault::ResultReleasedEarly => {
+                by(&["run ledger"]).plan("scenarios/runs_outlive_their_agent")
+            }
             Fault::AbsentServerNotAsked => {
                 by(&["levels"]).plan("scenarios/upgrade_while_a_server_is_down")
             }

@@ -35,6 +35,7 @@ use crate::check::clients::owners::Owners;
 use crate::check::clients::transactions::Transactions;
 use crate::check::clients::views::Views;
 use crate::check::coverage::cluster::ClusterSituations;
+use crate::check::fleet::Fleet;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::nodes::availability::Availability;
@@ -94,6 +95,7 @@ pub struct Checkers {
     service: Service,
     step_runs: StepRuns,
     teams: TeamRules,
+    fleet: Fleet,
     next_run_times: NextRunTimes,
     planned_runs: PlannedRuns,
     transactions: Transactions,
@@ -143,6 +145,7 @@ impl Checkers {
             service: Service::new(),
             step_runs: StepRuns::new(),
             teams: TeamRules::new(setup.teams),
+            fleet: Fleet::new(),
             next_run_times: NextRunTimes::new(),
             planned_runs: PlannedRuns::new(),
             transactions: Transactions::new(),
@@ -414,6 +417,7 @@ impl Checkers {
         if self.has_steps() {
             verdicts.extend([self.ledger.verdict(judge), self.step_runs.verdict(judge)]);
             verdicts.extend(self.has_teams().then(|| self.teams.verdict(judge)));
+            verdicts.extend(self.setup.has_fleet.then(|| self.fleet.verdict(judge)));
         }
         verdicts
     }
@@ -528,6 +532,9 @@ impl Checkers {
         let is_wiped = loss == Loss::Disk;
         self.situations.on_down(&self.judge, &self.disks, host);
         self.availability.on_down(self.judge.at, host, is_wiped);
+        if loss != Loss::Nothing {
+            self.availability.on_power_lost(self.judge.at, host);
+        }
         let id = self.disks.machine(host).id;
         if is_wiped && self.setup.may_lose {
             self.is_one_log = false;

@@ -18,6 +18,7 @@
 //! | `workflows` | a job that mixes runs of its workflow, or has no record of one |
 //! | `steps` | a step, repeat or backfill that runs too early, twice, or with wrong values |
 //! | `teams` | a team that reaches another one, exceeds its quota, or does not get its turn |
+//! | `fleet` | a node with too many runs; a run that waits without need, or gets the wrong node |
 //! | `queues`, `limits`, `pauses` | a run that starts in spite of them, or waits without need |
 //! | `paused never runs`, `retry follows` | the same for pauses and retries, without the model |
 //! | `cancelled runs`, `lost runs` | a cancelled run that starts or is retried; wrong retries |
@@ -39,19 +40,20 @@
 //! | `model` | the reference model: what the committed log says about jobs and runs |
 //! | `raft` | checkers of Raft's rules, and copies of all logs that were ever written |
 //! | `runs` | checkers of runs |
-//! | `step_runs`, `teams` | the checkers of jobs with steps, and of teams |
+//! | `step_runs`, `teams`, `fleet` | the checkers of jobs with steps, of teams, and of slots |
 //! | `clients` | checkers of the answers that clients get |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
 //! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
-//! `cluster clock` and `failed syncs`.
+//! `dialling out`, `cluster clock` and `failed syncs`.
 
 mod applied_entry;
 mod checkers;
 pub(crate) mod clients;
 pub mod coverage;
+pub(crate) mod fleet;
 mod model;
 pub(crate) mod nodes;
 pub mod observations;

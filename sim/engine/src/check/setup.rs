@@ -40,6 +40,10 @@ pub struct Setup {
     pub has_steps: bool,
     /// The number of servers, and of teams. The jobs of teams have steps.
     pub teams: (usize, u8),
+    /// Whether nodes have slots, or are drained. Then the reference model does not run either.
+    pub has_fleet: bool,
+    /// Whether a node takes over the processes and results that its last start has left.
+    pub takes_over: bool,
 }
 
 impl Default for Setup {
@@ -64,6 +68,8 @@ impl Default for Setup {
             forbids_rejections: false,
             has_steps: false,
             teams: (1, 0),
+            has_fleet: false,
+            takes_over: false,
         }
     }
 }

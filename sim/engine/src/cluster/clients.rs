@@ -320,6 +320,9 @@ impl Sim {
             false if self.options.teams > 0 => {
                 self.ask(requester, via, |sim, op| sim.some_team_request(op, via));
             }
+            false if self.options.fleet > 0 && (self.options.steps == 0 || self.happens(50)) => {
+                self.ask(requester, via, |sim, op| sim.some_fleet_request(op, via));
+            }
             false if self.options.steps > 0 => {
                 self.ask(requester, via, |sim, op| sim.some_step_request(op, via));
             }

@@ -69,6 +69,7 @@ impl Sim {
         self.exit(host, "it is killed");
         let mut way = Duration::from_micros(self.options.latency.to);
         for (to, packet) in resets {
+            let (to, packet) = self.tunnels.route(host, to, packet);
             if let Some(by) = self.net.fate(host, to, Kind::Stream).first {
                 way = way.max(by);
                 self.after(by, Event::Packet { from: host, to, packet });

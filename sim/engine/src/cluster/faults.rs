@@ -21,6 +21,9 @@ use crate::story::What;
 /// How long a node that is asked to stop waits for its processes.
 const DRAIN: Duration = Duration::from_secs(1);
 
+/// With `live-restore`, this many of a million stops leave their processes to the next start.
+const LIVE_STOPS: u32 = 750_000;
+
 impl Sim {
     /// Steps with the same time are carried out in the order of the plan, in whatever order a world
     /// delivers them.
@@ -135,7 +138,8 @@ impl Sim {
         if let Some(host) = &mut self.machines[host].host {
             host.stops = Some(AfterStop::StayDown);
         }
-        self.give(host, Input::Shutdown { drain: DRAIN });
+        let is_live = self.options.live_restore && self.draws.boot.chance(LIVE_STOPS);
+        self.give(host, if is_live { Input::Detach } else { Input::Shutdown { drain: DRAIN } });
     }
 
     /// The power of a machine fails.
@@ -331,6 +335,7 @@ impl Sim {
             Disk::Hang => disk_faults.hangs = true,
             Disk::FailSync => disk_faults.fails_sync = true,
             Disk::FailRead => disk_faults.fails_read = true,
+            Disk::FailExec => disk_faults.fails_exec = true,
             Disk::Well => self.heal_disk(host),
         }
     }

@@ -49,9 +49,10 @@ impl Sim {
     pub(super) fn update_health(&mut self) {
         let (now, hosts) = (self.now, self.machines_in_service());
         let before = std::mem::take(&mut self.health.serving);
+        // A new tunnel interrupts the service as a restart does.
+        let life = |host: usize| self.machines[host].life + self.tunnels.opened_by(host);
         let since = |host: usize| {
-            let life = self.machines[host].life;
-            before.iter().find(|it| (it.0, it.1) == (host, life)).map(|it| it.2)
+            before.iter().find(|it| (it.0, it.1) == (host, life(host))).map(|it| it.2)
         };
         // All machines wait for the successor of a leader that fails.
         let has_failed = |leader: usize| {
@@ -61,16 +62,23 @@ impl Sim {
         let is_interrupted = self.health.leader.is_some_and(has_failed);
         let entry = |&host: &usize| {
             let since = since(host).filter(|_| !is_interrupted).unwrap_or(now);
-            (host, self.machines[host].life, since)
+            (host, life(host), since)
         };
         let serving = hosts.iter().map(entry).collect();
         let running = || (0..self.machines.len()).filter(|it| self.machines[*it].host.is_some());
         let is_sound = self.net.loss() == 0
+            && running().all(|it| !self.options.dials_out(it) || hosts.contains(&it))
             && running().all(|a| self.is_well(a) && running().all(|b| self.is_linked(a, b)));
         let is_there = |it: &Machine| it.host.is_some() || it.has_left || it.life == 0;
         let is_whole = is_sound && !hosts.is_empty() && self.machines.iter().all(is_there);
         let whole_since = is_whole.then(|| self.health.whole_since.unwrap_or(now));
         self.checkers.on_network(self.since_begin(), is_sound);
+        // The faults of a server also affect the agents for which it relays.
+        for host in self.options.servers..self.options.servers + self.options.dial_out {
+            if !hosts.contains(&host) {
+                self.checkers.disturb(self.since_begin(), host);
+            }
+        }
         let leader = self.leader().or(self.health.leader);
         self.health = Health { serving, leader, whole_since, ..self.health };
     }
@@ -85,6 +93,7 @@ impl Sim {
             hosts.clear();
         }
         hosts.iter().for_each(|host| self.checkers.recovered(at, *host));
+        self.check_cancels(&hosts);
         let lost_after = Duration::from_secs(self.options.lost_after.into());
         let calm = self.calm_since().map(|since| {
             let since = Mono::ZERO + since.saturating_since(MONO_BEGIN);
@@ -137,6 +146,8 @@ impl Sim {
                 None => break,
             }
         }
+        let reachable = hosts.clone();
+        hosts.retain(|host| self.has_way_through(*host, &reachable));
         if self.net.loss() > self.options.loss || !self.has_quorum(&hosts) {
             hosts.clear();
         }

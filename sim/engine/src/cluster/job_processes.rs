@@ -9,9 +9,14 @@ use cronclave_core::dispatch::output::{Answer, Part, Position, Question, Stage};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::node::io::{Input, Reader};
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Mono;
 
+use super::machine::host_name;
 use super::{Event, Sim};
+use crate::check::fleet::NO_PROGRAM;
 use crate::check::observations::{Observation, Start};
+use crate::check::runs::ledger_end::BOOKED_MAX;
 use crate::story::What;
 
 /// The output that each process writes at its start.
@@ -32,6 +37,9 @@ pub(crate) struct Process {
     killed: Option<String>,
     /// The later life of the machine in which a node waits for its end.
     awaited: Option<u64>,
+    /// Whether the cluster has recorded its cancel, and since when its node could have ended it.
+    is_cancelled: bool,
+    overdue_since: Option<Mono>,
     /// Whether it belongs to a step, and so gives results.
     is_step: bool,
 }
@@ -39,6 +47,10 @@ pub(crate) struct Process {
 impl Sim {
     /// A node starts a process, which then runs on its own.
     pub(super) fn launch(&mut self, host: usize, spec: &LaunchSpec) {
+        if self.machines[host].disk_faults.fails_exec {
+            let result = RunResult::new(Outcome::Failed, NO_PROGRAM.to_owned());
+            return self.give(host, Input::RunFinished { execution: spec.execution, result });
+        }
         let (at, wall) = (self.since_begin(), self.wall());
         let node = self.machines[host].config.id();
         let start = Start {
@@ -63,8 +75,22 @@ impl Sim {
         let life = self.machines[host].life;
         let (job, is_step) = (spec.job.clone(), spec.run.is_step);
         let (execution, serial) = (spec.execution, self.serial);
-        let process = Process { job, life, serial, killed: None, awaited: None, is_step };
+        let process = Process {
+            job,
+            life,
+            serial,
+            killed: None,
+            awaited: None,
+            is_cancelled: false,
+            overdue_since: None,
+            is_step,
+        };
         self.machines[host].processes.insert(execution, process);
+        let machine = &self.machines[host];
+        if let Some(max) = machine.max_runs {
+            let jobs = machine.processes.values().map(|process| &process.job);
+            self.checkers.on_processes(host, max, jobs);
+        }
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });
         let runs = self.draws.run.span(self.options.run);
@@ -81,6 +107,29 @@ impl Sim {
         }
     }
 
+    /// Checks that cancelled executions end on the machines `hosts`, which are in service.
+    pub(super) fn check_cancels(&mut self, hosts: &[usize]) {
+        let Some(state) = self.newest_state() else { return };
+        let (now, bound) = (self.now, BOOKED_MAX + Duration::from_secs(self.slowness().into()));
+        let mut overdue = None;
+        for (host, machine) in self.machines.iter_mut().enumerate() {
+            // An older version cannot end an execution.
+            let can_end = hosts.contains(&host) && machine.level >= Level::RULES;
+            for (id, process) in &mut machine.processes {
+                let record = state.open_execution(*id);
+                process.is_cancelled |= record.is_some_and(|it| it.course.cancelled.is_some());
+                let goes_on = process.is_cancelled && process.killed.is_none();
+                let is_due =
+                    goes_on && can_end && process.life == machine.life && state.awaits_end(*id);
+                process.overdue_since = is_due.then(|| process.overdue_since.unwrap_or(now));
+                if process.overdue_since.is_some_and(|since| since + bound < now) {
+                    overdue = Some(format!("{id} is cancelled, but runs on {}", host_name(host)));
+                }
+            }
+        }
+        overdue.iter().for_each(|text| self.violated("service", text));
+    }
+
     /// A restarted node ends the processes that are left of an execution.
     pub(super) fn end_leftover(&mut self, host: usize, execution: ExecutionId) {
         let life = self.machines[host].life;
@@ -91,6 +140,17 @@ impl Sim {
         process.awaited = Some(life);
         let serial = process.serial;
         self.after(LEFTOVER_ENDS, Event::ProcessEnds { host, execution, serial });
+    }
+
+    /// A restarted node takes over the process of an execution, or its result.
+    pub(super) fn take_over(&mut self, host: usize, execution: ExecutionId) {
+        let machine = &mut self.machines[host];
+        if let Some(process) = machine.processes.get_mut(&execution) {
+            process.life = machine.life;
+            return;
+        }
+        let result = machine.kept.get(&execution).cloned().unwrap_or_else(|| lost(LEFT_ALONE));
+        self.give(host, Input::RunFinished { execution, result });
     }
 
     /// A node is asked for the output of a process that it runs.
@@ -116,6 +176,7 @@ impl Sim {
     /// All processes of a machine end with it, without a report.
     pub(super) fn end_processes(&mut self, host: usize) {
         let result = lost("its machine has failed");
+        self.machines[host].kept.clear();
         for execution in std::mem::take(&mut self.machines[host].processes).into_keys() {
             self.see(&Observation::Ended { execution, host, result: &result, is_heard: false });
         }
@@ -143,6 +204,9 @@ impl Sim {
         let is_awaited = machine.host.is_some() && process.awaited == Some(machine.life);
         self.see(&Observation::Ended { execution, host, result: &result, is_heard });
         self.tell(host, || What::Process(format!("{execution} ends, {}", result.outcome.as_str())));
+        if self.options.live_restore {
+            self.machines[host].kept.insert(execution, result.clone());
+        }
         if is_heard {
             self.give(host, Input::RunFinished { execution, result });
         } else if is_awaited {

@@ -1,6 +1,7 @@
 //! A machine, with everything that outlives its nodes: [`Machine`].
 
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use cronclave_core::dispatch::leader::Patience;
 use cronclave_core::history::memory_backend::MemoryBackend;
 use cronclave_core::history::store::Store;
 use cronclave_core::id::{Boot, ClusterId, ExecutionId, Incarnation, NodeName};
+use cronclave_core::jobs::execution::RunResult;
 use cronclave_core::membership::Profile;
 use cronclave_core::node::config::{NodeConfig, NodeRole};
 use cronclave_core::node::policy::Policy;
@@ -28,6 +30,9 @@ use crate::random::RandomStream;
 
 /// The tag of agents, and its value.
 pub(crate) const POOL: (&str, &str) = ("pool", "agents");
+
+/// The tag that every other agent has in a plan with the option `fleet`, and its value.
+pub(crate) const SSD: (&str, &str) = ("disk", "ssd");
 
 /// A machine: its disk, its clocks, its processes, and the node that runs on it.
 pub(crate) struct Machine {
@@ -59,6 +64,10 @@ pub(crate) struct Machine {
     pub(crate) is_off: bool,
     /// Processes of jobs. They outlive their node.
     pub(crate) processes: BTreeMap<ExecutionId, Process>,
+    /// Results of processes that wait until a node has made them durable: see `live-restore`.
+    pub(crate) kept: BTreeMap<ExecutionId, RunResult>,
+    /// The number of its slots.
+    pub(crate) max_runs: Option<u32>,
     /// Number of the last write to the log, over all nodes and disks.
     pub(crate) write_last: u64,
     /// How often the disk was lost or set back.
@@ -77,8 +86,6 @@ pub(crate) struct Machine {
     pub(crate) is_expelled: bool,
     /// The machine's own configuration, while it has a copy of another one's disk.
     own_config: Option<Box<NodeConfig>>,
-    /// How long its executions may continue when it leaves.
-    leave_drain: Duration,
 }
 
 /// The faults of a disk.
@@ -90,6 +97,7 @@ pub(crate) struct DiskFaults {
     pub(crate) slow: u32,
     pub(crate) fails_sync: bool,
     pub(crate) fails_read: bool,
+    pub(crate) fails_exec: bool,
     /// Whether its log was corrupted, so that a node may refuse to start.
     pub(crate) is_corrupt: bool,
 }
@@ -127,6 +135,8 @@ impl Machine {
             suspended: None,
             is_off: false,
             processes: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            max_runs: options.max_runs_of(host),
             write_last: 0,
             lost_disks: 0,
             has_left: false,
@@ -136,7 +146,6 @@ impl Machine {
             certified: Wall::EPOCH,
             is_expelled: false,
             own_config: None,
-            leave_drain: Duration::from_secs(options.leave_drain.into()),
         }
     }
 
@@ -156,16 +165,20 @@ impl Machine {
                 Setting::SnapshotKb(kb) => self.config.log = log_bounds(kb),
                 Setting::Level(level) => self.level = Level(level),
                 Setting::UpgradeHold(holds) => self.holds_level = holds,
+                Setting::MaxRuns(max) => self.max_runs = Some(max).filter(|max| *max > 0),
             }
         }
     }
 
     /// Returns the part of the configuration that is not in [`Machine::config`].
-    pub(crate) fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self, options: &Options, host: usize) -> Policy {
         let mut policy = Policy::default();
         policy.level = self.level;
         policy.holds_level = self.holds_level;
-        policy.leave_drain = self.leave_drain;
+        policy.leave_drain = Duration::from_secs(options.leave_drain.into());
+        policy.max_runs = self.max_runs;
+        policy.takes_over = options.live_restore;
+        policy.dials_out = options.dials_out(host);
         policy
     }
 
@@ -350,6 +363,14 @@ fn config(options: &Options, host: usize, draws: &mut RandomStream) -> NodeConfi
     if !is_server {
         tags.insert(POOL.0.to_owned(), POOL.1.to_owned());
     }
+    if !is_server && options.fleet > 0 && host.is_multiple_of(2) {
+        tags.insert(SSD.0.to_owned(), SSD.1.to_owned());
+    }
+    let dials_out = options.dials_out(host);
+    let addr = |port| match dials_out {
+        true => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+        false => addr_of(host, port),
+    };
     // A lone server founds its cluster at once. Others look for each other.
     let is_alone = is_server && options.servers == 1 && !is_spare;
     let join = (0..options.servers).map(|server| format!("{}:{GOSSIP_PORT}", host_name(server)));
@@ -362,11 +383,11 @@ fn config(options: &Options, host: usize, draws: &mut RandomStream) -> NodeConfi
             (true, true) => NodeRole::Server { bootstrap_expect: 0 },
             (false, _) => NodeRole::Agent,
         },
-        gossip_addr: addr_of(host, GOSSIP_PORT),
-        peer_addr: addr_of(host, PEER_PORT),
+        gossip_addr: addr(GOSSIP_PORT),
+        peer_addr: addr(PEER_PORT),
         tags,
         joins: None,
-        join: if is_alone { Vec::new() } else { join.collect() },
+        join: if is_alone || dials_out { Vec::new() } else { join.collect() },
         retry_interval: Duration::from_secs(5),
         reconnect_timeout: Duration::from_secs(24 * 3_600),
         dead_server_grace: Duration::from_secs(u64::from(options.grace)),

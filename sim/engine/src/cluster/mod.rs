@@ -12,11 +12,13 @@
 //! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
 //! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
+//! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `receiver` | the webhook or mail server that gets the notifications |
 //! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
 //! | `step_clients`, `random_steps` | the same about jobs with steps |
 //! | `team_clients` | the same by the members of teams |
+//! | `fleet_clients` | the same about jobs with slots, and about drains |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
@@ -31,6 +33,7 @@
 //! | `interactive`, `machine_view` | for the lab: steps that are added, the state of machines |
 //! | `situations` | situations that only the simulated cluster can see |
 //! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
+//! | `fleet_cost` | a measurement with many agents |
 //! | `ending` | the end of a run |
 
 mod abstract_states;
@@ -43,6 +46,8 @@ mod ending;
 mod expectations;
 mod failover;
 mod faults;
+mod fleet_clients;
+pub mod fleet_cost;
 mod health;
 mod history_queries;
 mod history_store;
@@ -72,6 +77,7 @@ mod snapshots;
 mod step_clients;
 mod team_clients;
 mod transactions;
+mod tunnels;
 mod zone_rules;
 
 use std::time::Duration;
@@ -309,6 +315,9 @@ pub(crate) struct Sim {
     now: Mono,
     machines: Vec<Machine>,
     net: Net,
+    tunnels: tunnels::Tunnels,
+    /// The bytes that each machine has sent and received.
+    traffic: Vec<u64>,
     /// For each machine, the machines whose packets it does not deliver because sessions hang.
     hung: Vec<Vec<bool>>,
     /// The situation in which the next server crashes, and what its disk keeps: see `ambush` in
@@ -383,6 +392,8 @@ impl Sim {
             (0..count).map(|host| Machine::new(&options, host, &mut draws.boot)).collect();
         Self {
             net: Net::new(&options),
+            tunnels: tunnels::Tunnels::default(),
+            traffic: vec![0; count],
             hung: vec![vec![false; count]; count],
             clients: Clients::new(&options),
             step_clients: step_clients::StepClients::default(),

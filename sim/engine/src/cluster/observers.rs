@@ -100,7 +100,9 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
         may_lose: may_lose(plan),
         history: options.history,
-        has_steps: options.steps > 0 || options.teams > 0,
+        has_steps: options.steps > 0 || options.teams > 0 || options.fleet > 0,
+        has_fleet: options.fleet > 0,
+        takes_over: options.live_restore,
         teams: (options.servers, options.teams),
         // No message is forged here.
         forbids_rejections: true,
@@ -300,6 +302,9 @@ impl Sim {
     fn note_disturbance(&mut self, action: &Action, targets: &[usize]) {
         let all = 0..self.machines.len();
         let now = self.since_begin();
+        if action.befalls_machines() {
+            self.checkers.on_machines_changed();
+        }
         match action {
             Action::HealAll => all.for_each(|host| self.checkers.calm(now, host)),
             Action::Loss(_) | Action::Partition(_) | Action::Isolate(..) => {
@@ -347,6 +352,7 @@ impl Sim {
         if self.is_watched {
             self.update_health();
             self.check_service();
+            self.check_tunnels();
             self.sample_state();
             self.keep_alerts();
             if self.options.has_operator {

@@ -56,7 +56,7 @@ const OF_FAULTS: [&str; 13] = [
 pub(super) struct Operator {
     /// The last status of each node, with the number of processes that it had then.
     statuses: BTreeMap<usize, (NodeStatus, usize)>,
-    members: BTreeMap<usize, Vec<Member>>,
+    pub(super) members: BTreeMap<usize, Vec<Member>>,
     /// The open requests for outputs, each with its position, and with whether it has to go to a
     /// node whose version does not send outputs.
     outputs: BTreeMap<OpId, (usize, bool)>,

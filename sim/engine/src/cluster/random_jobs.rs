@@ -176,7 +176,8 @@ impl Sim {
         let is_forbidden = !is_tick && draws.chance(250_000);
         let retries = if is_tick || !draws.chance(200_000) { 0 } else { 1 };
         let mut tags = StringMap::default();
-        match self.options.agents {
+        // In a fleet the agents may be full or drained.
+        match if self.options.fleet > 0 { 0 } else { self.options.agents } {
             0 => tags.insert("server".to_owned(), "true:1".to_owned()),
             _ => tags.insert(POOL.0.to_owned(), format!("{}:1", POOL.1)),
         };

@@ -64,8 +64,6 @@ pub struct Cluster {
     /// The recorded machines, and what they have received.
     recorded: Vec<usize>,
     received: Vec<Received>,
-    /// The machines with `max-runs`: their slots, and the last life whose node has got them.
-    limited: Vec<(usize, u32, Option<u64>)>,
 }
 
 /// A frame of a session, or a datagram of the gossip, that a machine has received.
@@ -102,26 +100,17 @@ impl Cluster {
             machine.clock.shift(shift);
         }
         (0..sim.machines.len()).for_each(|host| sim.boot(host));
-        let (heap, recorded, received, limited) = Default::default();
-        Self { sim, heap, shift, recorded, received, limited }
+        let (heap, recorded, received) = Default::default();
+        Self { sim, heap, shift, recorded, received }
     }
 
     /// Gives the nodes of a machine the setting `max-runs`. To be called before time passes.
     pub fn set_max_runs(&mut self, host: usize, slots: u32) {
-        self.limited.push((host, slots, None));
-    }
-
-    /// Passes `max-runs` to the nodes that have just started, before they have a session.
-    fn limit_new_nodes(&mut self) {
-        for (host, slots, life) in &mut self.limited {
-            let machine = &mut self.sim.machines[*host];
-            if life.replace(machine.life) != Some(machine.life) {
-                let mut policy = machine.policy();
-                policy.max_runs = Some(*slots);
-                if let Some(node) = machine.host.as_mut().and_then(|host| host.node.as_mut()) {
-                    node.set_policy(policy);
-                }
-            }
+        let machine = &mut self.sim.machines[host];
+        machine.max_runs = Some(slots);
+        let policy = machine.policy(&self.sim.options, host);
+        if let Some(node) = machine.host.as_mut().and_then(|host| host.node.as_mut()) {
+            node.set_policy(policy);
         }
     }
 
@@ -132,7 +121,6 @@ impl Cluster {
 
     /// Handles the next event, or lets time pass, but not beyond `until`.
     pub fn advance(&mut self, until: Wall, may_skip: bool) {
-        self.limit_new_nodes();
         self.record_packets();
         let (now, left) = (self.sim.now, until.saturating_since(self.now()));
         let (next, mut events) = self.heap.pending(&mut self.sim);
@@ -164,7 +152,7 @@ impl Cluster {
             let (payloads, is_gossip) = match packet {
                 Packet::Datagram { payload } => (std::slice::from_ref(payload), true),
                 Packet::Data { frames, .. } => (frames.as_slice(), false),
-                Packet::Open { .. } | Packet::Reset { .. } => continue,
+                Packet::Open { .. } | Packet::Reset { .. } | Packet::Relayed { .. } => continue,
             };
             let received = |payload| Received { from: *from, to: *to, is_gossip, payload };
             self.received.extend(payloads.iter().cloned().map(received));

@@ -214,7 +214,7 @@ impl Sim {
             Ok(node) => node,
             Err(error) => return self.fail_to_boot(host, &error.to_string()),
         };
-        node.set_policy(self.machines[host].policy());
+        node.set_policy(self.machines[host].policy(&self.options, host));
         self.tell(host, || What::Up { boot: boots });
         self.note_id(host, id);
         self.machines[host].host = Some(Box::new(RunningNode::new(id, node, self.now)));
@@ -450,8 +450,10 @@ impl Sim {
         }
     }
 
-    fn send(&mut self, from: usize, to: usize, packet: Packet) {
+    pub(super) fn send(&mut self, from: usize, to: usize, packet: Packet) {
+        let (to, packet) = self.tunnels.route(from, to, packet);
         self.packets += 1;
+        self.traffic[from] += packet.payload_len() as u64;
         self.sent.push(super::Sent { from, to, packet });
     }
 
@@ -460,6 +462,8 @@ impl Sim {
         if self.machines[to].suspended.is_some() {
             return;
         }
+        self.traffic[to] += packet.payload_len() as u64;
+        let Some((from, packet)) = self.relay(from, to, packet) else { return };
         let Some(host) = &mut self.machines[to].host else {
             // The machine answers for a process that has ended: nobody listens there.
             if let Packet::Data { conn, .. } | Packet::Open { conn } = packet
@@ -563,8 +567,9 @@ impl Sim {
             Output::Launch(spec) => {
                 (0..self.layer.starts()).for_each(|_| self.launch(index, &spec));
             }
-            Output::EndLeftover(id) | Output::TakeOver(id) => self.end_leftover(index, id),
-            Output::Release(_) => {}
+            Output::EndLeftover(id) => self.end_leftover(index, id),
+            Output::TakeOver(id) => self.take_over(index, id),
+            Output::Release(id) => drop(self.machines[index].kept.remove(&id)),
             Output::Kill { execution, reason } => self.kill_process(index, execution, reason),
             Output::ReadOutput { reader, question } => self.read_output(index, reader, question),
             Output::Tell(telling) => self.tell_outside((index, life), &telling),
@@ -608,6 +613,10 @@ impl Sim {
         let peer = addr.parse().ok().and_then(host_of).filter(|&at| at < self.machines.len());
         self.serial += 1;
         let conn = self.serial;
+        let peer = match self.options.dials_out(index) {
+            true => self.dial_out(index, conn, addr, peer),
+            false => peer,
+        };
         let Some(host) = &mut self.machines[index].host else { return };
         match peer {
             Some(peer) => host.links.dial(now, dial, peer, conn),
@@ -633,7 +642,9 @@ impl Packet {
     pub(crate) fn kind(&self) -> Kind {
         match self {
             Self::Datagram { .. } => Kind::Datagram,
-            Self::Open { .. } | Self::Data { .. } | Self::Reset { .. } => Kind::Stream,
+            Self::Open { .. } | Self::Data { .. } | Self::Reset { .. } | Self::Relayed { .. } => {
+                Kind::Stream
+            }
         }
     }
 }

@@ -43,6 +43,8 @@ pub(crate) enum Packet {
     Data { conn: ConnId, number: u64, frames: Vec<Bytes> },
     /// Ends a connection, or answers a packet of an unknown one.
     Reset { conn: ConnId },
+    /// A packet between these two machines, on its way to or from the server that relays it.
+    Relayed { origin: usize, target: usize, packet: Box<Self> },
 }
 
 impl Packet {
@@ -55,6 +57,26 @@ impl Packet {
             Self::Data { frames, .. } if frames.is_empty() => "alive",
             Self::Data { frames, .. } => label_of_frames(frames),
             Self::Reset { .. } => "reset",
+            Self::Relayed { packet, .. } => packet.label(),
+        }
+    }
+
+    /// Returns the connection to which it belongs.
+    pub(crate) fn conn(&self) -> Option<ConnId> {
+        match self {
+            Self::Datagram { .. } => None,
+            Self::Open { conn } | Self::Data { conn, .. } | Self::Reset { conn } => Some(*conn),
+            Self::Relayed { packet, .. } => packet.conn(),
+        }
+    }
+
+    /// Returns the number of bytes that a node has put into it.
+    pub(crate) fn payload_len(&self) -> usize {
+        match self {
+            Self::Datagram { payload } => payload.len(),
+            Self::Data { frames, .. } => frames.iter().map(Bytes::len).sum(),
+            Self::Open { .. } | Self::Reset { .. } => 0,
+            Self::Relayed { packet, .. } => packet.payload_len(),
         }
     }
 }
@@ -84,15 +106,15 @@ fn label_of_frames(frames: &[Bytes]) -> &'static str {
 /// Returns the machine with this address.
 pub(crate) fn host_of(addr: SocketAddr) -> Option<usize> {
     match addr.ip() {
-        IpAddr::V4(ip) => usize::from(ip.octets()[3]).checked_sub(1),
+        IpAddr::V4(ip) => usize::try_from(ip.to_bits() & 0xffff).ok()?.checked_sub(1),
         IpAddr::V6(_) => None,
     }
 }
 
 /// Returns the address of a machine.
 pub(crate) fn addr_of(host: usize, port: u16) -> SocketAddr {
-    let last = u8::try_from(host + 1).expect("there are fewer than 255 machines");
-    SocketAddr::from((Ipv4Addr::new(10, 0, 0, last), port))
+    let [high, low] = u16::try_from(host + 1).expect("a plan limits its machines").to_be_bytes();
+    SocketAddr::from((Ipv4Addr::new(10, 0, high, low), port))
 }
 
 #[derive(Debug)]
@@ -173,6 +195,7 @@ impl Links {
             Packet::Open { conn } => self.on_open(now, from, conn),
             Packet::Data { conn, number, frames } => self.on_data(now, from, conn, number, frames),
             Packet::Reset { conn } => self.end(conn, "the other side has closed it"),
+            Packet::Relayed { origin, packet, .. } => self.on_packet(now, origin, *packet),
         }
     }
 
@@ -281,6 +304,11 @@ impl Links {
     /// Returns the packets that close all connections, each with its receiver.
     pub(crate) fn resets(&self) -> Vec<(usize, Packet)> {
         self.conns.iter().map(|(&id, conn)| (conn.peer, Packet::Reset { conn: id })).collect()
+    }
+
+    /// Returns whether a session with a machine is open.
+    pub(crate) fn reaches(&self, peer: usize) -> bool {
+        self.conns.values().any(|conn| conn.peer == peer && matches!(conn.stage, Stage::Open(_)))
     }
 
     /// Returns the number of frames that wait to be sent or delivered.

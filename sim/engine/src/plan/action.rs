@@ -50,6 +50,8 @@ pub enum Disk {
     FailSync,
     /// The next start of the server cannot read the disk.
     FailRead,
+    /// The programs of jobs cannot be read, so none starts. The node's own data is not affected.
+    FailExec,
     /// No fault: the disk works normally.
     Well,
 }
@@ -85,6 +87,8 @@ pub enum Setting {
     Level(u32),
     /// Whether it keeps the cluster at its level.
     UpgradeHold(bool),
+    /// The number of its slots; 0 for no limit.
+    MaxRuns(u32),
 }
 
 /// What a server is doing when it crashes.

@@ -123,6 +123,15 @@ pub struct Options {
     /// Number of teams, of which every other one needs an agent. Clients write only as their
     /// members and as the cluster's admin, and the same checkers run as with steps.
     pub teams: u8,
+    /// Number of jobs with slots, priorities and preferred nodes. Clients write only about these
+    /// and the jobs with steps, and drain agents. The same checkers run as with steps.
+    pub fleet: u8,
+    /// The setting `max-runs` of the agents, in turn; 0 for none. It needs `fleet`.
+    pub max_runs: Vec<u32>,
+    /// Number of agents that listen on no port. They are the first ones.
+    pub dial_out: usize,
+    /// Whether a node takes over the processes and results that its last start has left.
+    pub live_restore: bool,
     /// Number of jobs in a hundred that use secrets. Clients also set and delete secrets and
     /// restrict their use, and notifications are sent.
     pub secrets: u32,
@@ -189,6 +198,10 @@ impl Default for Options {
             workflows: 0,
             steps: 0,
             teams: 0,
+            fleet: 0,
+            max_runs: Vec::new(),
+            dial_out: 0,
+            live_restore: false,
             secrets: 0,
             deferrals: 0,
             alerts: 0,
@@ -340,6 +353,17 @@ impl Options {
     /// Returns whether a machine is a server: a founder or a spare.
     pub fn is_server(&self, host: usize) -> bool {
         host < self.servers || host >= self.servers + self.agents
+    }
+
+    /// Returns whether a machine is an agent that listens on no port.
+    pub(crate) fn dials_out(&self, host: usize) -> bool {
+        (self.servers..self.servers + self.dial_out).contains(&host)
+    }
+
+    /// Returns the setting `max-runs` of a machine at the start.
+    pub(crate) fn max_runs_of(&self, host: usize) -> Option<u32> {
+        let agent = host.checked_sub(self.servers).filter(|_| !self.is_server(host))?;
+        self.max_runs.iter().copied().cycle().nth(agent).filter(|max| *max > 0)
     }
 
     /// Returns the longest duration of an election with these options.

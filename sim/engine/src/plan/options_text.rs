@@ -62,6 +62,8 @@ impl Options {
             ("workflows", self.workflows.to_string()),
             ("steps", self.steps.to_string()),
             ("teams", self.teams.to_string()),
+            ("fleet", self.fleet.to_string()),
+            ("dial-out", self.dial_out.to_string()),
             ("deferrals", self.deferrals.to_string()),
             ("alerts", self.alerts.to_string()),
             ("slow-receivers", self.slow_receivers.to_string()),
@@ -69,6 +71,9 @@ impl Options {
         ];
         let pairs = pairs.chain(history).chain(counts.into_iter().filter(|(_, it)| it != "0"));
         let pairs = pairs.chain(self.has_operator.then(|| ("operator", "true".to_owned())));
+        let pairs = pairs.chain(self.live_restore.then(|| ("live-restore", "true".to_owned())));
+        let max_runs: Vec<String> = self.max_runs.iter().map(u32::to_string).collect();
+        let pairs = pairs.chain((!max_runs.is_empty()).then(|| ("max-runs", max_runs.join(","))));
         let pairs = pairs.chain(stress::pairs(&self.stress));
         let pairs = pairs.chain(self.mutant.clone().map(|name| ("mutant", name)));
         pairs.map(|(name, value)| (name.to_owned(), value)).collect()
@@ -115,6 +120,13 @@ impl Options {
             "workflows" => self.workflows = number(value).map_err(told)?,
             "steps" => self.steps = number(value).map_err(told)?,
             "teams" => self.teams = number(value).map_err(told)?,
+            "fleet" => self.fleet = number(value).map_err(told)?,
+            "max-runs" => {
+                let each = value.split(',').map(number).collect::<Result<_, _>>();
+                self.max_runs = each.map_err(told)?;
+            }
+            "dial-out" => self.dial_out = number(value).map_err(told)?,
+            "live-restore" => self.live_restore = number(value).map_err(told)?,
             "secrets" => self.secrets = number(value).map_err(told)?,
             "deferrals" => self.deferrals = number(value).map_err(told)?,
             "alerts" => self.alerts = number(value).map_err(told)?,

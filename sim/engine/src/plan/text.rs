@@ -144,6 +144,7 @@ impl fmt::Display for Action {
                 Disk::Hang => write!(f, "disk {target} hang"),
                 Disk::FailSync => write!(f, "disk {target} fail-sync"),
                 Disk::FailRead => write!(f, "disk {target} fail-read"),
+                Disk::FailExec => write!(f, "disk {target} fail-exec"),
                 Disk::Well => write!(f, "disk {target} well"),
             },
             Self::Cut(from, to) => write!(f, "cut {from} {to}"),
@@ -344,6 +345,7 @@ impl fmt::Display for Setting {
             Self::SnapshotKb(kb) => write!(f, "snapshot-kb={kb}"),
             Self::Level(level) => write!(f, "level={level}"),
             Self::UpgradeHold(holds) => write!(f, "upgrade-hold={holds}"),
+            Self::MaxRuns(max) => write!(f, "max-runs={max}"),
         }
     }
 }
@@ -362,8 +364,10 @@ impl FromStr for Setting {
             Some(("level", "newest")) => Ok(Self::Level(Level::KNOWN.0)),
             Some(("level", level)) => Ok(Self::Level(number(level)?)),
             Some(("upgrade-hold", holds)) => Ok(Self::UpgradeHold(number(holds)?)),
+            Some(("max-runs", max)) => Ok(Self::MaxRuns(number(max)?)),
             _ => Err(format!(
-                "{text:?}: raft-multiplier=N, snapshot-kb=N, level=N or upgrade-hold=true"
+                "{text:?}: raft-multiplier=N, snapshot-kb=N, level=N, max-runs=N or \
+                 upgrade-hold=true"
             )),
         }
     }
@@ -376,8 +380,12 @@ fn disk(text: &str) -> Result<Disk, String> {
         None if text == "hang" => Disk::Hang,
         None if text == "fail-sync" => Disk::FailSync,
         None if text == "fail-read" => Disk::FailRead,
+        None if text == "fail-exec" => Disk::FailExec,
         None if text == "well" => Disk::Well,
-        _ => return Err(format!("{text:?}: full, slow=N, hang, fail-sync, fail-read or well")),
+        _ => {
+            let known = "full, slow=N, hang, fail-sync, fail-read, fail-exec or well";
+            return Err(format!("{text:?}: {known}"));
+        }
     })
 }
 
@@ -423,8 +431,19 @@ impl Plan {
         if !(1..=7).contains(&options.servers) || options.servers + options.spares > 9 {
             return Err("servers: 1 to 7, and 9 with the spares".to_owned());
         }
-        if options.agents > 8 {
-            return Err("agents: at most 8".to_owned());
+        if options.agents > 2_000 || options.dial_out > options.agents {
+            return Err("agents: at most 2000; dial-out: at most the agents".to_owned());
+        }
+        let needs_fleet = |step: &Step| {
+            use Action::{Config, Disk as OfDisk};
+            matches!(step.action, Config(_, Setting::MaxRuns(_)) | OfDisk(_, Disk::FailExec))
+        };
+        let needs_fleet = !options.max_runs.is_empty() || self.steps.iter().any(needs_fleet);
+        if needs_fleet && options.fleet == 0 {
+            return Err("max-runs and fail-exec need the option fleet".to_owned());
+        }
+        if options.fleet > 0 && (options.agents == 0 || options.teams > 0) {
+            return Err("fleet: it needs an agent, and cannot be used with teams".to_owned());
         }
         if !(1..=10).contains(&options.raft_multiplier) {
             return Err("raft-multiplier: 1 to 10".to_owned());

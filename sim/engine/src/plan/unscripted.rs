@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use cronclave_core::planted::stress::Stress;
 use cronclave_core::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -29,6 +30,9 @@ const STEPS_MAX: usize = 150;
 
 /// The oldest level that can set its clock, as outages of clocks require.
 const LEVEL_MIN: u32 = Level::CLOCK.0;
+
+/// The longest process of a plan with slots, in microseconds.
+const FLEET_RUN_MAX: u64 = 12_000_000;
 
 /// Number of the kinds of [`outage`].
 const KINDS: usize = 23;
@@ -92,7 +96,27 @@ fn options(seed: u64, rng: &mut StdRng, span: Duration) -> Options {
     };
     options.draw_regions();
     options.draw_stress(false);
+    draw_fleet(&mut options);
     options
+}
+
+/// Draws what agents can do since level 9, from a random stream of its own.
+fn draw_fleet(options: &mut Options) {
+    let rng = &mut StdRng::seed_from_u64(options.seed ^ 0x666c_6565_742e_2e2e);
+    options.live_restore = rng.random_ratio(1, 2);
+    if options.level < Level::FLEET.0 || options.agents == 0 {
+        return;
+    }
+    if rng.random_ratio(1, 3) {
+        options.dial_out = rng.random_range(1..=options.agents);
+    }
+    // A run has to end within a minute of the end of its plan, also after a wait for slots.
+    if options.run.to <= FLEET_RUN_MAX && rng.random_ratio(1, 3) {
+        options.fleet = rng.random_range(2..=10);
+        options.max_runs = (0..options.agents).map(|_| pick(rng, &[0, 1, 2, 4, 4, 8])).collect();
+        (options.rules, options.workflows, options.variety) = (0, 0, 0);
+        options.stress = Stress::default();
+    }
 }
 
 /// Draws a machine: often the leader, or a server at a distance from it.

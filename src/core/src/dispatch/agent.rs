@@ -203,7 +203,7 @@ impl Agent {
 
     /// Returns whether an execution with this many slots can start beside those that run.
     fn has_room(&self, slots: Option<u32>) -> bool {
-        let Some(max) = self.max_runs else {
+        let Some(max) = self.max_runs.filter(|_| !is_planted(Fault::AgentIgnoresMaxRuns)) else {
             return true;
         };
         let runs = |entry: &&Entry| matches!(entry.stage, Stage::Starting(_) | Stage::Running);
@@ -382,6 +382,9 @@ impl Agent {
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
             entry.stage = Stage::Ending(result.clone());
+            if self.takes_over && is_planted(Fault::ResultReleasedEarly) {
+                self.effects.push_back(Effect::Release(execution));
+            }
             self.effects.push_back(Effect::Persist(Fact::Ended { execution, result }));
         }
     }

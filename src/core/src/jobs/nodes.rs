@@ -18,7 +18,7 @@ use crate::time::Wall;
 pub struct KnownNode {
     /// What the node last said about itself.
     pub profile: Arc<NodeProfile>,
-    /// Its drain. It belongs to the name, so it also holds for a new disk.
+    /// A drain belongs to the name, so it also holds for a new disk.
     pub drain: Option<Drain>,
     /// Why runs go to other nodes for a while.
     pub avoided: Option<Avoidance>,
@@ -63,9 +63,9 @@ impl NodeProfile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Drain {
-    /// When it began.
+    /// The beginning of the drain.
     pub since: Wall,
-    /// When it ends; `None` if it lasts until a client ends it.
+    /// The end of the drain; `None` if it lasts until a client ends it.
     pub until: Option<Wall>,
     /// The reason that the client gave; may be empty.
     pub reason: String,
@@ -75,7 +75,7 @@ pub struct Drain {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Avoidance {
-    /// When it ends.
+    /// The end of that time.
     pub until: Wall,
     /// Why the last job could not start there. Empty for a client that may not see that job.
     pub reason: String,

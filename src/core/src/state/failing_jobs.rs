@@ -8,6 +8,7 @@ use crate::jobs::node_tags::node_count;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::JobStatus;
+use crate::planted::{Fault, is_planted};
 
 /// Remembers the node on which an execution of a sticky job has succeeded.
 pub(super) fn note_node(job: &mut Job, record: &Execution) {
@@ -30,7 +31,7 @@ impl State {
         job: &mut Job,
         record: &Execution,
     ) -> bool {
-        let is_good = job.status == JobStatus::Success;
+        let is_good = job.status == JobStatus::Success && !is_planted(Fault::FailuresAddUp);
         let Some(most) = job.spec.rules().pause_after_failures.filter(|_| !is_good) else {
             if job.recent.failures > 0 {
                 job.recent.edit(|recent| recent.failures = 0);

@@ -14,6 +14,7 @@ use crate::id::{NodeId, NodeName};
 use crate::jobs::access::Role;
 use crate::jobs::nodes::{Avoidance, Drain, KnownNode, NodeChange, NodeLimits, NodeNews};
 use crate::jobs::text_ends::head;
+use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// How long a node is avoided after jobs have failed to start on it.
@@ -27,7 +28,7 @@ impl KnownNode {
 
     fn is_drain_over(&self, now: Wall) -> bool {
         let until = self.drain.as_ref().and_then(|drain| drain.until);
-        until.is_some_and(|until| until <= now)
+        until.is_some_and(|until| until <= now) && !is_planted(Fault::DrainNeverEnds)
     }
 }
 
@@ -61,7 +62,7 @@ impl State {
         let Some(node) = self.known_node(name) else { return NodeLimits::default() };
         NodeLimits {
             max_runs: node.profile.max_runs.filter(|_| node.profile.id == id),
-            is_drained: node.drain.is_some(),
+            is_drained: node.drain.is_some() && !is_planted(Fault::DrainIgnored),
             is_avoided: node.avoided.is_some(),
         }
     }

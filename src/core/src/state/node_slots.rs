@@ -21,6 +21,7 @@ use crate::jobs::execution::{Execution, Outcome, Target};
 use crate::jobs::job::JobSpec;
 use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::nodes::{KnownNode, NodeLimits};
+use crate::planted::{Fault, is_planted};
 
 /// Returns whether a run on this many nodes takes the slots on all of them together.
 pub(crate) fn needs_room_at_once(spec: &JobSpec, nodes: usize) -> bool {
@@ -100,7 +101,8 @@ impl State {
 
     /// Returns whether a node has this many free slots.
     pub(super) fn has_room(&self, target: &Target, slots: u32) -> bool {
-        let after = self.slots_in_use(target.id).saturating_add(slots);
+        let more = u32::from(is_planted(Fault::SlotTooMany));
+        let after = self.slots_in_use(target.id).saturating_add(slots).saturating_sub(more);
         self.limits_of_target(target).can_hold(after)
     }
 
@@ -114,7 +116,8 @@ impl State {
             Need::Node(id) => *id == target.id,
         };
         let mut lanes = self.queues.queues.keys();
-        self.has_room(target, slots) && !lanes.any(|lane| wants_it(&lane.need))
+        self.has_room(target, slots)
+            && (!lanes.any(|lane| wants_it(&lane.need)) || is_planted(Fault::NewRunJumpsTheQueue))
     }
 
     /// Returns whether a new run has to wait for other nodes than the leader has chosen.

@@ -44,10 +44,12 @@ impl Ranking<'_> {
         let half = lane.grace.unwrap_or(self.grace) / 2;
         let ready = self.state.open_execution(id).map(|it| it.not_before.max(it.due));
         ready.is_some_and(|at| self.now.saturating_since(at) >= half)
+            && !is_planted(Fault::LowPriorityStarves)
     }
 
     fn of(&self, lane: &Lane, id: ExecutionId) -> Rank {
-        let is_raised = lane.priority < self.highest && self.has_waited_long(lane, id);
+        let is_raised = lane.priority < self.highest
+            && (self.has_waited_long(lane, id) || is_planted(Fault::PriorityIgnored));
         // A retry is as old as its run, so it does not get in line for slots a second time.
         let is_retry = lane.are_retries && self.state.has_limited_nodes();
         let run = is_retry.then(|| self.state.open_execution(id)).flatten().map(|it| it.group);

@@ -25,6 +25,14 @@ impl Checkers {
         let hosts = if self.has_log() { &*in_service.hosts } else { &[] };
         let duties = duties(world, runs, hosts, wall);
         self.service.on_duties(&mut self.judge, in_service, duties);
+        let newest =
+            self.equal_states.newest().filter(|_| self.setup.has_fleet && self.has_steps());
+        if let Some((state, _)) = newest {
+            let is_in =
+                |id| self.availability.host_of(id).is_some_and(|it| in_service.hosts.contains(&it));
+            let nodes = self.availability.up().map(|(id, _)| id).filter(|id| is_in(*id));
+            self.fleet.on_service(&mut self.judge, state, nodes.collect(), in_service.calm);
+        }
     }
 
     /// The server on `host` has acknowledged a write, or was unavailable for it.

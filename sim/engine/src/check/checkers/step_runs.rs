@@ -1,7 +1,7 @@
-//! What the checkers `steps` and `teams` are shown. They run in the place of the reference model.
+//! What the checkers `steps`, `teams` and `fleet` are shown, in the place of the reference model.
 
 use cronclave_core::dispatch::launch::LaunchSpec;
-use cronclave_core::id::{LogIndex, Term};
+use cronclave_core::id::{JobName, LogIndex, Term};
 use cronclave_core::state::command::Stamped;
 
 use super::Checkers;
@@ -28,6 +28,24 @@ impl Checkers {
         if self.setup.teams.1 > 0 {
             self.teams.on_entry(&mut self.judge, (before, &applied), entry);
         }
+        if self.setup.has_fleet {
+            self.fleet.on_entry(&mut self.judge, (before, &applied), self.setup.early_max);
+        }
+    }
+
+    /// A process has started on the machine `host`, which has `max` slots and now runs these jobs.
+    pub(crate) fn on_processes<'a>(
+        &mut self,
+        host: usize,
+        max: u32,
+        jobs: impl Iterator<Item = &'a JobName>,
+    ) {
+        self.fleet.on_processes(&mut self.judge, host, max, jobs);
+    }
+
+    /// The plan changes a machine or a link.
+    pub(crate) fn on_machines_changed(&mut self) {
+        self.fleet.on_machines_changed();
     }
 
     /// The process whose start was just observed on `host` has got these instructions.

@@ -41,6 +41,8 @@ pub(crate) struct Availability {
     downs: BTreeMap<usize, Vec<Mono>>,
     /// When the disk of each machine was lost, ascending.
     wipes: BTreeMap<usize, Vec<Mono>>,
+    /// When each machine last lost its power or its disk.
+    power_lost: BTreeMap<usize, Mono>,
     /// Since when all nodes that run are well and reach each other, if they do.
     sound_since: Option<Mono>,
     /// The leader of each term, and when it became the leader.
@@ -63,6 +65,15 @@ impl Availability {
             self.wipes.entry(host).or_default().push(at);
         }
         self.look_after(at, host);
+    }
+
+    pub(crate) fn on_power_lost(&mut self, at: Mono, host: usize) {
+        self.power_lost.insert(host, at);
+    }
+
+    /// Returns whether this machine has lost its power or its disk at that time or later.
+    pub(crate) fn lost_power_since(&self, host: usize, at: Mono) -> bool {
+        self.power_lost.get(&host).is_some_and(|lost| *lost >= at)
     }
 
     /// A fault affects a machine and may cut it off or delay it.

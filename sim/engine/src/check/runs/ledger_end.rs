@@ -36,7 +36,7 @@ impl Ledger {
     ) {
         self.check_plans(judge, setup, model);
         self.check_starts(judge, model);
-        self.check_ends(judge, (model, availability), ending);
+        self.check_ends(judge, setup, (model, availability), ending);
         self.check_rows(judge, (model, availability), ending);
         for (host, (upto, rows)) in &ending.histories {
             self.check_history(judge, model, *host, (*upto, rows));
@@ -142,23 +142,30 @@ impl Ledger {
         }
     }
 
-    /// No result is lost.
+    /// No result is lost. If nodes take over, that also holds while a node is down, as long as its
+    /// machine keeps its power.
     fn check_ends(
         &mut self,
         judge: &mut Judge,
+        setup: &Setup,
         (model, availability): (&Model, &Availability),
         ending: &FinalState,
     ) {
         for (id, end) in &self.ends {
             let End { host, at, outcome, is_heard } = *end;
             let is_wiped = availability.was_wiped_since(host, at);
-            if !is_heard || is_wiped || at + BOOKED_MAX > ending.at {
-                continue;
-            }
             let Some(row) = model.executions.get(*id).filter(|row| row.is_of(&model.jobs)) else {
                 continue;
             };
-            let fell = availability.fell_between(host, at, at + JOURNALED_MAX);
+            let back = row.node.and_then(|node| availability.up_since(node));
+            let started = self.starts.get(id).map_or(at, |(_, at)| *at);
+            let is_kept = setup.takes_over
+                && back.is_some_and(|back| back + BOOKED_MAX <= ending.at)
+                && !availability.lost_power_since(host, started);
+            if !(is_heard || is_kept) || is_wiped || at + BOOKED_MAX > ending.at {
+                continue;
+            }
+            let fell = !is_kept && availability.fell_between(host, at, at + JOURNALED_MAX);
             // If a lost execution was deleted from the history, the cluster does not remember it.
             let fell = fell || row.forgotten_by.is_some();
             let was_forgotten = row.outcome == Outcome::Lost && fell;

@@ -30,7 +30,7 @@ pub(super) struct Room {
 /// How well a node suits a run. The least one is chosen.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Suitability {
-    /// It has room.
+    /// The node has room.
     Free {
         is_not_the_last: bool,
         is_not_preferred: bool,
@@ -49,7 +49,8 @@ impl Room {
 
     /// Returns whether an execution with this many slots can start on a node now.
     pub(super) fn has(&self, state: &State, node: &NodeView, slots: u32) -> bool {
-        let after = || self.used(state, node).saturating_add(slots);
+        let more = u32::from(is_planted(Fault::SlotTooMany));
+        let after = || self.used(state, node).saturating_add(slots).saturating_sub(more);
         node.limits.max_runs.is_none_or(|max| !self.reserved.contains(&node.id) && after() <= max)
     }
 
@@ -63,12 +64,15 @@ impl Room {
 
     /// Keeps later runs from a node, so that it gets room for one that waits.
     pub(super) fn reserve(&mut self, node: &NodeView) {
-        self.reserved.insert(node.id);
+        if !is_planted(Fault::LargeRunStarves) {
+            self.reserved.insert(node.id);
+        }
     }
 
     /// Sorts nodes so that the best for a job comes first. Equal ones keep their order.
     pub(super) fn sort(&self, state: &State, job: &Job, nodes: &mut [&NodeView]) {
         let (rules, slots) = (job.spec.rules(), job.spec.slots());
+        let is_sticky = rules.sticky && !is_planted(Fault::StickyIgnored);
         nodes.sort_by_cached_key(|node| {
             let used = self.used(state, node);
             let free = Reverse(node.limits.max_runs.unwrap_or(u32::MAX).saturating_sub(used));
@@ -78,11 +82,12 @@ impl Room {
             }
             let after = u64::from(used.saturating_add(slots)) << 32;
             let load = node.limits.max_runs.map_or(0, |max| after / u64::from(max.max(1)));
+            let is_blind = is_planted(Fault::BusyNodeChosen);
             Suitability::Free {
-                is_not_the_last: !(rules.sticky && job.recent.nodes.contains(&node.name)),
+                is_not_the_last: !(is_sticky && job.recent.nodes.contains(&node.name)),
                 is_not_preferred: !fits(&rules.prefer, &node.tags),
-                load,
-                free,
+                load: if is_blind { 0 } else { load },
+                free: if is_blind { Reverse(0) } else { free },
             }
         });
     }
@@ -93,7 +98,9 @@ impl Room {
 pub(super) fn keep_usable(found: &mut Vec<&NodeView>, slots: u32, count: usize) {
     found.retain(|node| node.limits.can_hold(slots));
     let is_sound = |node: &&NodeView| !node.limits.is_avoided;
-    if found.iter().copied().filter(is_sound).count() >= count {
+    if found.iter().copied().filter(is_sound).count() >= count
+        && !is_planted(Fault::BrokenNodeChosen)
+    {
         found.retain(is_sound);
     }
 }

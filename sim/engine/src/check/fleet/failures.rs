@@ -1,0 +1,120 @@
+//! A job is paused after as many failures in a row as it asks for, and not before. A node is
+//! avoided if three jobs in a row fail to start on it, and not for other failures.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cronclave_core::id::{JobName, NodeName};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::State;
+use cronclave_core::time::Mono;
+
+use super::{Entry, Fleet, NO_PROGRAM, NOTICED_MAX, is_for_one_node};
+use crate::check::violations::Judge;
+
+/// The number of different jobs that show a node to be broken.
+const JOBS: usize = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    streaks: BTreeMap<JobName, Streak>,
+    /// The jobs that have failed to start on each node in a row, and when they became enough.
+    pub(super) failed_starts: BTreeMap<NodeName, (BTreeSet<JobName>, Mono)>,
+}
+
+/// The number of a job's last runs that have failed.
+#[derive(Clone, Copy, Debug, Default)]
+struct Streak {
+    /// Those whose process has failed.
+    least: u32,
+    /// Those that have not clearly succeeded.
+    most: u32,
+}
+
+impl Fleet {
+    pub(super) fn check_failures(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
+        self.count_failed_starts(judge, entry);
+        let (before, state) = (entry.before, entry.applied.state);
+        let mut longest: BTreeMap<&JobName, u32> = BTreeMap::new();
+        for record in &entry.ended {
+            let streak = self.failures.streaks.entry(record.job.clone()).or_default();
+            *streak = match plain_outcome(entry, record) {
+                Some(Outcome::Succeeded) => Streak::default(),
+                Some(_) => Streak { least: streak.least + 1, most: streak.most + 1 },
+                None => Streak { least: 0, most: streak.most + 1 },
+            };
+            let longest = longest.entry(&record.job).or_default();
+            *longest = streak.most.max(*longest);
+        }
+        for (name, streak) in &mut self.failures.streaks {
+            let job = state.job(name).filter(|job| {
+                before.job(name).is_some_and(|earlier| earlier.revision == job.revision)
+            });
+            let asked = job.and_then(|job| job.spec.rules().pause_after_failures);
+            let Some(asked) = asked.filter(|_| !is_paused(before, name)) else {
+                streak.least = 0;
+                continue;
+            };
+            let Some(&longest) = longest.get(name) else { continue };
+            let (is_paused, least) = (is_paused(state, name), streak.least);
+            let holds = if is_paused { longest >= asked } else { least < asked };
+            self.count.check(judge, holds, || match is_paused {
+                true => format!("{name} is paused after {longest} failures in a row, not {asked}"),
+                false => format!("{name} is not paused after {least} failures in a row"),
+            });
+        }
+    }
+
+    fn count_failed_starts(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
+        let (before, state) = (entry.before, entry.applied.state);
+        let failed = &mut self.failures.failed_starts;
+        for record in entry.ended.iter().filter(|_| self.calm.is_some()) {
+            let Some(node) = &record.node else { continue };
+            if record.reason != NO_PROGRAM || record.course.cancelled.is_some() {
+                failed.remove(&node.name);
+                continue;
+            }
+            let (jobs, since) = failed.entry(node.name.clone()).or_default();
+            if jobs.len() < JOBS && jobs.insert(record.job.clone()) {
+                *since = judge.at;
+            }
+        }
+        for node in state.known_nodes() {
+            let (name, Some(avoided)) = (&node.profile.name, &node.avoided) else { continue };
+            failed.remove(name);
+            if before.known_node(name).is_some_and(|earlier| earlier.avoided.is_none()) {
+                let has_cause = avoided.reason == NO_PROGRAM || avoided.reason.contains("max-runs");
+                self.count.check(judge, has_cause, || {
+                    format!("{name} is avoided, though jobs start on it: {}", avoided.reason)
+                });
+            }
+        }
+    }
+
+    /// Checks that a node on which enough jobs have failed to start is avoided soon.
+    pub(super) fn check_avoided(&mut self, judge: &mut Judge) {
+        for (name, (jobs, since)) in &self.failures.failed_starts {
+            let is_in_time = jobs.len() < JOBS || judge.at <= *since + NOTICED_MAX;
+            self.count.check(judge, is_in_time, || {
+                format!("{name} is not avoided, though {jobs:?} have failed to start on it")
+            });
+        }
+    }
+}
+
+fn is_paused(state: &State, job: &JobName) -> bool {
+    state.pauses().get(&Scope::Job(job.clone())).is_some()
+}
+
+/// Returns success or failure if `record` has ended a run on one node, and nothing of it was lost.
+fn plain_outcome(entry: &Entry<'_>, record: &Execution) -> Option<Outcome> {
+    let state = entry.applied.state;
+    let job = state.job(&record.job)?;
+    let is_plain = is_for_one_node(job)
+        && job.revision == record.revision
+        && record.node.is_some()
+        && record.course.recovery.is_none()
+        && entry.before.open_execution(record.id).is_some()
+        && state.open_of(job).all(|other| other.group != record.group);
+    Some(record.outcome).filter(|it| is_plain && matches!(it, Outcome::Succeeded | Outcome::Failed))
+}

@@ -1,0 +1,248 @@
+//! The checker `fleet`: what users expect of nodes with slots.
+//!
+//! It compares the states before and after each entry, and counts the processes of each machine. It
+//! does not ask the product how many slots a run takes: in the simulator, that follows from the
+//! name of its job.
+//!
+//! | module | contents |
+//! |---|---|
+//! | here | a node never has too many runs, and a drained one gets none |
+//! | `waits` | a run waits only while no matching node has room, and then in its turn |
+//! | `choice` | a run gets the node that its job prefers, or the least busy one |
+//! | `failures` | a job that keeps failing is paused, and a node on which none starts is avoided |
+
+mod choice;
+mod failures;
+mod waits;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName, NodeId, Term};
+use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::jobs::node_tags::{fits, node_count};
+use cronclave_core::jobs::nodes::KnownNode;
+use cronclave_core::state::State;
+use cronclave_core::time::{Mono, Wall};
+
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::violations::{Count, Judge, Verdict};
+
+/// The names of the jobs with slots begin with this. A number follows.
+pub(crate) const JOB_PREFIX: &str = "fleet-";
+
+/// Why a job does not start on a machine with the fault `fail-exec`.
+pub(crate) const NO_PROGRAM: &str = "its program cannot be read";
+
+/// Time for the leader of a calm cluster to see that a drain is over, or that a node is broken.
+const NOTICED_MAX: Duration = Duration::from_secs(3);
+
+/// Returns the slots that each execution of a job takes.
+pub(crate) fn slots_of(job: &JobName) -> u32 {
+    let number = job.as_str().strip_prefix(JOB_PREFIX).and_then(|it| it.parse::<usize>().ok());
+    number.map_or(1, |number| [1, 1, 2, 1, 4, 1, 1, 3][number % 8])
+}
+
+/// See the [module](self).
+#[derive(Debug)]
+pub(crate) struct Fleet {
+    count: Count,
+    /// The nodes in service.
+    serving: BTreeSet<NodeId>,
+    /// Since when nothing is wrong with the cluster, and the longest wait then.
+    calm: Option<(Mono, Duration)>,
+    /// The term of the last entry, and the true time of its commit.
+    last: (Term, Wall),
+    /// The node and the slots of each execution that is recorded as lost. It may still run.
+    lost: BTreeMap<ExecutionId, (NodeId, u32)>,
+    waits: waits::Waits,
+    choice: choice::Choice,
+    failures: failures::Failures,
+}
+
+/// What an entry has changed.
+struct Entry<'a> {
+    before: &'a State,
+    applied: &'a AppliedEntry<'a>,
+    /// The executions that have got their slots.
+    started: Vec<&'a Execution>,
+    /// The executions that have ended, or whose result was corrected.
+    ended: Vec<&'a Execution>,
+}
+
+impl Fleet {
+    pub(crate) fn new() -> Self {
+        Self {
+            count: Count::new("fleet"),
+            serving: BTreeSet::new(),
+            calm: None,
+            last: (Term::default(), Wall::EPOCH),
+            lost: BTreeMap::new(),
+            waits: waits::Waits::default(),
+            choice: choice::Choice::default(),
+            failures: failures::Failures::default(),
+        }
+    }
+
+    /// A log entry was applied to the state `before`. The cluster's clock is off by at most `skew`.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        skew: Duration,
+    ) {
+        let state = applied.state;
+        let is_new = |it: &&Execution| {
+            it.outcome == Outcome::Claimed
+                && !before.open_execution(it.id).is_some_and(|it| slots_at(it).is_some())
+        };
+        let open = state.open().map(Arc::as_ref);
+        let started = open.filter(|it| slots_at(it).is_some()).filter(is_new).collect();
+        let ended = applied.changes.iter().filter_map(|change| match change {
+            Change::Put(record) => Some(&**record),
+            Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
+        });
+        let entry = Entry { before, applied, started, ended: ended.collect() };
+        let (term, committed) = std::mem::replace(&mut self.last, (applied.term, judge.wall));
+        if term != applied.term {
+            self.on_machines_changed();
+        }
+        self.check_slots(judge, &entry);
+        self.check_drains(judge, &entry);
+        self.check_turns(judge, &entry);
+        self.check_idle(judge, state, &entry.started);
+        // Otherwise the leader has decided before it knew the last entry.
+        if self.calm.is_some() && committed + skew < state.last_stamp() {
+            self.check_choice(judge, &entry);
+        }
+        self.choice.on_entry(&entry);
+        self.check_failures(judge, &entry);
+    }
+
+    /// These nodes have been in service for long enough.
+    pub(crate) fn on_service(
+        &mut self,
+        judge: &mut Judge,
+        state: &State,
+        serving: BTreeSet<NodeId>,
+        calm: Option<(Mono, Duration)>,
+    ) {
+        if calm != self.calm {
+            self.on_machines_changed();
+        }
+        (self.serving, self.calm) = (serving, calm);
+        self.check_idle(judge, state, &[]);
+        self.check_avoided(judge);
+        if calm.is_none_or(|(since, _)| judge.at < since + NOTICED_MAX) {
+            return;
+        }
+        for node in state.known_nodes() {
+            let Some(until) = node.drain.as_ref().and_then(|drain| drain.until) else { continue };
+            let is_in_time = judge.wall <= until + NOTICED_MAX;
+            self.count.check(judge, is_in_time, || {
+                format!("{} was drained until {until}, and still is", node.profile.name)
+            });
+        }
+    }
+
+    /// No node is known to be in service until the next [`Self::on_service`].
+    pub(crate) fn on_machines_changed(&mut self) {
+        (self.serving, self.calm) = Default::default();
+        self.waits.idle.clear();
+        self.failures.failed_starts.clear();
+    }
+
+    /// A process has started on a machine with `max` slots, which now runs these jobs.
+    pub(crate) fn on_processes<'a>(
+        &mut self,
+        judge: &mut Judge,
+        host: usize,
+        max: u32,
+        jobs: impl Iterator<Item = &'a JobName>,
+    ) {
+        let jobs: Vec<&JobName> = jobs.collect();
+        let used: u32 = jobs.iter().copied().map(slots_of).sum();
+        self.count.check(judge, used <= max, || {
+            format!("n{} has {max} slots, but runs processes for {used}: {jobs:?}", host + 1)
+        });
+    }
+
+    /// Checks that no node gets more than it can hold, and that users are shown what it holds.
+    fn check_slots(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
+        for record in &entry.ended {
+            match record.node.as_ref().filter(|_| record.outcome == Outcome::Lost) {
+                Some(node) => self.lost.insert(record.id, (node.id, slots_of(&record.job))),
+                None if record.outcome.is_open() => None,
+                None => self.lost.remove(&record.id),
+            };
+        }
+        let state = entry.applied.state;
+        let mut used: BTreeMap<NodeId, u32> = BTreeMap::new();
+        for (node, slots) in state.open().filter_map(|it| slots_at(it)) {
+            *used.entry(node).or_default() += slots;
+        }
+        for node in state.known_nodes() {
+            let (id, name) = (node.profile.id, &node.profile.name);
+            let used = used.get(&id).copied().unwrap_or(0);
+            let lost: u32 = self.lost.values().filter(|it| it.0 == id).map(|it| it.1).sum();
+            let shown = state.slots_in_use(id);
+            self.count.check(judge, (used..=used + lost).contains(&shown), || {
+                format!("{name} is shown with {shown} slots in use, but its runs take {used}")
+            });
+            let started = entry.started.iter().find(|it| is_on(it, node));
+            if let Some((record, max)) = started.zip(node.profile.max_runs) {
+                self.count.check(judge, used <= max, || {
+                    format!("with {}, runs take {used} slots of the {max} of {name}", record.id)
+                });
+            }
+        }
+    }
+
+    /// Checks that a drained node gets no new run.
+    fn check_drains(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
+        let (before, state) = (entry.before, entry.applied.state);
+        let had_no_node = |id| before.open_execution(id).is_none_or(|it| it.node.is_none());
+        for record in state.assigned().filter(|it| it.attempt == 1 && had_no_node(it.id)) {
+            let Some(node) = &record.node else { continue };
+            let drains =
+                |it: &State| it.known_node(&node.name).is_some_and(|it| it.drain.is_some());
+            self.count.check(judge, !(drains(before) && drains(state)), || {
+                format!("{} is drained, but gets {} of {}", node.name, record.id, record.job)
+            });
+        }
+    }
+
+    pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
+        self.count.verdict(judge)
+    }
+}
+
+/// Returns the node of an open execution and the slots that it takes there, once it has them.
+fn slots_at(record: &Execution) -> Option<(NodeId, u32)> {
+    let node = record.node.as_ref().filter(|_| !record.course.awaits_slots)?;
+    Some((node.id, slots_of(&record.job)))
+}
+
+fn is_on(record: &Execution, node: &KnownNode) -> bool {
+    record.node.as_ref().is_some_and(|it| it.id == node.profile.id)
+}
+
+/// Returns whether a job has no steps, and runs on any one of its nodes.
+fn is_for_one_node(job: &Job) -> bool {
+    !job.spec.is_workflow() && node_count(&job.spec.tags) == Some(1)
+}
+
+/// Returns whether a node could run a job if it were empty.
+fn suits(node: &KnownNode, job: &Job) -> bool {
+    fits(&job.spec.tags, &node.profile.tags)
+        && node.drain.is_none()
+        && node.profile.max_runs.is_none_or(|max| slots_of(&job.spec.name) <= max)
+}
+
+/// Returns the number of free slots of a node.
+fn free(state: &State, node: &KnownNode) -> u32 {
+    node.profile.max_runs.unwrap_or(u32::MAX).saturating_sub(state.slots_in_use(node.profile.id))
+}

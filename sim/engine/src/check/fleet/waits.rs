@@ -1,0 +1,135 @@
+//! A run waits only while no matching node has room, and later or less important runs do not
+//! overtake it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cronclave_core::id::{ExecutionId, NodeId, Revision};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::job::{Concurrency, Job};
+use cronclave_core::jobs::nodes::KnownNode;
+use cronclave_core::state::State;
+use cronclave_core::time::Mono;
+
+use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, slots_of, suits};
+use crate::check::runs::ledger_end::BOOKED_MAX;
+use crate::check::violations::Judge;
+
+/// The number of entries that may overtake a run. The leader may have decided them before it knew
+/// of that run.
+const OVERTAKEN_MAX: u32 = 2;
+
+/// The most time between a decision of the leader and the stamp of its entry.
+const MARGIN: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    /// Since when each node has had room for the runs that wait for it, and got none.
+    pub(super) idle: BTreeMap<NodeId, Mono>,
+    /// How often each waiting run was overtaken since its job was saved.
+    overtaken: BTreeMap<ExecutionId, (Revision, u32)>,
+}
+
+impl Fleet {
+    /// Checks that no node in service stays idle beside a run that it could start.
+    pub(super) fn check_idle(&mut self, judge: &mut Judge, state: &State, started: &[&Execution]) {
+        let before = std::mem::take(&mut self.waits.idle);
+        let bound = self.calm.map_or(BOOKED_MAX, |(_, bound)| bound);
+        let waiting: Vec<(&Execution, &Job)> = waiting(state).collect();
+        for node in state.known_nodes().filter(|it| self.serving.contains(&it.profile.id)) {
+            let wants_it = |(record, job): &&(&Execution, &Job)| match record.node {
+                Some(_) => is_on(record, node),
+                None => job.spec.is_workflow() || suits(node, job),
+            };
+            let fits_alone = |(record, job): &(&Execution, &Job)| {
+                (record.node.is_some() || is_for_one_node(job))
+                    && slots_of(&record.job) <= free(state, node)
+            };
+            let mut wanting = waiting.iter().filter(wants_it);
+            // The node may be reserved for a run that needs more slots, or other nodes too.
+            if !wanting.clone().all(fits_alone) || started.iter().any(|it| is_on(it, node)) {
+                continue;
+            }
+            let Some((record, _)) = wanting.find(|it| may_start(state, **it, node)) else {
+                continue;
+            };
+            let since = before.get(&node.profile.id).copied().unwrap_or(judge.at);
+            self.waits.idle.insert(node.profile.id, since);
+            let is_in_time = judge.at <= since + bound;
+            self.count.check(judge, is_in_time, || {
+                let (id, job, name) = (record.id, &record.job, &node.profile.name);
+                format!("{id} of {job} waits, though {name} has had room since {since}")
+            });
+        }
+    }
+
+    /// Checks that the slots of a node do not go to others again and again while a run that comes
+    /// before them waits.
+    pub(super) fn check_turns(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
+        let (before, state) = (entry.before, entry.applied.state);
+        self.waits.overtaken.retain(|id, _| state.open_execution(*id).is_some());
+        for other in entry.started.iter().filter(|it| it.course.step.is_none()) {
+            let node = state.known_nodes().find(|node| is_on(other, node));
+            let node = node.filter(|node| node.profile.max_runs.is_some());
+            let Some((node, of_other)) = node.zip(state.job(&other.job)) else { continue };
+            let is_only = |job: &Job| state.known_nodes().filter(|it| suits(it, job)).count() == 1;
+            let loses_by_it = |(record, job): &(&Execution, &Job)| {
+                before.open_execution(record.id).is_some()
+                    && may_start(state, (record, job), node)
+                    && may_start(before, (record, job), node)
+                    && comes_before(state, (record, job), (other, of_other))
+                    && (slots_of(&record.job) <= slots_of(&other.job)
+                        || record.node.is_some()
+                        || is_only(job))
+            };
+            let Some((record, job)) = waiting(state).find(loses_by_it) else { continue };
+            let (revision, times) = self.waits.overtaken.entry(record.id).or_default();
+            (*revision, *times) =
+                (job.revision, if *revision == job.revision { *times + 1 } else { 1 });
+            let (times, name) = (*times, &node.profile.name);
+            self.count.check(judge, times <= OVERTAKEN_MAX, || {
+                format!(
+                    "{} of {} is overtaken {times} times, now by {} of {} on {name}",
+                    record.id, record.job, other.id, other.job
+                )
+            });
+            return;
+        }
+    }
+}
+
+/// Returns the executions that have no slots yet, each with its job.
+fn waiting(state: &State) -> impl Iterator<Item = (&Execution, &Job)> {
+    let records = state.open().filter(|it| slots_at(it).is_none() && it.course.workflow.is_none());
+    records.filter_map(|record| Some((&**record, &**state.job(&record.job)?)))
+}
+
+/// Returns whether nothing but slots keeps a waiting execution from starting on a node.
+fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode) -> bool {
+    let has_way = match record.node {
+        Some(_) => is_on(record, node) && record.course.in_turn.is_none(),
+        None => is_for_one_node(job) && job.spec.concurrency == Concurrency::Allow,
+    };
+    has_way
+        && suits(node, job)
+        && node.avoided.is_none()
+        && (record.attempt, record.job_created) == (1, job.created)
+        && record.course.cancelled.is_none()
+        && record.course.step.is_none()
+        && record.backfill().is_none()
+        && record.not_before <= state.last_stamp()
+        && state.pauses().of(&job.spec).is_none()
+}
+
+/// Returns whether the first execution surely has its turn before the second.
+fn comes_before(state: &State, one: (&Execution, &Job), other: (&Execution, &Job)) -> bool {
+    let now = state.last_stamp();
+    // After half of its misfire grace a run is urgent.
+    let half = |job: &Job| job.spec.rules().misfire.grace.map(|grace| grace / 2);
+    let can_wait = half(other.1).is_some_and(|half| now + MARGIN < other.0.due + half);
+    let ready = one.0.not_before.max(one.0.due);
+    let is_urgent = half(one.1).is_some_and(|half| ready + half + MARGIN <= now);
+    let (mine, theirs) = (one.1.spec.rules().priority, other.1.spec.rules().priority);
+    let is_older = one.0.id < other.0.group;
+    (can_wait && mine > theirs) || (is_older && (is_urgent || (can_wait && mine == theirs)))
+}

@@ -1,0 +1,144 @@
+//! Agents that only dial out, and the checker `dialling out`.
+//!
+//! Such an agent has one tunnel, to the next server that accepts it. The packets of its sessions
+//! with the other servers travel through that one, and so meet the faults of both links.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cronclave_core::node::io::ANY_SERVER;
+use cronclave_core::time::Mono;
+
+use super::Sim;
+use super::health::RECOVERY;
+use super::machine::host_name;
+use super::sessions::{ConnId, Packet};
+
+const CHECKER: &str = "dialling out";
+
+/// The time that an agent may spend on one server that leads it nowhere.
+const DEAD_END_MAX: Duration = Duration::from_secs(16);
+
+/// A server that relays, with the life of its node.
+type Relay = (usize, u64);
+
+/// The tunnels of all agents.
+#[derive(Debug, Default)]
+pub(super) struct Tunnels {
+    /// The last tunnel of each agent, and the number of those that it has opened.
+    last: BTreeMap<usize, (Relay, u64)>,
+    /// The server through which each connection to another one runs.
+    relayed: BTreeMap<ConnId, Relay>,
+    /// Since when each agent could have a session with the leader, and has none.
+    astray: BTreeMap<usize, Mono>,
+}
+
+impl Tunnels {
+    /// Returns the machine to which a packet goes first, and the packet for that way.
+    pub(super) fn route(&self, from: usize, to: usize, packet: Packet) -> (usize, Packet) {
+        match packet.conn().and_then(|conn| self.relayed.get(&conn)) {
+            Some(&(relay, _)) if relay != from => {
+                (relay, Packet::Relayed { origin: from, target: to, packet: Box::new(packet) })
+            }
+            _ => (to, packet),
+        }
+    }
+
+    /// Returns the number of tunnels that a machine has opened.
+    pub(super) fn opened_by(&self, host: usize) -> u64 {
+        self.last.get(&host).map_or(0, |(_, count)| *count)
+    }
+}
+
+impl Sim {
+    /// An agent dials `addr`, which is that of the machine `peer` or stands for any server. Returns
+    /// the machine at the other end.
+    pub(super) fn dial_out(
+        &mut self,
+        host: usize,
+        conn: ConnId,
+        addr: &str,
+        peer: Option<usize>,
+    ) -> Option<usize> {
+        let last = self.tunnels.last.get(&host).map(|(relay, _)| *relay);
+        if addr != ANY_SERVER {
+            let relay = last?;
+            self.tunnels.relayed.extend((peer? != relay.0).then_some((conn, relay)));
+            return peer;
+        }
+        let count = self.machines.len();
+        let first = last.map_or(host % self.options.servers, |(relay, _)| relay + 1);
+        // A machine without a node refuses at once, and the next one is tried.
+        let is_worth_a_try = |other: &usize| {
+            let machine = &self.machines[*other];
+            self.options.is_server(*other) && (machine.host.is_some() || machine.is_off)
+        };
+        let server = (first..first + count).map(|it| it % count).find(is_worth_a_try)?;
+        let (relay, opened) = ((server, self.machines[server].life), self.tunnels.opened_by(host));
+        self.tunnels.last.insert(host, (relay, opened + 1));
+        self.checkers.disturb(self.since_begin(), host);
+        Some(server)
+    }
+
+    /// Passes on a packet that the machine `to` has to relay. Returns one that is meant for it,
+    /// with its first sender.
+    pub(super) fn relay(
+        &mut self,
+        from: usize,
+        to: usize,
+        packet: Packet,
+    ) -> Option<(usize, Packet)> {
+        let Packet::Relayed { origin, target, packet: inner } = packet else {
+            return Some((from, packet));
+        };
+        if target == to {
+            return Some((origin, *inner));
+        }
+        let (machine, conn) = (&self.machines[to], inner.conn()?);
+        if machine.host.is_none() || self.tunnels.relayed.get(&conn) != Some(&(to, machine.life)) {
+            if !machine.is_off && !matches!(*inner, Packet::Reset { .. }) {
+                self.send(to, origin, Packet::Reset { conn });
+            }
+        } else if !machine.is_paused && !self.hung[to][from] {
+            self.send(to, target, Packet::Relayed { origin, target, packet: inner });
+        }
+        None
+    }
+
+    /// Returns whether a machine has open ports, or a tunnel to one of `hosts`.
+    pub(super) fn has_way_through(&self, host: usize, hosts: &[usize]) -> bool {
+        let node = self.machines[host].host.as_deref();
+        let is_open = |((relay, life), _): &(Relay, u64)| {
+            hosts.contains(relay)
+                && self.machines[*relay].life == *life
+                && node.is_some_and(|node| node.links.reaches(*relay))
+        };
+        !self.options.dials_out(host) || self.tunnels.last.get(&host).is_some_and(is_open)
+    }
+
+    /// Checks that an agent finds the leader if it reaches the servers in service, whatever is
+    /// wrong with the others.
+    pub(super) fn check_tunnels(&mut self) {
+        let before = std::mem::take(&mut self.tunnels.astray);
+        let Some(leader) = self.leader().filter(|it| self.health.serves(*it)) else { return };
+        let servers = (0..self.machines.len()).filter(|it| self.options.is_server(*it));
+        let (good, bad): (Vec<usize>, Vec<usize>) = servers.partition(|it| self.health.serves(*it));
+        let bound = RECOVERY * self.slowness() + DEAD_END_MAX * bad.len() as u32;
+        for host in self.options.servers..self.options.servers + self.options.dial_out {
+            if !self.is_well(host) || !good.iter().all(|server| self.is_linked(host, *server)) {
+                continue;
+            }
+            self.own_checks.compared(CHECKER, 1);
+            if self.machines[host].host.as_ref().is_some_and(|node| node.links.reaches(leader)) {
+                continue;
+            }
+            let since = before.get(&host).copied().unwrap_or(self.now).max(self.failover.changed);
+            self.tunnels.astray.insert(host, since);
+            if since + bound < self.now {
+                let (agent, leader) = (host_name(host), host_name(leader));
+                let text = format!("{agent} has not found the leader {leader} for {bound:?}");
+                self.violated(CHECKER, &text);
+            }
+        }
+    }
+}
