@@ -186,6 +186,7 @@ pub(crate) fn pause(args: &PauseArgs, asking: &ClusterClient) -> Result<(), Exit
     }
     let answer = asking.call(&Method::POST, &["v1", "pause"], &query, None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
+    crate::cluster_client::warn(&answer);
     let until = answer["until"].as_str();
     if until.is_none() && (args.duration.is_some() || args.until.is_some()) {
         let text = "the pause has begun, but will not end by itself, because the server has an \
@@ -201,7 +202,10 @@ pub(crate) fn pause(args: &PauseArgs, asking: &ClusterClient) -> Result<(), Exit
 pub(crate) fn resume(scope: &Scope, asking: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "unpause"];
     let answer = asking.call(&Method::POST, &path, &scope.query(), None, ANSWER_TIMEOUT)?;
-    asking.show(&answer.good()?.body, || "the pause has ended\n".to_owned());
+    let answer = answer.good()?.body;
+    crate::cluster_client::warn(&answer);
+    let said = if answer["warning"].is_null() { "the pause has ended" } else { "nothing changed" };
+    asking.show(&answer, || format!("{said}\n"));
     Ok(())
 }
 

@@ -435,8 +435,13 @@ pub(super) fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
-/// Prints the `warning` or the `warnings` in an answer, if it has any.
+/// Prints the `warning` or the `warnings` in an answer, if it has any, after the number of jobs
+/// that a saved setting selects.
 pub(super) fn warn(answer: &Value) {
+    if let Some(count) = answer["matching_jobs"].as_u64() {
+        let jobs = cronclave_formats::wording::counted(count, "job matches", "jobs match");
+        crate::complain(&format!("{jobs}\n"));
+    }
     let all = answer["warnings"].as_array().into_iter().flatten().chain([&answer["warning"]]);
     for warning in all.filter_map(Value::as_str) {
         crate::complain(&format!("warning: {}\n", plain(warning)));

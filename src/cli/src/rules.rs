@@ -12,7 +12,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::cluster_client::{ClusterClient, rows, table, text};
+use crate::cluster_client::{ClusterClient, rows, table, text, warn};
 
 /// Maximum length of a file with days, in bytes: a full calendar with a comment on each line.
 const FILE_LEN_MAX: u64 = 1 << 20;
@@ -180,6 +180,7 @@ fn limit(command: &LimitCommand, asking: &ClusterClient) -> Result<(), ExitError
         LimitCommand::Set { label, max } => {
             let body = json!({ "max": max });
             let saved = asking.change(&Method::PUT, &["v1", "limits", label], Some(&body))?;
+            warn(&saved);
             let runs = counted(max, "run", "runs");
             asking.show(&saved, || format!("at most {runs} at a time with the label {label}\n"));
         }

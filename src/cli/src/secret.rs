@@ -12,7 +12,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
 use crate::access::selection;
-use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, table, text};
+use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, table, text, warn};
 use crate::complain;
 use crate::terminal::{Goal, Progress};
 
@@ -82,6 +82,7 @@ pub(crate) fn run(command: &SecretCommand, asking: &ClusterClient) -> Result<(),
             let path = ["v1", "secrets", name];
             let answer = asking.call(&Method::PUT, &path, &[], Some(&body), ANSWER_TIMEOUT)?;
             let saved = answer.good()?.body;
+            warn(&saved);
             let users = match saved["for"].as_str() {
                 Some("rules") => "notification rules".to_owned(),
                 Some("both") if *for_rules || saved["jobs"] != json!([]) => {

@@ -15,6 +15,7 @@ use cronclave_core::schedule::ZoneRulesJson;
 use cronclave_formats::cluster_file::ClusterFile;
 use serde_json::Value;
 
+use super::matching::Matched;
 use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
 use super::{
@@ -498,11 +499,11 @@ fn of_rules() -> Vec<Call> {
                 Param::text("until", "End the pause at this time, such as tomorrow 06:00."),
                 Param::flag("edits", "Allow changes to jobs while the whole cluster is paused."),
             ])
-            .gives::<rules::Paused>(),
+            .gives::<Matched<rules::Paused>>(),
         post("/v1/unpause", rules::resume, "End a pause")
             .by(Rank::Operator)
             .asks(SCOPE)
-            .gives::<rules::Paused>(),
+            .gives::<rules::Resumed>(),
         get("/v1/pauses", rules::pauses, "List pauses")
             .asks(&[STALE])
             .gives::<Vec<rules::PauseView<'static>>>(),
@@ -515,7 +516,7 @@ fn of_rules() -> Vec<Call> {
             "Limit the simultaneous runs of jobs with a label",
         )
         .takes::<rules::LimitBody>()
-        .gives::<rules::LimitSet>(),
+        .gives::<Matched<rules::LimitSet>>(),
         delete("/v1/limits/{label}", rules::drop_limit, "Delete a limit")
             .gives::<rules::LimitSet>(),
         get("/v1/calendars", rules::calendars, "List calendars, which are days without runs")
@@ -553,7 +554,7 @@ fn of_access() -> Vec<Call> {
             .gives::<Vec<tokens::RoleView>>(),
         put("/v1/roles/{name}", tokens::set_role, "Create or change a role")
             .takes::<tokens::RoleBody>()
-            .gives::<tokens::RoleView>(),
+            .gives::<Matched<tokens::RoleView>>(),
         delete("/v1/roles/{name}", tokens::drop_role, "Delete a role that no token has")
             .gives::<tokens::Gone>(),
     ]
@@ -586,7 +587,7 @@ fn of_secrets_and_notifications() -> Vec<Call> {
             .gives::<Vec<secrets::SecretView<'static>>>(),
         put("/v1/secrets/{name}", secrets::put, "Create or change a secret")
             .takes::<secrets::SecretBody>()
-            .gives::<secrets::SecretView<'static>>(),
+            .gives::<Matched<secrets::SecretView<'static>>>(),
         delete("/v1/secrets/{name}", secrets::delete, "Delete a secret").gives::<tokens::Gone>(),
         post("/v1/rekey", secrets::rekey, "Encrypt all secrets with the current key")
             .gives::<secrets::Rekeyed>(),
@@ -600,7 +601,7 @@ fn of_secrets_and_notifications() -> Vec<Call> {
         .gives::<Vec<notifications::NotifyView<'static>>>(),
         put("/v1/notifications/{name}", notifications::put, "Create or change a notification rule")
             .takes::<notifications::NotifyBody>()
-            .gives::<notifications::Saved>(),
+            .gives::<Matched<notifications::Saved>>(),
         delete("/v1/notifications/{name}", notifications::delete, "Delete a notification rule")
             .gives::<tokens::Gone>(),
         post("/v1/notifications/{name}/test", notifications::test, "Send a test notification")

@@ -49,6 +49,7 @@ mod job_warnings;
 mod jobs;
 mod listener;
 mod local_callers;
+mod matching;
 mod metrics;
 mod notifications;
 mod older_nodes;

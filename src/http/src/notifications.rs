@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::Done;
 use super::error::ApiError;
+use super::matching::Selector;
 use super::rules::set;
 use super::tokens::{Gone, all_checked, checked, read};
 use super::{ApiCall, selection};
@@ -146,8 +147,10 @@ pub(super) async fn put(
     let view = asked.view(ApiCall::deadline()).await?;
     let warning =
         view.state.outlet(&name).and_then(|it| loss(&it.rule, &rule, has_events, has_gap));
+    let selector = Selector::of(&Definition::Notification(name.clone(), Some(Arc::clone(&rule))));
     set(&asked, ClusterRule::Notify { name: name.clone(), rule: Some(rule) }).await?;
-    Ok(asked.answer(StatusCode::OK, &Saved { name, warning }))
+    let answer = asked.matched(Saved { name, warning }, selector).await;
+    Ok(asked.answer(StatusCode::OK, &answer))
 }
 
 /// A saved notification rule.

@@ -10,6 +10,7 @@ use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::jobs::calendars::{Calendar, DAYS_MAX, Days};
+use cronclave_core::jobs::definitions::Definition;
 use cronclave_core::jobs::json::parse_misfire;
 use cronclave_core::jobs::options::Misfire;
 use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
@@ -29,6 +30,7 @@ use serde_json::Value;
 use super::ApiCall;
 use super::error::ApiError;
 use super::job_in_path::named;
+use super::matching::{Selector, question, similar};
 use super::query::{Params, invalid};
 
 /// Maximum length of the reason for a pause, in bytes.
@@ -123,9 +125,11 @@ pub(super) async fn pause(asked: ApiCall) -> Result<Response, ApiError> {
     let reason = asked.params.value("reason").unwrap_or_default();
     let reason = reason[..reason.floor_char_boundary(REASON_LEN_MAX)].to_owned();
     let allows_edits = asked.params.flag("edits");
+    let selector = if let Scope::Label(it) = &scope { Some(Selector::of_label(it)) } else { None };
     let Some(end) = pause_end(&asked).await? else {
         set(&asked, ClusterRule::Pause { scope, reason, allows_edits }).await?;
-        return Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until: None }));
+        let answer = asked.matched(Paused { paused: true, until: None }, selector).await;
+        return Ok(asked.answer(StatusCode::OK, &answer));
     };
     set(&asked, ClusterRule::PauseUntil { scope: scope.clone(), reason, allows_edits, end })
         .await?;
@@ -133,7 +137,8 @@ pub(super) async fn pause(asked: ApiCall) -> Result<Response, ApiError> {
     let view = asked.view(ApiCall::deadline()).await.ok();
     let stored = view.and_then(|view| view.state.pauses().get(&scope)?.until);
     let until = Some(stored.unwrap_or_else(|| end.time(asked.api.now())).to_string());
-    Ok(asked.answer(StatusCode::OK, &Paused { paused: true, until }))
+    let answer = asked.matched(Paused { paused: true, until }, selector).await;
+    Ok(asked.answer(StatusCode::OK, &answer))
 }
 
 /// Returns the end of a pause from `?for=` or `?until=`, which is in the cluster's time zone.
@@ -169,15 +174,31 @@ async fn pause_end(asked: &ApiCall) -> Result<Option<PauseEnd>, ApiError> {
     Ok(Some(end))
 }
 
+/// The end of a pause.
+#[derive(JsonSchema, Serialize)]
+pub(super) struct Resumed {
+    #[serde(flatten)]
+    state: Paused,
+    /// Says that the label had no pause, and which similar ones have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
 /// `POST /v1/unpause`: ends a pause. Without a pause nothing changes.
 pub(super) async fn resume(asked: ApiCall) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
-    match set(&asked, ClusterRule::Resume { scope }).await {
-        Ok(()) | Err(ApiError::NotFound(_)) => {
-            Ok(asked.answer(StatusCode::OK, &Paused { paused: false, until: None }))
+    let warning = match (set(&asked, ClusterRule::Resume { scope: scope.clone() }).await, scope) {
+        (Err(ApiError::NotFound(_)), Scope::Label(label)) => {
+            let view = asked.view(ApiCall::deadline()).await.ok();
+            let pauses = view.iter().flat_map(|view| view.state.pauses().open());
+            let paused = pauses.filter_map(|it| PauseView::from(it).label.map(str::to_owned));
+            Some(format!("the label {label} had no pause{}", question(&similar(&label, paused))))
         }
-        Err(error) => Err(error),
-    }
+        (Ok(()) | Err(ApiError::NotFound(_)), _) => None,
+        (Err(error), _) => return Err(error),
+    };
+    let state = Paused { paused: false, until: None };
+    Ok(asked.answer(StatusCode::OK, &Resumed { state, warning }))
 }
 
 /// A pause of a job, of the jobs with a label, or without both of the whole cluster.
@@ -256,7 +277,9 @@ pub(super) async fn set_limit(
     let label = label(&segment(path)?)?;
     let LimitBody { max } = read(&asked.payload(body).await?)?;
     set(&asked, ClusterRule::Limit { label: label.clone(), max: Some(max) }).await?;
-    Ok(asked.answer(StatusCode::OK, &LimitSet { label, max: Some(max) }))
+    let selector = Selector::of(&Definition::Limit(label.clone(), Some(max)));
+    let answer = asked.matched(LimitSet { label, max: Some(max) }, selector).await;
+    Ok(asked.answer(StatusCode::OK, &answer))
 }
 
 /// `DELETE /v1/limits/:label`: removes a limit.

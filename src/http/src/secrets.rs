@@ -22,6 +22,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::error::ApiError;
+use super::matching::Selector;
 use super::query::invalid;
 use super::rules::set;
 use super::tokens::{Gone, all_checked};
@@ -140,7 +141,9 @@ pub(super) async fn put(
         Ok((vec![Definition::Secret(name.clone(), Some(Arc::clone(&secret)))], secret))
     };
     let secret = asked.update(with_stored_jobs).await?;
-    Ok(asked.answer(StatusCode::OK, &SecretView::new(&name, &secret)))
+    let selector = Selector::of(&Definition::Secret(name.clone(), Some(Arc::clone(&secret))));
+    let answer = asked.matched(SecretView::new(&name, &secret), selector).await;
+    Ok(asked.answer(StatusCode::OK, &answer))
 }
 
 /// `DELETE /v1/secrets/:name`: deletes a secret. Runs of jobs that use it fail from then on.

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::error::ApiError;
+use super::matching::Selector;
 use super::{ApiCall, HttpConfig, selection, token_names};
 
 /// Maximum length of the name of a token or role, and of a pattern or label of a role, in bytes.
@@ -298,7 +299,9 @@ pub(super) async fn set_role(
     };
     let role = asked.update(with_stored_lists).await?;
     let warning = warning(&asked).await;
-    Ok(asked.answer(StatusCode::OK, &RoleView { warning, ..RoleView::new(&name, role) }))
+    let selector = Selector::of(&Definition::Role(name.clone(), Some(role.clone())));
+    let answer = asked.matched(RoleView { warning, ..RoleView::new(&name, role) }, selector).await;
+    Ok(asked.answer(StatusCode::OK, &answer))
 }
 
 /// Checks the name of a role that is saved.

@@ -34,6 +34,7 @@ use super::report::{ChangeView, Remark, Report};
 use crate::error::ApiError;
 use crate::job_warnings::steps_of;
 use crate::jobs::never_due;
+use crate::matching::Selector;
 use crate::query::invalid;
 use crate::selection::typed;
 use crate::{secrets, teams};
@@ -41,6 +42,10 @@ use crate::{secrets, teams};
 /// Maximum number of calendars and pauses of labels in one request, and of renames. Each takes a
 /// search through all jobs, or all settings.
 const SEARCHES_MAX: usize = 4_096;
+
+/// Number of settings in one request that get a warning if they select no job. Each takes a search
+/// through all jobs.
+const SELECTORS_MAX: usize = 200;
 
 /// Maximum number of errors in an answer, and of warnings.
 const REMARKS_MAX: usize = 10_000;
@@ -139,6 +144,7 @@ pub(super) fn plan(
         let last = past.and_then(|past| past.last_change(&key));
         draft.report.changes.push(ChangeView::new(state, edit, last));
     }
+    draft.check_selectors(&plan);
     losses(&plan, reader).into_iter().for_each(|(key, text)| draft.remark(&key, "warning", text));
     for (key, text) in &plan.rejected {
         draft.remark(key, "invalid", text.clone());
@@ -401,6 +407,17 @@ impl Draft<'_> {
             );
         }
         Ok(())
+    }
+
+    /// Warns of labels and names in the saved settings that select no job after the change.
+    fn check_selectors(&mut self, plan: &Plan) {
+        let saved = plan.edits.iter().map(|edit| &edit.after);
+        let selectors = saved.filter_map(|it| Some((Selector::of(&it.definition)?, it.key())));
+        for (selector, key) in selectors.take(SELECTORS_MAX) {
+            for text in selector.matches(&plan.after, &self.context.reader).warnings {
+                self.remark(&key, "warning", text);
+            }
+        }
     }
 
     /// Checks that the secrets exist, if the caller may list them.
