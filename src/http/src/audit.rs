@@ -123,12 +123,11 @@ impl ApiCall {
     }
 
     /// Returns the entries that the call asks for with `job`, `by`, `before` and `limit`.
-    pub(super) async fn audit(&self, by_default: u64) -> Result<Vec<Arc<AuditEntry>>, ApiError> {
+    async fn audit(&self) -> Result<Vec<Arc<AuditEntry>>, ApiError> {
         let params = &self.params;
         let job = params.value("job").map(|job| named(Ok(Path(job.to_owned())))).transpose()?;
         let by = params.value("by");
-        let limit =
-            params.number("limit")?.map_or(by_default, |limit| limit as u64).min(DEEDS_PAGE_MAX);
+        let limit = params.number("limit")?.map_or(LIMIT, |limit| limit as u64).min(DEEDS_PAGE_MAX);
         let mut before = params.value("before").map(|id| {
             id.parse().map_err(|_| invalid("before", id, "the id of an entry, such as 42-0"))
         });
@@ -163,7 +162,7 @@ impl ApiCall {
 
 /// Returns whether an entry is about something that a restricted role manages as an admin. `state`
 /// is the role's view.
-fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool {
+pub(super) fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool {
     if !role.is_of_teams() {
         let is_covered = entry.before.as_ref().is_some_and(|spec| role.covers(spec));
         return is_covered || entry.job.as_ref().is_some_and(|job| state.job(job).is_some());
@@ -183,7 +182,7 @@ fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool {
 }
 
 /// Removes the earlier definition of a job from an entry, unless the role covers it.
-fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) -> Arc<AuditEntry> {
+pub(super) fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) -> Arc<AuditEntry> {
     if entry.before.as_ref().is_some_and(|spec| !role.covers(spec)) {
         Arc::make_mut(&mut entry).before = None;
     }
@@ -192,7 +191,7 @@ fn without_hidden_version(role: &Role, mut entry: Arc<AuditEntry>) -> Arc<AuditE
 
 /// `GET /v1/audit`: the audit log. A restricted role reads the part that it manages.
 pub(super) async fn all(asked: ApiCall) -> Result<Response, ApiError> {
-    let deeds = asked.audit(LIMIT).await?;
+    let deeds = asked.audit().await?;
     let views: Vec<AuditEntryView<'_>> =
         deeds.iter().map(|entry| AuditEntryView::from(&**entry)).collect();
     Ok(asked.answer_read(&views))

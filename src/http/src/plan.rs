@@ -45,6 +45,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
+pub(super) use self::entries::entry;
 use self::history::Undo;
 pub(super) use self::report::Report;
 use self::report::{ChangeView, Remark};
@@ -295,7 +296,7 @@ pub(super) async fn export(asked: ApiCall) -> Result<Response, ApiError> {
                 Some(_) => item.owned_by(""),
                 None => item,
             };
-            let entry = entries::entry(&item).unwrap_or_default();
+            let entry = entry(&item).unwrap_or_default();
             let place = &mut file[kind.section()];
             match place.as_array_mut() {
                 Some(list) => list.push(entry),

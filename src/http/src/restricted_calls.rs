@@ -78,6 +78,7 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/cluster", "GET"),
     ("/editor/convert", "POST"),
     ("/editor/jobs", "POST"),
+    ("/editor/matches", "POST"),
     ("/jobs", "GET"),
     ("/jobs/{job}", "GET"),
     ("/jobs/{job}/backfill", "GET"),

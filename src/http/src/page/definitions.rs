@@ -1,4 +1,4 @@
-//! Job definitions for the scripts that edit them. These calls change nothing.
+//! Calls for the scripts that edit jobs and settings. They change nothing.
 
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -8,10 +8,12 @@ use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::json::normalize;
 use cronclave_core::jobs::view::JobView;
 use cronclave_formats::job_definition::{bare, yaml};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
-use crate::tokens::read;
+use crate::matching::Selector;
+use crate::tokens::{all_checked, read};
 use crate::{ApiCall, selection};
 
 /// Maximum number of jobs in one bulk edit, so that they fit into the body of one call.
@@ -48,4 +50,22 @@ pub(super) async fn convert(asked: ApiCall, body: Body) -> Result<Response, ApiE
     normalize(&mut job);
     Ok(asked
         .answer(StatusCode::OK, &json!({ "yaml": text, "job": bare(job), "warnings": warnings })))
+}
+
+/// The fields of a form that select jobs.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Typed {
+    name: String,
+    jobs: Vec<String>,
+    labels: Vec<String>,
+}
+
+/// `POST /editor/matches`: counts the jobs that a setting would select, and suggests labels. The
+/// answer is `null` if the state cannot be read.
+pub(super) async fn matches(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
+    let Typed { name, jobs, labels } = read(&asked, body).await?;
+    let (jobs, labels) = (all_checked("jobs", jobs)?, all_checked("labels", labels)?);
+    let matches = asked.matches(Selector { name, jobs, labels }).await;
+    Ok(asked.answer(StatusCode::OK, &matches))
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration as Span;
 
+use cronclave_core::dispatch::timing;
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::Job;
@@ -240,6 +241,12 @@ fn delays(row: &Execution, now: Wall) -> String {
             .map(|max| format!("Should run for at most {max}.")),
     ];
     delays.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the time zone of a job's schedule; empty if its times do not depend on one.
+pub(super) fn zone_of(state: &State, job: &Job) -> String {
+    let schedule = timing::parse_in(state, &job.spec).ok().filter(|_| !job.spec.is_child());
+    schedule.and_then(|it| it.time_zone().map(ToString::to_string)).unwrap_or_default()
 }
 
 /// Returns the status of a job as one word.

@@ -190,7 +190,7 @@ pub(super) async fn show(
         missed: job.totals.missed,
         schedule: spec.schedule.trim().replace('\n', "; "),
         words: schedule.map(|schedule| schedule.describe()).unwrap_or_default(),
-        zone: spec.timezone.to_string(),
+        zone: super::formatting::zone_of(state, job),
         waiting: job.late.reason.clone(),
         parents: spec.rules().parents.iter().map(linked).collect(),
         children: state.children_of(&name).map(linked).collect(),

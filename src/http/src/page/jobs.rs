@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use askama::Template;
+use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::Job;
@@ -12,15 +13,19 @@ use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::state::State;
 use futures_util::future::join_all;
 
-use super::formatting::{Moment, address, lasted, link, number};
+use super::formatting::{Moment, address, lasted, link, number, run_link, zone_of};
 use super::{Frame, Look, aside, history, page};
 use crate::ApiCall;
 use crate::error::ApiError;
 use crate::job_list::{Condition, Narrow, Wanted};
+use crate::matching::Selector;
 use crate::query::{Params, invalid};
 
 /// Number of jobs that are loaded at a time.
 const PAGE: usize = 50;
+
+/// Maximum number of jobs that "Select all" selects. The page sends their names in one change.
+const SELECTED_MAX: usize = 10_000;
 
 /// Number of runs in the row of a job.
 const MARKS: usize = 20;
@@ -35,13 +40,16 @@ const NODES_MAX: usize = 200;
 const KEPT: [&str; 9] =
     ["q", "label", "owner", "node", "status", "disabled", "is", "_sort", "_order"];
 
-/// The columns: the field by which each one sorts, and its title.
-const COLUMNS: [(&str, &str); 6] = [
+/// The columns: the field by which each one sorts, if it does, and its title.
+const COLUMNS: [(&str, &str); 9] = [
     ("name", "Job"),
     ("status", "Status"),
     ("last_error", "Last 20 runs"),
+    ("", "Last run"),
+    ("", "Duration"),
     ("next", "Next run"),
     ("schedule", "Schedule"),
+    ("", "Time zone"),
     ("owner", "Owner and labels"),
 ];
 
@@ -69,13 +77,19 @@ struct Jobs<'a> {
     list: Rows,
     params: &'a Params,
     nodes: Vec<&'a str>,
-    total: String,
+    total: usize,
+    /// Says that no job has the label of the filter, and suggests others.
+    hint: Option<String>,
     is_filtered: bool,
     states: Vec<Choice>,
     columns: Vec<Column>,
 }
 
 impl Jobs<'_> {
+    fn shown(&self) -> String {
+        number(self.total as u64)
+    }
+
     fn param(&self, key: &str) -> &str {
         self.params.value(key).unwrap_or_default()
     }
@@ -109,6 +123,10 @@ struct Row {
     link: String,
     displayname: String,
     schedule: String,
+    zone: String,
+    /// The URL and the time of the last run, and its duration so far.
+    last: Option<(String, Moment)>,
+    took: String,
     next: Option<Moment>,
     standing: &'static str,
     owner: String,
@@ -141,6 +159,10 @@ impl Row {
             let link = address("jobs", &[("label", &label)]);
             (label, link)
         };
+        // A scheduled time that was skipped or missed is no run.
+        let last =
+            runs.iter().rfind(|run| !matches!(run.outcome, Outcome::Skipped | Outcome::Missed));
+        let took = last.and_then(|run| lasted(run, look.now));
         let parents: Vec<&str> = spec.rules().parents.iter().map(|name| name.as_str()).collect();
         Self {
             name: spec.name.to_string(),
@@ -150,6 +172,11 @@ impl Row {
                 true => spec.schedule.trim().replace('\n', "; "),
                 false => format!("after {}", parents.join(", ")),
             },
+            zone: zone_of(&look.view.state, job),
+            last: last.map(|run| {
+                (run_link(&spec.name, run.id), Moment(run.started_at.unwrap_or(run.due)))
+            }),
+            took: took.map(|took| took.to_string()).unwrap_or_default(),
             next: job.next.map(Moment),
             standing: look.standing(job),
             owner: spec.owner.to_string(),
@@ -212,11 +239,30 @@ fn counts(state: &State) -> [u64; STATES.len()] {
     counts
 }
 
+/// Returns the names of all jobs that match the filters, as JSON.
+async fn names(asked: &ApiCall, look: Look, mut wanted: Wanted) -> Result<Response, ApiError> {
+    wanted.narrow(filters(&asked.params, &look)?, 0, SELECTED_MAX);
+    let (names, total) = aside(move || {
+        let (jobs, total) = wanted.pick(&look.view.state);
+        (jobs.iter().map(|job| job.spec.name.to_string()).collect::<Vec<_>>(), total)
+    })
+    .await;
+    if total > SELECTED_MAX {
+        let (total, max) = (number(total as u64), number(SELECTED_MAX as u64));
+        let text = format!("{total} jobs match, but at most {max} can be selected: add a filter");
+        return Err(ApiError::BadRequest(text));
+    }
+    Ok(asked.answer(StatusCode::OK, &names))
+}
+
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let params = &asked.params;
     let start = params.number("_start")?.unwrap_or(0);
     let mut wanted = Wanted::read(params)?;
     let look = Look::at(&asked).await?;
+    if params.flag("names") {
+        return names(&asked, look, wanted).await;
+    }
     wanted.narrow(filters(params, &look)?, start, PAGE);
     let (view, is_whole) = (Arc::clone(&look.view), !params.flag("rows"));
     let (jobs, total, counts) = aside(move || {
@@ -236,12 +282,17 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         count: number(count),
         is_chosen: params.value("is").unwrap_or_default() == name,
     });
+    let matches = match params.value("label").filter(|_| total == 0) {
+        Some(label) => asked.matches(Selector::of_label(label.trim())).await,
+        None => None,
+    };
     page(&Jobs {
+        hint: matches.and_then(|mut it| it.warnings.pop()),
         frame: look.frame("jobs", "Jobs", with(params, &[])),
         columns: COLUMNS.into_iter().map(|it| column(params, it)).collect(),
         states: states.collect(),
         nodes: look.members.iter().map(|member| member.name.as_str()).take(NODES_MAX).collect(),
-        total: number(total as u64),
+        total,
         is_filtered: total < look.view.state.job_count(),
         list,
         params,

@@ -11,6 +11,7 @@
 //! - Without a leader the web UI shows the state of this server, and says so.
 
 mod approvals;
+mod audit;
 mod backfill;
 mod backfill_progress;
 mod cluster;
@@ -64,6 +65,7 @@ use cronclave_core::node::request::{
 };
 use cronclave_core::state::pauses::Pause;
 use cronclave_core::time::Wall;
+use cronclave_handle::http_auth::AuthError;
 
 use self::formatting::Run;
 use self::frame::{Frame, Needs, Paused};
@@ -89,8 +91,9 @@ const ERROR_LEN_MAX: usize = 64 << 10;
 const BANNERS_MAX: usize = 3;
 
 /// Returns the role for the routes that only read, although their method is POST.
-pub(super) fn needs() -> [((&'static str, Method), Option<Rank>); 2] {
-    ["/editor/jobs", "/editor/convert"].map(|path| ((path, Method::POST), Some(Rank::Viewer)))
+pub(super) fn needs() -> [((&'static str, Method), Option<Rank>); 3] {
+    ["/editor/jobs", "/editor/convert", "/editor/matches"]
+        .map(|path| ((path, Method::POST), Some(Rank::Viewer)))
 }
 
 /// Returns the routes of all pages. `provider` is the display name of the OpenID Connect provider.
@@ -112,7 +115,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/chains", get(dependencies::show))
         .route("/cluster", get(cluster::show))
         .route("/settings", get(settings::show))
-        .route("/audit", get(versions::audit))
+        .route("/audit", get(audit::show))
         .route("/login", post(login::sign_in))
         .route("/login/provider", get(oidc_login::go))
         .route("/login/back", get(oidc_login::back))
@@ -126,6 +129,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         // Scripts call these, and expect errors as JSON.
         .route("/editor/jobs", post(definitions::list))
         .route("/editor/convert", post(definitions::convert))
+        .route("/editor/matches", post(definitions::matches))
 }
 
 /// Middleware for all pages: shows errors as HTML, and adds security headers.
@@ -139,7 +143,7 @@ async fn around(State(provider): State<Option<String>>, call: Call, next: Next) 
         let body = to_bytes(std::mem::take(response.body_mut()), ERROR_LEN_MAX).await;
         let body = body.unwrap_or_default();
         let error: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-        let text = error["error"].as_str().unwrap_or("this page cannot be shown").to_owned();
+        let text = in_page_words(error["error"].as_str().unwrap_or("this page cannot be shown"));
         response = if status != StatusCode::UNAUTHORIZED {
             let shown = Refused { base: base_of(&path), text, status: status.as_u16() }.render();
             (status, Html(shown.unwrap_or_default())).into_response()
@@ -156,6 +160,14 @@ async fn around(State(provider): State<Option<String>>, call: Call, next: Next) 
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("same-origin"));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     response
+}
+
+/// Rewords an error that is written for callers of the API.
+fn in_page_words(error: &str) -> String {
+    if error == AuthError::NoToken.to_string() {
+        return "Sign in to see this cluster.".to_owned();
+    }
+    error.replace("this call", "this page").replace("the role of the caller", "your role")
 }
 
 #[derive(Template)]

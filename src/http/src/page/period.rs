@@ -13,7 +13,7 @@ use cronclave_core::jobs::late_times::Span;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 
-use super::formatting::{Moment, Pager, Run, address, counted, link};
+use super::formatting::{Moment, Pager, Run, address, counted, link, zone_of};
 use super::local_time::{HOUR, Zone};
 use super::{Frame, Look, aside, history, page, scheduled};
 use crate::ApiCall;
@@ -70,7 +70,7 @@ impl Due {
             link: link(name),
             first: Moment(span.first),
             count: span.count,
-            schedule: job.spec.schedule.replace('\n', "; "),
+            schedule: format!("{} {}", job.spec.schedule.replace('\n', "; "), zone_of(state, job)),
             children: children.join(", "),
         }
     }

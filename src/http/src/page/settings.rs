@@ -1,25 +1,33 @@
 //! The page with the settings of the cluster: teams, time zone, late runs, pauses, limits,
 //! calendars, tokens, secrets and notifications.
 
+use std::cell::Cell;
+
 use askama::Template;
 use axum::response::Response;
 use cronclave_core::jobs::access::Rank;
+use cronclave_core::jobs::definitions::Definition;
 use cronclave_core::jobs::view::MisfireView;
 use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_net::url::escape;
 use cronclave_notify::CHANNELS;
 
-use super::formatting::{Moment, number};
+use super::formatting::{Moment, counted, number};
 use super::frame::Paused;
 use super::{Frame, Look, page};
 use crate::ApiCall;
 use crate::error::ApiError;
+use crate::matching::Selector;
 use crate::notifications::NotifyView;
 use crate::rules::days;
 use crate::tokens::{TokenView, admins, lets_admins_in};
 
 /// Maximum number of pauses that are listed.
 const PAUSES_MAX: usize = 100;
+
+/// Maximum number of comparisons with jobs for the numbers of jobs that settings select. Settings
+/// after that are listed without a number.
+const COMPARISONS_MAX: usize = 2_000_000;
 
 #[derive(Template)]
 #[template(path = "settings.html")]
@@ -51,6 +59,32 @@ struct Settings {
     rules: Vec<Rule>,
     /// Each channel with the name of its required setting.
     channels: Vec<(&'static str, &'static str)>,
+}
+
+/// Counts the jobs that settings select.
+struct Counter<'a> {
+    look: &'a Look,
+    comparisons: Cell<usize>,
+}
+
+impl Counter<'_> {
+    /// Returns the number of jobs as HTML; empty for a setting that is for all jobs. `like` has the
+    /// kind and the name of the setting.
+    fn html(&self, like: &Definition) -> String {
+        let state = &self.look.view.state;
+        let Some(selector) = Selector::of(&state.item(like).definition) else {
+            return String::new();
+        };
+        let entries = selector.jobs.len() + selector.labels.len();
+        self.comparisons.set(self.comparisons.get() + entries * state.job_count());
+        if self.comparisons.get() > COMPARISONS_MAX {
+            return String::new();
+        }
+        match selector.count(state, &self.look.role) {
+            0 => r#" <span class="mark mark-warning">no job matches</span>"#.to_owned(),
+            count => format!(r#" <span class="label">{}</span>"#, counted(count as u64, "job")),
+        }
+    }
 }
 
 /// A team, with its usage and its quotas in words.
@@ -106,16 +140,18 @@ fn token_roles(look: &Look) -> Vec<(String, String)> {
     common.filter(|_| is_whole).map(|role| (role, String::new())).chain(in_teams).collect()
 }
 
-fn rule(name: &str, outlet: &NotificationQueue) -> Rule {
-    let NotifyView { channel, on, jobs, waiting, told, trouble, .. } =
+fn rule(counter: &Counter<'_>, name: &str, outlet: &NotificationQueue) -> Rule {
+    let NotifyView { channel, on, jobs, labels, waiting, told, trouble, .. } =
         NotifyView::new(name, outlet);
-    let jobs = match jobs.is_empty() {
+    let list = |title: &str, list: &[String]| match list.is_empty() {
         true => String::new(),
-        false => format!(", jobs {}", jobs.join(", ")),
+        false => format!(", {title} {}", list.join(", ")),
     };
+    let jobs = list("jobs", jobs) + &list("labels", labels);
     let on = on.join(", ");
     let text = format!("{channel} on {on}{jobs}; {told} sent, {waiting} queued");
-    Rule { name: name.to_owned(), path: escape(name), text, trouble }
+    let matches = counter.html(&Definition::Notification(name.to_owned(), None));
+    Rule { name: name.to_owned(), path: escape(name), text, matches, trouble }
 }
 
 struct Token {
@@ -134,6 +170,7 @@ struct Rule {
     name: String,
     path: String,
     text: String,
+    matches: String,
     trouble: Option<String>,
 }
 
@@ -141,6 +178,7 @@ struct Secret {
     name: String,
     path: String,
     jobs: String,
+    matches: String,
     /// `jobs`, `rules` or `both`.
     users: &'static str,
     set: Moment,
@@ -150,12 +188,14 @@ struct Role {
     name: String,
     path: String,
     text: String,
+    matches: String,
     is_own: bool,
 }
 
 struct Limit {
     label: String,
     path: String,
+    matches: String,
     max: u32,
     running: u32,
     is_managed: bool,
@@ -168,20 +208,29 @@ struct Calendar {
     is_managed: bool,
 }
 
-fn role(name: &str, text: String, is_own: bool) -> Role {
-    Role { name: name.to_owned(), path: escape(name), text, is_own }
+fn roles(counter: &Counter<'_>) -> Vec<Role> {
+    let role = |name: &str, text: String, is_own: bool| {
+        let matches = counter.html(&Definition::Role(name.to_owned(), None));
+        Role { name: name.to_owned(), path: escape(name), text, matches, is_own }
+    };
+    let common = Rank::ALL.into_iter().map(|rank| role(rank.as_str(), rank.about().into(), false));
+    let own = counter.look.view.state.access().roles.iter();
+    common.chain(own.map(|(name, own)| role(name, own.to_string(), true))).collect()
 }
 
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
-    let state = &look.view.state;
+    // A filter must not hide that the first token would lock the user out.
+    let whole = asked.api.local_state().await;
+    let (state, counter) = (&look.view.state, Counter { look: &look, comparisons: Cell::new(0) });
     let is_admin = look.role.rank == Rank::Admin && !look.role.is_narrow();
     let managed = look.role.teams.iter().find(|it| it.rank == Rank::Admin);
     let manages = |name: &str| is_admin || look.role.rank_for_name(name) == Some(Rank::Admin);
     let misfire = MisfireView::from(state.misfire());
     let limits = state.limits().iter().map(|(label, max, running)| {
         let (label, path) = (label.to_owned(), escape(label));
-        Limit { is_managed: manages(&label), label, path, max, running }
+        let matches = counter.html(&Definition::Limit(label.clone(), None));
+        Limit { is_managed: manages(&label), label, path, matches, max, running }
     });
     let calendars = state.calendars().map(|(name, calendar)| Calendar {
         name: name.clone(),
@@ -193,13 +242,15 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         name: name.clone(),
         path: escape(name),
         jobs: secret.jobs.join(", "),
+        matches: counter.html(&Definition::Secret(name.clone(), None)),
         users: crate::secrets::users(secret),
         set: Moment(secret.set),
     });
-    let rules = state.outlets().filter(|(name, _)| manages(name)).map(|(name, it)| rule(name, it));
+    let rules = state
+        .outlets()
+        .filter(|(name, _)| manages(name))
+        .map(|(name, it)| rule(&counter, name, it));
     let access = state.access();
-    // A filter must not hide that the first token would lock the user out.
-    let whole = asked.api.local_state().await;
     let admins = admins(whole.access(), look.now);
     let others_come =
         look.whole_role.is_narrow() || lets_admins_in(&asked.api.config, whole.access());
@@ -208,8 +259,6 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         let TokenView { name, role, created, expires, used } = TokenView::new(name, token);
         Token { path: escape(&name), name, role, created, expires, used, is_last_admin }
     });
-    let common = Rank::ALL.into_iter().map(|rank| role(rank.as_str(), rank.about().into(), false));
-    let own = access.roles.iter().map(|(name, own)| role(name, own.to_string(), true));
     let timezone = Some(state.timezone()).filter(|zone| !zone.is_empty()).unwrap_or("UTC");
     page(&Settings {
         timezone: timezone.to_owned(),
@@ -230,7 +279,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         secrets: secrets.collect(),
         rules: rules.collect(),
         channels: CHANNELS.iter().map(|channel| (channel.name, channel.main)).collect(),
-        roles: common.chain(own).collect(),
+        roles: roles(&counter),
         frame: look.frame("settings", "Settings", "settings".to_owned()),
     })
 }

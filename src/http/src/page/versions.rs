@@ -1,4 +1,4 @@
-//! The pages with the versions of a job, to compare and restore them, and with the audit log.
+//! The page with the versions of a job, to compare and restore them.
 
 use std::sync::Arc;
 
@@ -7,10 +7,8 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use cronclave_core::history::audit_entry::Act;
-use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_formats::job_definition::yaml;
-use cronclave_net::url::escape;
 use similar::{ChangeTag, TextDiff};
 
 use super::formatting::{Moment, link};
@@ -19,9 +17,6 @@ use crate::ApiCall;
 use crate::audit::written;
 use crate::error::ApiError;
 use crate::job_in_path::named;
-
-/// Number of entries on a page.
-const DEEDS: u64 = 100;
 
 #[derive(Template)]
 #[template(path = "versions.html")]
@@ -34,6 +29,7 @@ struct Versions {
 }
 
 struct Version {
+    id: String,
     at: Moment,
     act: &'static str,
     by: String,
@@ -79,6 +75,7 @@ pub(super) async fn show(
         let is_now = |spec: &&_| job.is_some_and(|job| job.spec == **spec);
         let other = after.as_ref().filter(|spec| !is_now(spec));
         Version {
+            id: deed.id.to_string(),
             at: Moment(deed.at),
             act: act_of(deed.act),
             by: [&*deed.by.name, &*deed.by.from].map(str::to_owned).join(" ").trim().to_owned(),
@@ -96,53 +93,6 @@ pub(super) async fn show(
             format!("{}/versions", link(&name)),
         ),
         name: name.to_string(),
-    })
-}
-
-#[derive(Template)]
-#[template(path = "audit.html")]
-struct Audit {
-    frame: Frame,
-    job: String,
-    by: String,
-    deeds: Vec<Done>,
-    /// The query of the page with older entries.
-    earlier: Option<String>,
-}
-
-struct Done {
-    at: Moment,
-    by: String,
-    from: String,
-    act: &'static str,
-    job: Option<(String, String)>,
-    note: String,
-}
-
-pub(super) async fn audit(asked: ApiCall) -> Result<Response, ApiError> {
-    if asked.caller.role.rank < Rank::Admin {
-        return Err(ApiError::Forbidden("the audit log requires the role admin".to_owned()));
-    }
-    let look = Look::at(&asked).await?;
-    let deeds = asked.audit(DEEDS).await?;
-    let text = |key: &str| asked.params.value(key).unwrap_or_default().to_owned();
-    let (job, by) = (text("job"), text("by"));
-    let is_full = deeds.len() as u64 == DEEDS;
-    let last = deeds.last().filter(|_| is_full).map(|deed| deed.id);
-    let done = deeds.iter().map(|deed| Done {
-        at: Moment(deed.at),
-        by: deed.by.name.clone(),
-        from: deed.by.from.clone(),
-        act: deed.act.as_str(),
-        job: deed.job.as_ref().map(|job| (job.to_string(), link(job))),
-        note: deed.note.clone(),
-    });
-    page(&Audit {
-        deeds: done.collect(),
-        earlier: last.map(|id| format!("job={}&by={}&before={id}", escape(&job), escape(&by))),
-        job,
-        by,
-        frame: look.frame("audit", "Audit", "audit".to_owned()),
     })
 }
 

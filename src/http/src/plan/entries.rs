@@ -228,7 +228,7 @@ fn not_in_files(kind: DefinitionKind) -> ApiError {
 }
 
 /// Returns the entry of a job or setting, without empty fields; `None` if it does not exist.
-pub(super) fn entry(item: &Item) -> Option<Value> {
+pub(crate) fn entry(item: &Item) -> Option<Value> {
     let mut entry = match &item.definition {
         Definition::Job(_, spec) => return spec.as_deref().map(written),
         Definition::Timezone(zone) => {

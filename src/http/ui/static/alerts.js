@@ -1,6 +1,6 @@
 // The form for a notification, which can send a test message before it is saved.
 import { call } from "./api.js";
-import { asked, entries } from "./dom.js";
+import { asked, entries, worded } from "./dom.js";
 import { refresh } from "./fresh.js";
 import { once } from "./page.js";
 
@@ -38,10 +38,11 @@ const submit = async (isTest) => {
     return "Test message sent. Not saved yet.";
   }
   if (isTaken(named) && !(await asked(`Replace the notification ${named}?`, "Replace"))) return "";
-  const { warning } = await call("PUT", path, rule);
+  const { warning, warnings = [] } = await call("PUT", path, rule);
   form.reset();
   refresh();
-  return warning ? `Saved: ${warning}.` : "Saved.";
+  const notes = [warning, ...warnings].filter(Boolean).join("; ");
+  return notes ? `Saved, but ${notes}` : "Saved.";
 };
 
 form.addEventListener("submit", (event) => {
@@ -49,6 +50,6 @@ form.addEventListener("submit", (event) => {
   once(form, async () => {
     [result.className, result.value] = ["quiet", "Sending."];
     [result.className, result.value] = await submit(event.submitter.value === "test")
-      .then((text) => ["good", text], (error) => ["bad", error.message]);
+      .then((text) => ["good", text], (error) => ["bad", worded(error.message)]);
   });
 });

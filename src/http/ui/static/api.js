@@ -6,13 +6,21 @@ const AT_ONCE = 4;
 
 export const jobPath = (name) => `jobs/${encodeURIComponent(name)}`;
 
-/** Sends a call. An error has the reason as its message, and the JSON of the answer as `value`. */
+/**
+ * Sends a call. An error has the reason as its message, and the JSON of the answer as `value`. If
+ * the sign-in has expired, a change is sent again after the user has signed in.
+ */
 export const request = async (method, path, body, type = "application/json") => {
   const headers = body === undefined ? {} : { "content-type": type };
-  const answer = await fetch(path, { method, headers, body: typeof body === "object" ? JSON.stringify(body) : body }).catch(() => {
+  const send = () => fetch(path, { method, headers, body: typeof body === "object" ? JSON.stringify(body) : body }).catch(() => {
     throw new Error("The server does not answer. It is unknown whether the action was carried out.");
   });
-  if (answer.status === 401) refresh();
+  let answer = await send();
+  if (answer.status === 401) {
+    refresh();
+    if (method !== "GET" && await (await import("./sign-in.js")).signIn()) answer = await send();
+  }
+  if (answer.status === 401) throw new Error("You are signed out. Sign in, and try again.");
   const value = await answer.json().catch(() => ({}));
   if (!answer.ok) throw Object.assign(new Error(value.error ?? `${answer.status} ${answer.statusText}`), { value });
   return { value, run: answer.headers.get("x-cronclave-run") };

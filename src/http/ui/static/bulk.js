@@ -1,10 +1,11 @@
 // The dialog that changes several jobs at once. It saves only a change whose plan it shows.
 import { call } from "./api.js";
-import { counted, debounced, entries, make, pairs, said } from "./dom.js";
-import { refresh } from "./fresh.js";
-import { once } from "./page.js";
-import { errorLine, isConflict, planOf, planView } from "./plan.js";
+import { counted, debounced, entries, make, pairs } from "./dom.js";
+import { errorLine, isConflict, planOf, planView, saidSaved } from "./plan.js";
 import { told } from "./times.js";
+
+/** Maximum number of time zones for which a new schedule is explained. */
+const ZONES_MAX = 8;
 
 const dialog = document.getElementById("bulk");
 const form = dialog.querySelector("form");
@@ -19,11 +20,19 @@ let wasChanged = false;
 const typed = () => Object.fromEntries([...new FormData(form)].filter(([, text]) => text.trim())
   .map(([key, text]) => [key, key === "tags" ? pairs(entries(text)) : text.trim()]));
 
-/** The new schedule of a job in words, with its next runs. */
-const explain = async ({ name, schedule, timezone = "" }) => {
-  const { description, next } = await call("GET", `v1/schedule?${new URLSearchParams({ job: name, schedule, timezone })}`);
-  const times = next.slice(0, 3).map(({ due }) => told(new Date(due))).join("; ");
-  return make("p.preview", {}, make("strong", {}, description), make("span.sub", {}, `Next runs of ${name}: ${times || "none"}`));
+/** The schedules of jobs in words, with the next run: a line for each time zone, since each job keeps its own. */
+const explain = async (jobs) => {
+  const groups = [...Map.groupBy(jobs, (job) => `${job.timezone ?? ""} ${job.schedule}`).values()].sort((a, b) => b.length - a.length);
+  const lines = await Promise.all(groups.slice(0, ZONES_MAX).map(async ([{ name, schedule, timezone = "" }, ...others]) => {
+    const { description, next: [first] } = await call("GET", `v1/schedule?${new URLSearchParams({ job: name, schedule, timezone })}`);
+    return { description, first, count: others.length + 1 };
+  }));
+  const sum = (list) => list.reduce((total, it) => total + it.count, 0);
+  const items = [...Map.groupBy(lines, (it) => it.description)].map(([description, alike]) => make("li", {},
+    make("span", {}, `${counted(sum(alike), "job")}: `, make("strong", {}, description)),
+    alike[0].first && make("span.quiet", {}, `next in your time: ${told(new Date(alike[0].first.due))}`)));
+  const rest = jobs.length - sum(lines);
+  return make("div.preview", {}, make("ol", {}, ...items, rest > 0 && make("li", {}, `${counted(rest, "job")} in other time zones`)));
 };
 
 const preview = debounced(async (isLatest) => {
@@ -34,8 +43,8 @@ const preview = debounced(async (isLatest) => {
       revisions: Object.fromEntries(saved.map(({ job, revision }) => [job.name, revision])),
     };
     const plan = await planOf(change);
-    const scheduled = fields.schedule && !plan.errors.length && change.jobs.find((job) => !job.parents);
-    const words = scheduled ? await explain(scheduled) : "";
+    const scheduled = change.jobs.filter((job) => !job.parents && !job.parent_job);
+    const words = fields.schedule && !plan.errors.length && scheduled.length ? await explain(scheduled) : "";
     if (!isLatest()) return;
     place.replaceChildren(words, ...planView(plan));
     if (wasChanged) place.prepend(errorLine("Nothing was saved: somebody else has changed one of these jobs. This is the new plan."));
@@ -48,22 +57,13 @@ form.addEventListener("input", () => {
   preview();
 });
 
-const undoButton = (change) => make("button", {
-  onclick: ({ target }) => once(target, async () => {
-    await call("POST", "v1/apply", { undo: { change } });
-    said("Change undone");
-    refresh();
-  }),
-}, "Undo");
-
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
   save.disabled = true;
   try {
-    const { changes, change } = await call("POST", "v1/apply", planned);
+    const saved = await call("POST", "v1/apply", planned);
     dialog.close();
-    said(`${counted(changes.length, "job")} saved`, change ? undoButton(change) : undefined);
-    refresh();
+    saidSaved(`${counted(saved.changes.length, "job")} saved`, saved);
   } catch (error) {
     place.prepend(errorLine(error.message));
     wasChanged = isConflict(error.value);

@@ -18,13 +18,33 @@ export const table = (titles, rows) => make("table", {},
 /** A number with its noun, such as "2 jobs". */
 export const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 
-/** Shows a message for a while, with a link or a button if there is one. */
-export const said = (text, control) => {
-  const line = make("div", {}, make("span", {}, text), control);
-  control?.addEventListener("click", () => setTimeout(() => line.remove()));
-  document.getElementById("toast").append(line);
-  setTimeout(() => line.remove(), control ? 20_000 : Math.max(6_000, 80 * text.length));
+/** Rewords a message of the server that is written for callers of the API. */
+export const worded = (text) => text
+  .replace(/^(Job validation failed|Unable to parse payload): /, "")
+  .replace(/^this call/, "This action").replace("the role of the caller", "your role").replace(/the role (.*) of the caller/, "your role $1")
+  .replace("to delete them as well, add ?cascade", "delete them first, or together with it in the list of jobs")
+  .replace(/(?<=field |variant |of |expected |, |or |run |with )`([\w -]+)`/g, '"$1"');
+
+/** Shows the commands that texts of the server have in backticks as code. Output and definitions stay as they are. */
+export const markCommands = (root) => {
+  for (const element of root.textContent.includes("`cronclave") ? root.querySelectorAll("*:not(:is(pre, samp, code, textarea, .mono), :is(pre, .mono) *)") : []) {
+    for (const text of [...element.childNodes].filter((it) => it.nodeType === Node.TEXT_NODE && it.data.includes("`cronclave"))) {
+      text.replaceWith(...text.data.split(/`(cronclave[^`]*)`/).map((part, at) => (at % 2 ? make("code", {}, part) : part)));
+    }
+  }
 };
+
+/** Shows a message for a while, with a link if there is one. Earlier messages stay in their places. */
+export const said = (text, link) => {
+  const [toast, line] = [document.getElementById("toast"), make("div", {}, make("span", {}, worded(text)), link)];
+  const remove = () => { if (toast.matches(":hover, :focus-within")) setTimeout(remove, 1_000); else line.remove(); };
+  toast.prepend(line);
+  setTimeout(remove, link ? 20_000 : Math.max(6_000, 80 * text.length));
+};
+
+/** Whether leaving the page would lose typed text or a selection of jobs. */
+export const hasInput = () => document.querySelector("#form, #together:not([hidden]), #created output")
+  || [...document.querySelectorAll("main form:not([method=get], dialog *) :is(input, textarea)")].some((it) => it.value !== it.defaultValue);
 
 /** Asks a question, with `details` below it. `action` and `keep` are on the buttons. @returns {Promise<boolean>} */
 export const asked = (text, action, keep = "Cancel", details = undefined) => new Promise((answer) => {

@@ -1,7 +1,7 @@
 // The editor of a job. The form and the YAML text are two views of one definition.
 import { call, jobPath } from "./api.js";
 import { merge } from "./conflict.js";
-import { asked, make, said } from "./dom.js";
+import { asked, make, said, worded } from "./dom.js";
 import { fill, form, read, settings } from "./job-form.js";
 import { once } from "./page.js";
 import { differences, isConflict, review } from "./plan.js";
@@ -68,7 +68,7 @@ const clearError = () => {
 const attempt = (button, work) => once(button, async () => {
   clearError();
   try { await work(); } catch (error) {
-    const [field, line] = [fieldOf(error), make("p.notice.error", { id: "error", role: "alert" }, error.message)];
+    const [field, line] = [fieldOf(error), make("p.notice.error", { id: "error", role: "alert" }, worded(error.message))];
     if (field) {
       field.closest("details")?.setAttribute("open", "");
       field.closest("label").after(line);

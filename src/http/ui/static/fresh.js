@@ -1,5 +1,7 @@
 // Keeps a screen fresh. Where that fails, it says how old the screen is, and why.
+import { markCommands } from "./dom.js";
 import { morph } from "./morph.js";
+import { onRelease, rested, steadily } from "./steady.js";
 import { connect } from "./streams.js";
 import { localize, told } from "./times.js";
 
@@ -41,45 +43,58 @@ const showTrouble = () => {
 /** Why the server does not show the screen, from its answer. */
 const reason = (status, answer) => {
   const text = answer.querySelector("main p")?.textContent ?? "";
-  if (status === 401) return { text: `You are signed out: ${text}.`, isSignedOut: true };
+  if (status === 401) return { text: "You are signed out. What you have typed is kept.", isSignedOut: true };
   return { text: `The server cannot show this page any more: ${text} (${status}).` };
 };
 
+/** Puts the content of `next` into a part of the screen. The rows in `held` keep their positions. */
+export const update = (part, next, held) => {
+  localize(next);
+  markCommands(next);
+  morph(part, next, held);
+};
+
 /** Puts what has changed in its place. */
-const replace = (fresh) => {
+const replace = (fresh, held) => {
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);
-    if (!next) continue;
-    localize(next);
-    morph(part, next);
+    if (next) update(part, next, held);
   }
   document.title = fresh.title;
   document.dispatchEvent(new CustomEvent("fresh", { detail: fresh }));
 };
 
+/** The address without its fragment, and the one whose content is shown. */
+const address = () => location.pathname + location.search;
+let shownAddress = address();
+
 /** Gets the screen again. */
 export const refresh = async () => {
   if (busy) { again = true; return; }
   busy = true;
-  const begun = new Date();
+  const [begun, asked] = [new Date(), address()];
+  let fresh;
   try {
     const answer = await fetch(location.href, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(PATIENCE) });
-    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
     // A proxy may answer for a server that is gone.
-    if (answer.ok && fresh.getElementById("who")) {
-      [read, trouble] = [begun, undefined];
-      replace(fresh);
-    } else {
-      trouble = reason(answer.status, fresh);
-    }
+    if (answer.ok && page.getElementById("who")) [read, trouble, fresh] = [begun, undefined, page];
+    else trouble = reason(answer.status, page);
   } catch {
     trouble = { text: "The server does not answer. Retrying." };
-  } finally {
-    busy = false;
-    cost = Date.now() - begun;
-    showTrouble();
-    if (again) { again = false; soon(); }
   }
+  cost = Date.now() - begun;
+  // The user has asked for another list, so no row has to stay.
+  const isOther = asked !== shownAddress;
+  if (!isOther) await rested();
+  busy = false;
+  if (asked !== address()) { refresh(); return; }
+  if (again) { again = false; soon(); }
+  if (fresh) shownAddress = asked;
+  steadily((held) => {
+    if (fresh) replace(fresh, isOther ? [] : held);
+    showTrouble();
+  });
 };
 
 /** Gets the screen again in a moment: one that takes long to make is asked for less often. */
@@ -146,12 +161,12 @@ const begin = () => {
   document.addEventListener("visibilitychange", changed);
   addEventListener("pageshow", (event) => { if (event.persisted) changed(); });
   addEventListener("pagehide", () => port.postMessage({}));
-  document.getElementById("sign-in").addEventListener("click", () => location.reload());
+  onRelease(soon);
   document.getElementById("out").addEventListener("submit", () => port.postMessage({ out: true }));
   setInterval(() => { say(); soon(); }, EVERY);
   setInterval(() => {
     if (!trouble) return;
-    showTrouble();
+    steadily(showTrouble);
     soon();
   }, AGAIN);
 };

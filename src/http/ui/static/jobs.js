@@ -1,25 +1,34 @@
-// The list of jobs: further pages while it is scrolled, links to runs, and actions for several jobs.
+// The list of jobs: search, further pages while it is scrolled, links to runs, and actions for several jobs.
 import { call, each, jobPath } from "./api.js";
-import { asked, counted, make, said } from "./dom.js";
-import { refresh } from "./fresh.js";
-import { morph } from "./morph.js";
+import { asked, counted, debounced, make, said } from "./dom.js";
+import { refresh, update } from "./fresh.js";
 import { once } from "./page.js";
-import { localize, told } from "./times.js";
+import { rested, steadily } from "./steady.js";
+import { told } from "./times.js";
 
-const list = document.getElementById("list");
-const all = document.getElementById("all");
+/** Maximum number of names in a question. */
+const NAMED_MAX = 100;
+
+const [list, all, bar] = ["list", "all", "together"].map((id) => document.getElementById(id));
+const selectAll = bar.querySelector("[data-each=all]");
 const boxes = () => [...list.querySelectorAll("tbody input")];
-/** The names of the selected jobs. They stay selected when their rows move to another page. */
+/** The names of the selected jobs, also of those whose rows are not loaded. */
 const selected = new Set();
-const chosen = () => [...new Set(boxes().filter((box) => box.checked).map((box) => box.value))];
 
 const showSelection = () => {
-  for (const box of boxes()) box.checked = selected.has(box.value);
-  const count = chosen().length;
-  document.getElementById("chosen").value = count;
-  document.getElementById("together").hidden = count === 0;
-  all.checked = count > 0 && boxes().every((box) => box.checked);
-  all.indeterminate = count > 0 && !all.checked;
+  const [shown, total] = [boxes(), Number(document.getElementById("count").dataset.total)];
+  const names = new Set(shown.map((box) => box.value));
+  // In a whole list, a job that has left it is not selected any more.
+  if (names.size >= total) for (const name of selected) if (!names.has(name)) selected.delete(name);
+  for (const box of shown) box.checked = selected.has(box.value);
+  const [count, whole] = [selected.size, total].map((it) => it.toLocaleString("en"));
+  const text = selected.size > total ? `${count} selected` : `${count} of ${whole} selected`;
+  if (document.getElementById("chosen").value !== text) document.getElementById("chosen").value = text;
+  bar.hidden = selected.size === 0;
+  all.checked = selected.size > 0 && selected.size >= total && shown.every((box) => box.checked);
+  all.indeterminate = selected.size > 0 && !all.checked;
+  selectAll.textContent = `Select all ${whole}`;
+  selectAll.disabled = all.checked;
 };
 
 let lastBox;
@@ -27,11 +36,23 @@ list.addEventListener("click", ({ target, shiftKey }) => {
   if (target.type !== "checkbox") return;
   const shown = boxes();
   const ends = [target, shiftKey && shown.includes(lastBox) ? lastBox : target].map((box) => shown.indexOf(box));
-  for (const box of target === all ? shown : shown.slice(Math.min(...ends), Math.max(...ends) + 1)) {
-    if (target.checked) selected.add(box.value); else selected.delete(box.value);
-  }
+  if (target === all && shown.every((box) => selected.has(box.value))) selected.clear();
+  else if (target === all) shown.forEach((box) => selected.add(box.value));
+  else for (const { value } of shown.slice(Math.min(...ends), Math.max(...ends) + 1)) selected[target.checked ? "add" : "delete"](value);
   lastBox = target;
   showSelection();
+});
+
+// The list can be endless, so the keyboard jumps to the actions and back.
+const focusActions = () => bar.querySelector("button:enabled").focus();
+document.addEventListener("keydown", (event) => {
+  const { key, target, ctrlKey, metaKey, altKey } = event;
+  if (bar.hidden || ctrlKey || metaKey || altKey || target.closest("dialog, select, input:not([type=checkbox])")) return;
+  if (key === "a" || (key === "Enter" && target.type === "checkbox")) {
+    event.preventDefault();
+    focusActions();
+  }
+  if (key === "Escape" && bar.contains(target)) (lastBox?.isConnected ? lastBox : all).focus();
 });
 
 // The marks of a row share one link, which follows the pointer.
@@ -54,8 +75,9 @@ const load = async (page) => {
   // The next update tries again.
   if (!answer?.ok) return;
   const next = make("tbody", { innerHTML: await answer.text() });
-  localize(next);
-  morph(page, next);
+  if (page.rows.length) await rested();
+  if (!page.isConnected) return;
+  steadily((held) => update(page, next, held));
   extend();
 };
 
@@ -75,36 +97,81 @@ const extend = () => {
   sight.observe(page);
 };
 extend();
-document.addEventListener("fresh", () => { extend(); inSight.forEach(load); });
 
-const report = (done, names, failed, control) => {
-  said([`${done} ${counted(names.length - failed.length, "job")}`, ...failed.slice(0, 5)].join(". "), control);
+/** The filters of the rows that are shown. */
+let query = location.search;
+document.addEventListener("fresh", () => {
+  if (query !== location.search) {
+    query = location.search;
+    sight.disconnect();
+    inSight.clear();
+    for (const page of [...list.tBodies].slice(1)) page.remove();
+    selected.clear();
+    showSelection();
+  }
+  extend();
+  inSight.forEach(load);
+});
+
+const filters = document.querySelector("[role=search]");
+const search = () => {
+  const text = String(new URLSearchParams(new FormData(filters)));
+  history.replaceState(null, "", text ? `jobs?${text}` : "jobs");
   refresh();
 };
-const confirm = (question, action, names) => asked(question, action, "Cancel", make("p", {}, names.join(", ")));
+const searchSoon = debounced(search);
+// A part of a node's name selects nothing.
+const isComplete = ({ value, list: nodes }) => !value || [...nodes.options].some((it) => it.value === value.trim());
+filters.addEventListener("input", () => { if (isComplete(filters.elements.node)) searchSoon(); });
+filters.addEventListener("submit", (event) => {
+  if (!isComplete(filters.elements.node)) return;
+  event.preventDefault();
+  search();
+});
+
+const confirm = (question, action, names) => {
+  const more = names.length > NAMED_MAX && `, and ${counted(names.length - NAMED_MAX, "more job")}`;
+  return asked(question, action, "Cancel", make("p", {}, names.slice(0, NAMED_MAX).join(", "), more));
+};
+
+/** Saves one change, which can be undone as a whole. */
+const apply = async (done, kind, change) => {
+  const saved = await call("POST", "v1/apply", change);
+  (await import("./plan.js")).saidSaved(`${done} ${counted(saved.changes.filter((it) => it.kind === kind).length, "job")}`, saved);
+};
 
 const actions = {
+  all: async () => {
+    const shown = query;
+    const answer = await fetch(`jobs${query || "?"}&names`).catch(() => { throw new Error("The server does not answer."); });
+    if (!answer.ok) throw new Error(new DOMParser().parseFromString(await answer.text(), "text/html").querySelector("main p")?.textContent);
+    const names = await answer.json();
+    if (shown !== query) return;
+    selected.clear();
+    for (const name of names) selected.add(name);
+    showSelection();
+    focusActions();
+  },
+  none: () => {
+    selected.clear();
+    showSelection();
+    all.focus({ preventScroll: true });
+  },
   edit: async (names) => (await import("./bulk.js")).edit(names),
   pause: async (names) => (await import("./pause.js")).pause(names),
-  resume: async (names) => report("Resumed", names, await each(names, (name) => call("POST", `v1/unpause?job=${encodeURIComponent(name)}`))),
+  resume: (names) => apply("Resumed", "pause", { delete: { pauses: names.map((name) => `job ${name}`) } }),
   run: async (names) => {
-    if (names.length > 1 && !(await confirm(`Run ${names.length} jobs now?`, "Run now", names))) return;
-    report("Run requested for", names, await each(names, (name) => call("POST", `v1/${jobPath(name)}/run`)));
+    if (names.length > 1 && !(await confirm(`Run ${counted(names.length, "job")} now?`, "Run now", names))) return;
+    const failed = await each(names, (name) => call("POST", `v1/${jobPath(name)}/run`));
+    said([`Run requested for ${counted(names.length - failed.length, "job")}`, ...failed.slice(0, 5)].join(". "));
+    refresh();
   },
   delete: async (names) => {
     if (!(await confirm(`Delete ${counted(names.length, "job")}, including history?`, "Delete", names))) return;
-    const kept = [];
-    const failed = await each(names, async (name) => {
-      const job = await call("GET", `v1/${jobPath(name)}`);
-      await call("DELETE", `v1/${jobPath(name)}`);
-      kept.push(job);
-      selected.delete(name);
-    });
-    showSelection();
-    const onclick = ({ target }) => once(target, () => call("POST", "v1/restore", kept).then(refresh));
-    report("Deleted", names, failed, make("button", { onclick }, "Undo"));
+    await apply("Deleted", "job", { delete: { jobs: names } });
+    actions.none();
   },
 };
-document.getElementById("together").addEventListener("click", ({ target }) => {
-  if (target.dataset.each) once(target, () => actions[target.dataset.each](chosen()));
+bar.addEventListener("click", ({ target }) => {
+  if (target.dataset.each) once(target, () => actions[target.dataset.each]([...selected].sort()));
 });

@@ -1,6 +1,6 @@
 // What all screens have: buttons and forms that call the API, shortcuts, and the icon of the tab.
 import { request } from "./api.js";
-import { asked, entries, make, said } from "./dom.js";
+import { asked, counted, entries, hasInput, make, markCommands, said } from "./dom.js";
 import { refresh } from "./fresh.js";
 import { countDown, localize, localizeFields, zone } from "./times.js";
 
@@ -8,8 +8,8 @@ const go = (place) => { location.href = new URL(place, document.baseURI); };
 
 /** Reports the result of a call, with a link if it has started a run. */
 const report = (text, path, { value, run }) => {
-  said(text, run ? make("a", { href: path.replace(/^v1\/(.*)\/run(\?.*)?$/, `$1/runs/${run}`) }, "Open run") : undefined);
-  if (value.warning) said(value.warning);
+  said(value.matching_jobs === undefined ? text : `${text} for ${counted(value.matching_jobs, "job")}`, run ? make("a", { href: path.replace(/^v1\/(.*)\/run(\?.*)?$/, `$1/runs/${run}`) }, "Open run") : undefined);
+  for (const warning of [value.warning, value.warnings].flat()) if (warning) said(warning);
   refresh();
 };
 
@@ -53,6 +53,11 @@ const send = async (form) => {
   report(done, path, await request(method, path, within ? { [within]: body } : body));
 };
 
+const restore = async ({ dataset }) => {
+  const { reviewAndApply } = await import("./plan.js");
+  if (await reviewAndApply("Restore this version?", "Restore", { jobs: [JSON.parse(dataset.restore)] })) go(dataset.then);
+};
+
 const busy = new WeakSet();
 /** Does the work of a button or a form, unless it is still in progress, and shows its error. */
 export const once = async (element, work) => {
@@ -71,8 +76,10 @@ document.addEventListener("click", (event) => {
 }, true);
 document.addEventListener("click", ({ target }) => {
   const button = target.closest("button");
-  const { call, keys, close, pause } = button?.dataset ?? {};
+  const { call, keys, close, pause, undo } = button?.dataset ?? {};
   if (call) once(button, press);
+  if (undo) once(button, async () => (await import("./plan.js")).undo(undo));
+  if (button?.dataset.restore) once(button, restore);
   if (keys !== undefined) document.getElementById("keys").showModal();
   if (close !== undefined) button.closest("dialog").close();
   if (pause !== undefined) once(button, async () => (await import("./pause.js")).pause(entries(pause)));
@@ -82,6 +89,10 @@ document.addEventListener("submit", (event) => {
   event.preventDefault();
   once(event.target, send);
 });
+document.getElementById("sign-in").addEventListener("click", async () => {
+  // Another role may be allowed other things, which only a new page shows.
+  if (await (await import("./sign-in.js")).signIn() && !hasInput()) location.reload();
+});
 // Empty filters stay out of the address.
 document.querySelector("[role=search]")?.addEventListener("formdata", ({ formData }) => {
   for (const [name, value] of [...formData]) if (!value) formData.delete(name);
@@ -89,9 +100,6 @@ document.querySelector("[role=search]")?.addEventListener("formdata", ({ formDat
 
 const places = { n: "./", j: "jobs", t: "timeline", c: "cluster" };
 let going = 0;
-/** Whether leaving the page would lose typed text or a selection of jobs. */
-const hasInput = () => document.querySelector("#form, #together:not([hidden]), #created output")
-  || [...document.querySelectorAll("main form:not([method=get], dialog *) :is(input, textarea)")].some((it) => it.value !== it.defaultValue);
 document.addEventListener("keydown", (event) => {
   const isTyping = event.target.closest("input, textarea, select") || document.querySelector("dialog[open]");
   if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
@@ -144,5 +152,6 @@ document.querySelector("[list=zones]")?.addEventListener("focus", () => {
 }, { once: true });
 
 localize(document);
+markCommands(document.body);
 localizeFields();
 setInterval(() => countDown(document), 1_000);

@@ -1,6 +1,7 @@
 // Shows what a change will do before it is saved: its differences, and its effect on runs.
 import { call } from "./api.js";
-import { asked, counted, make, table } from "./dom.js";
+import { asked, counted, make, said, table, worded } from "./dom.js";
+import { refresh } from "./fresh.js";
 import { localizeText, told } from "./times.js";
 
 /** Maximum number of entries in each list of a plan. */
@@ -40,10 +41,10 @@ const moved = (job) => {
     more > 0 && make("span.sub", {}, `and ${job.estimated ? "about " : ""}${counted(more, "more run")}`));
 };
 
-export const errorLine = (text) => make("p.notice.error", { role: "alert" }, text);
+export const errorLine = (text) => make("p.notice.error", { role: "alert" }, worded(text));
 
-/** The elements that show a plan. */
-export const planView = ({ errors, warnings, changes, runs, collisions }) => {
+/** The elements that show a plan. Changes of the kind `known` are not listed. */
+export const planView = ({ errors, warnings, changes, runs, collisions }, known = undefined) => {
   const named = ({ name, text }) => (name ? `${name}: ${text}` : text);
   // A wrong value in a bulk edit gives the same error for each job.
   const alike = (list) => [...Map.groupBy(list, (it) => it.text)].slice(0, SHOWN_MAX)
@@ -51,12 +52,12 @@ export const planView = ({ errors, warnings, changes, runs, collisions }) => {
   if (errors.length) return alike(errors).map(errorLine);
   if (!changes.length) return [make("p.quiet", {}, "Nothing changes.")];
   const effects = new Map(runs.jobs.map((job) => [job.job, job]));
-  // The dialog of a pause already shows its settings.
-  const edits = changes.filter(({ kind }) => kind !== "pause");
+  const edits = changes.filter(({ kind }) => kind !== known);
   const rows = edits.map((change) => {
     const effect = change.kind === "job" && effects.get(change.name);
     if (effect) effects.delete(change.name);
-    return [change.name || change.kind, changed(change), effect && moved(effect)];
+    const name = change.kind === "job" ? change.name : `${change.kind} ${change.name}`;
+    return [change.action === "change" ? name : `${change.action} ${name}`, changed(change), effect && moved(effect)];
   });
   rows.push(...[...effects.values()].map((job) => [job.job, "", moved(job)]));
   const columns = (row) => row.filter((_, at) => [true, edits.length, runs.jobs.length][at]);
@@ -68,7 +69,7 @@ export const planView = ({ errors, warnings, changes, runs, collisions }) => {
       " in the next 30 days.", !runs.complete && " There are too many runs to compare all of them."),
     ...[...alike(warnings), ...collisions.slice(0, SHOWN_MAX).map((it) => it.text)].map((text) => make("p.notice", {}, localizeText(text))),
     rows.length > 0 && make("div.changes", { tabIndex: 0, role: "region", ariaLabel: "Changes" },
-      table(columns(["Name", "Change", "Next runs"]), rows.slice(0, SHOWN_MAX).map(columns))),
+      table(columns(["Name", "Change", "Next runs, in your time"]), rows.slice(0, SHOWN_MAX).map(columns))),
     hidden > 0 && make("p.quiet", {}, `And ${hidden.toLocaleString("en")} more.`),
   ].filter(Boolean);
 };
@@ -81,6 +82,33 @@ export const review = async (question, action, change, notes = []) => {
   plan.warnings.push(...notes.map((text) => ({ text })));
   if (plan.errors.length) throw Object.assign(new Error(plan.errors[0].text), { value: plan });
   return asked(question, action, "Cancel", make("div.plan", {}, ...planView(plan)));
+};
+
+/** Shows the plan of a change, and saves that very plan if the user agrees. @returns {Promise<object | undefined>} the answer. */
+export const reviewAndApply = async (question, action, change) => {
+  const plan = await planOf(change);
+  const [first] = plan.errors;
+  if (first) throw new Error(localizeText(`Nothing was changed. ${first.name && `${first.name}: `}${first.text}`));
+  if (!plan.changes.length) throw new Error("Nothing changes: the cluster already has these values.");
+  if (!(await asked(question, action, "Cancel", make("div.plan", {}, ...planView(plan))))) return undefined;
+  return call("POST", "v1/apply", { ...change, expect: plan.digest });
+};
+
+/** Reports a saved change. The message and its Undo stay until they are closed, or the next change is saved. */
+export const saidSaved = (text, { change }) => {
+  document.getElementById("saved")?.remove();
+  refresh();
+  if (!change) { said(text); return; }
+  const [undoing, close] = [make("button", {}, "Undo"), make("button", { ariaLabel: "Close message", onclick: () => line.remove() }, "\u00d7")];
+  const line = make("div", { id: "saved" }, make("span", {}, text), undoing, close);
+  undoing.dataset.undo = change;
+  document.getElementById("toast").append(line);
+};
+
+/** Takes back the change with this id, after a look at its plan. */
+export const undo = async (change) => {
+  if (!(await reviewAndApply("Undo this change?", "Undo", { undo: { change } }))) return;
+  saidSaved("Change undone", {});
 };
 
 /** Whether a plan or an error says that somebody else has changed a job. */

@@ -3,15 +3,20 @@ import { make } from "./dom.js";
 import { followOutput, refresh } from "./fresh.js";
 import { Terminal } from "./terminal.js";
 
-const [output, state, find, found, firstError] = ["output", "state", "find", "found", "first-error"].map((id) => document.getElementById(id));
+const [output, state, find, found, firstError, follow, cut] = ["output", "state", "find", "found", "first-error", "follow", "cut"]
+  .map((id) => document.getElementById(id));
 
 /** Maximum number of matches of a search. */
 const FOUND_MAX = 1_000;
+/** Number of characters of a download that are read at most, and of those at its end that are shown. */
+const READ_MAX = 100_000_000;
+const KEPT = 2_000_000;
 /** Words that report an error, and phrases in which they report that there was none. */
 const ERROR = /(?:error|exception)s?\b(?![./-]\w)|\b(?:fatal|panic(?:ked)?|traceback|fail(?:ed|ure)?|denied|refused|cannot|can't|could not|unable to|not found|no such|no space|timed out|out of memory|segmentation fault)\b/i;
 const NO_ERROR = /\b(?:0|no|without) (?:errors?|fail\w*)|\b(?:errors?|fail\w*)"? ?[=:] ?(?:0|null|none|false)\b/gi;
 
 const scrollTo = (target) => {
+  setFollows(false);
   output.scrollTop += target.getBoundingClientRect().top - output.getBoundingClientRect().top - output.clientHeight / 3;
 };
 
@@ -66,13 +71,36 @@ const goToMatch = (number) => {
 find.addEventListener("input", () => goToMatch(0));
 find.addEventListener("keydown", ({ key, shiftKey }) => { if (key === "Enter") goToMatch(current + (shiftKey ? -1 : 1)); });
 
+/** Whether the end of the output stays in sight. Only the user's scrolling changes that. */
+let follows = true;
+let lastTop = 0;
+const toEnd = () => {
+  output.scrollTop = output.scrollHeight;
+  lastTop = output.scrollTop;
+};
+const setFollows = (value) => { [follows, follow.hidden] = [value, value || !("open" in output.dataset)]; };
+output.addEventListener("scroll", () => {
+  if (output.scrollTop + output.clientHeight >= output.scrollHeight - 30) setFollows(true);
+  else if (output.scrollTop < lastTop) setFollows(false);
+  lastTop = output.scrollTop;
+});
+follow.addEventListener("click", () => { setFollows(true); toEnd(); output.focus(); });
+
+/** Lets the output end within the window, if that leaves it enough room. */
+const fit = () => {
+  const room = innerHeight - output.getBoundingClientRect().top - scrollY - 24;
+  output.style.maxHeight = room > 180 ? `${room}px` : "";
+  if (follows) toEnd();
+};
+addEventListener("resize", fit);
+document.addEventListener("fresh", fit);
+
 let [terminal, errorLine] = [];
 const dropped = make("p.quiet");
 const show = (text) => {
   terminal ??= new Terminal(output);
-  const follows = output.scrollTop + output.clientHeight >= output.scrollHeight - 30;
   const lines = terminal.write(text);
-  errorLine ??= lines.find((line) => ERROR.test(line.textContent.replace(NO_ERROR, "")));
+  errorLine ??= lines.find((line) => line.id && ERROR.test(line.textContent.replace(NO_ERROR, "")));
   if (lines.includes(errorLine)) {
     errorLine.classList.add("erroneous");
     const link = make("a", { href: `${location.pathname}#${errorLine.id}` }, `Line ${errorLine.dataset.line}`);
@@ -80,8 +108,38 @@ const show = (text) => {
     firstError.hidden = false;
   }
   if (terminal.dropped) output.before(Object.assign(dropped, { textContent: `The first ${terminal.dropped} lines are only in the download.` }));
-  if (!linked && showLinked()) scrollTo(linked); else if (follows) output.scrollTop = output.scrollHeight;
+  fit();
+  if (!linked && showLinked()) scrollTo(linked);
   if (find.value) search();
+};
+
+/** Shows a whole output in place of what is shown. Of a large one, the first lines are searched for an error before they are removed. */
+const showAll = (text, skipped = 0) => {
+  [terminal, errorLine, linked, firstError.hidden] = [new Terminal(output, skipped), undefined, undefined, true];
+  dropped.remove();
+  for (const part of text.match(/(?:[^\n]*\n?){1,10000}/g)) show(part);
+};
+
+/** Shows the end of the download, if it has more than the history. @returns {Promise<boolean>} whether it has. */
+const showDownload = async () => {
+  const answer = await fetch(output.dataset.from);
+  if (!answer.ok || answer.headers.get("x-cronclave-warning")?.includes("is missing")) return false;
+  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  let [text, skipped, length] = ["", 0, 0];
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    [text, length] = [text + part.value, length + part.value.length];
+    if (length > READ_MAX) {
+      reader.cancel();
+      cut.textContent = "This is the end of the output. Its line numbers differ from those of the download, which is too large to count.";
+      return false;
+    }
+    if (text.length < 2 * KEPT) continue;
+    const end = text.indexOf("\n", text.length - KEPT) + 1 || text.length - KEPT;
+    [skipped, text] = [skipped + text.slice(0, end).split("\n").length - 1, text.slice(end)];
+  }
+  cut.hidden = true;
+  showAll(text, skipped);
+  return true;
 };
 
 if ("open" in output.dataset) {
@@ -95,17 +153,22 @@ if ("open" in output.dataset) {
     broken: ({ text }) => { state.textContent = `Output interrupted: ${text}. Retrying.`; },
     end: ({ outcome, text }) => {
       state.textContent = text ? `Run ended: ${outcome}, ${text}.` : `Run ended: ${outcome}.`;
+      delete output.dataset.open;
+      follow.hidden = true;
       refresh();
+      // A node keeps only the end of a running output, so a page that came late lacks the beginning.
+      if (follows) showDownload().catch(() => undefined);
     },
     down: () => { state.textContent = "No connection to the output. Retrying."; },
   };
   followOutput(`${output.dataset.from}?follow`, ({ name, data }) => hear[name]?.(data && JSON.parse(data)));
+} else if (!cut.hidden && await showDownload().catch(() => false)) {
+  state.textContent = "";
 } else {
   // If this fails, the plain text in the page stays.
   const answer = await fetch(`${location.pathname}?output`).catch(() => undefined);
   if (answer?.ok) {
-    // Of a large output, the first lines are searched for an error before they are removed.
-    for (const part of (await answer.text()).match(/(?:[^\n]*\n?){1,10000}/g)) show(part);
+    showAll(await answer.text());
     state.textContent = "";
   }
 }

@@ -70,12 +70,19 @@ export class Terminal {
   #style;
   #rest = "";
   #changed = new Set();
-  /** Number of lines that were removed from the beginning. */
-  dropped = 0;
+  /** The number that the next text has in the plain output, and the last number that a line got. */
+  #number;
+  #numbered = 0;
 
-  constructor(place) {
-    this.#place = place;
+  /** `skipped` lines of the output come before the text that is written. */
+  constructor(place, skipped = 0) {
+    [this.#place, this.#number] = [place, skipped + 1];
     place.textContent = "";
+  }
+
+  /** Number of lines of the output before the first one in the page. */
+  get dropped() {
+    return (this.#lines.find((line) => line.number)?.number ?? 1) - 1;
   }
 
   /** Adds output. @returns {Element[]} the lines that have changed. */
@@ -85,7 +92,7 @@ export class Terminal {
     for (const [token, parameters, letter, text] of all.slice(0, all.length - this.#rest.length).matchAll(TOKEN)) {
       if (text) this.#print(text);
       else if (letter) this.#control(letter, parameters);
-      else if (token === "\n") this.#feed();
+      else if (token === "\n") { this.#feed(); this.#number += 1; }
       else if (token === "\r") this.#column = 0;
       else if (token === "\b") this.#control("D", "");
     }
@@ -94,8 +101,7 @@ export class Terminal {
     this.#changed.clear();
     for (const line of changed) {
       line.element ??= this.#place.appendChild(document.createElement("span"));
-      line.element.id = `L${line.number}`;
-      line.element.dataset.line = line.number;
+      if (line.number) [line.element.id, line.element.dataset.line] = [`L${line.number}`, line.number];
       draw(line);
     }
     return changed.map((line) => line.element);
@@ -103,7 +109,11 @@ export class Terminal {
 
   /** The line of the cursor, which is about to change. */
   #line() {
-    this.#lines[this.#row] ??= { number: this.dropped + this.#row + 1, chars: [], styles: [] };
+    if (!this.#lines[this.#row]) {
+      // The rest of a long line has no number of its own.
+      this.#lines[this.#row] = { number: this.#number > this.#numbered && this.#number, chars: [], styles: [] };
+      this.#numbered = this.#number;
+    }
     this.#changed.add(this.#lines[this.#row]);
     return this.#lines[this.#row];
   }
@@ -146,6 +156,5 @@ export class Terminal {
       this.#changed.delete(line);
     }
     this.#row = Math.max(0, this.#row - first);
-    this.dropped += first;
   }
 }

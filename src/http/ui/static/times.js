@@ -10,10 +10,12 @@ const full = format({ dateStyle: "full", timeStyle: "long" });
 /** The time zone of this browser. */
 export const zone = day.resolvedOptions().timeZone;
 
-/** A time in words, with the day only if it is another one. */
-export const told = (at) => {
-  const [now, clock] = [new Date(), (at.getSeconds() ? seconds : minutes).format(at)];
-  if (at.toDateString() === now.toDateString()) return clock;
+/** A time in words, with the day only if it is another one. In a `brief` one, the day replaces the seconds. */
+export const told = (at, isBrief = false) => {
+  const now = new Date();
+  const isToday = at.toDateString() === now.toDateString();
+  const clock = (at.getSeconds() && (isToday || !isBrief) ? seconds : minutes).format(at);
+  if (isToday) return clock;
   return `${(Math.abs(at - now) < 180 * 86_400_000 ? day : year).format(at)}, ${clock}`;
 };
 
@@ -34,8 +36,9 @@ export const countDown = (root) => {
 export const localize = (root) => {
   for (const time of root.querySelectorAll("time:not([title])")) {
     const at = new Date(time.dateTime);
-    if (!Number.isNaN(at.getTime())) [time.title, time.textContent] = [full.format(at), told(at)];
+    if (!Number.isNaN(at.getTime())) [time.title, time.textContent] = [full.format(at), told(at, root.matches?.("#rows, tbody:not([id])") || !!time.closest("#list"))];
   }
+  for (const label of root.querySelectorAll("[data-zone-label]")) label.textContent = zone;
   for (const tip of root.querySelectorAll("[data-at]")) tip.textContent = `${told(new Date(tip.dataset.at))}, ${tip.dataset.text}`;
   for (const text of root.querySelectorAll("strong.title, .cause span")) text.textContent = localizeText(text.textContent);
   countDown(root);
