@@ -51,6 +51,7 @@ mod job_warnings;
 mod jobs;
 mod listener;
 mod local_callers;
+mod matching;
 mod member_work;
 mod metrics;
 mod nodes;

@@ -84,6 +84,7 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/docs/{*page}", "GET"),
     ("/editor/convert", "POST"),
     ("/editor/jobs", "POST"),
+    ("/editor/matches", "POST"),
     ("/jobs", "GET"),
     ("/jobs/{job}", "GET"),
     ("/jobs/{job}/backfill", "GET"),
