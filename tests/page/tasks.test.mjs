@@ -36,7 +36,7 @@ const south = { tags: { zone: "south:1" } };
 
 test("one click shows why the nightly job failed, and one runs it again", async () => {
   const page = await open("");
-  assert.match(await page.locator(".alarm").innerText(), /nightly-backup.*failed \d times[^]*exit code 1\s+backup aborted/);
+  assert.match(await page.locator(".alarm").innerText(), /nightly-backup.*failed \d times[^]*exit code 1\s+pg_dump: error/);
   await shows(page, "#recovered", "shop-sync");
   assert.equal(await page.title(), `(${(await get("problems")).count}) Overview - Cronclave`);
   assert.match(await page.locator("link[rel=icon]").getAttribute("href"), /^data:/);
@@ -261,7 +261,7 @@ test("screens are small, and can be read without scripts", async () => {
   const plain = await user(browser, { javaScriptEnabled: false });
   const [{ id }] = await get("jobs/nightly-backup/executions");
   const page = await open("", plain);
-  for (const [path, text] of [["", "backup aborted"], ["jobs", "More jobs"], ["timeline", "Times are in UTC"], ["month", "Runs per day"],
+  for (const [path, text] of [["", "No space left on device"], ["jobs", "More jobs"], ["timeline", "Times are in UTC"], ["month", "Runs per day"],
     ["runs?from=1+hour+ago&to=now", "executions"], ["nodes/s2", "GiB"], [`jobs/nightly-backup/runs/${id}`, "\norders 100%\n"]]) {
     const { length } = await (await page.goto(cluster.url("s1", path))).body();
     assert.ok(length < 100_000, `${path} has ${length} bytes`);

@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, plain, table, text};
-use crate::job_problems::{JobProblems, in_seconds};
+use crate::job_problems::{JobProblems, in_seconds, note};
 use crate::terminal::{Tone, paint};
 
 /// Lists all members.
@@ -52,8 +52,9 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         true => alive.checked_sub(quorum::size(voters)),
         false => raft["can_lose"].as_str().and_then(|count| count.parse::<usize>().ok()),
     };
-    let problems = health["problems"].as_array().cloned().unwrap_or_default();
+    let mut problems = health["problems"].as_array().cloned().unwrap_or_default();
     let of_jobs = JobProblems::fetch(asking)?;
+    problems.iter_mut().for_each(|problem| of_jobs.add_note(problem));
     let value = json!({
         "leader": leader,
         "voters": voters,
@@ -64,6 +65,7 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         "problems": problems,
         "job_problems": of_jobs.listed,
         "job_problems_total": of_jobs.total,
+        "job_problem_groups": of_jobs.groups,
     });
     asking.show(&value, || {
         let leads =
@@ -130,6 +132,7 @@ fn shown(problem: &Value) -> String {
     // Callers without the permission to read the details get only the name of the problem.
     let what = if what.is_empty() { text(problem, "name") } else { what };
     let remedy = if remedy.is_empty() { remedy } else { format!("  -> {remedy}\n") };
+    let remedy = note(problem) + &remedy;
     let severity = paint(Tone::of(&severity).unwrap_or(Tone::Strong), &severity.to_uppercase());
     format!("\n{severity}: {what}\n{remedy}     {}\n", runbook(&plain(&text(problem, "name"))))
 }

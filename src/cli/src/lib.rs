@@ -27,6 +27,7 @@
 //! | `run_params` | the flag `--param` |
 //! | **commands** | |
 //! | `access` | `token`, `role`, `audit`, `expel` |
+//! | `acknowledge` | `acknowledge`: the note for a problem |
 //! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
 //! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
@@ -46,6 +47,7 @@
 //! | `report` | `report`: a verdict for each scheduled time of a period |
 //! | `schema` | `schema`: JSON Schemas of job files and of settings |
 //! | `rules` | `calendar`, `limit`, `misfire`, `pauses` |
+//! | `run_list` | `runs`: the runs of all jobs in a period |
 //! | `runs` | `run`: shows, cancels and repeats a run, and decides its approvals |
 //! | `secret` | `secret`: secrets that jobs use |
 //! | `team` | `team`: prefixes, nodes and quotas of teams |
@@ -72,6 +74,7 @@ use cronclave_process::stderr;
 use cronclave_process::stderr::Stderr;
 
 mod access;
+mod acknowledge;
 mod activity;
 pub mod addr;
 mod agent;
@@ -103,6 +106,7 @@ mod raft;
 mod rehearse;
 mod report;
 mod rules;
+mod run_list;
 mod run_params;
 mod runs;
 mod schema;
@@ -277,6 +281,10 @@ enum Command {
     },
     /// Account for each scheduled time of a period: on time, late, failed, missed, and why
     Report(report::ReportArgs),
+    /// List the runs of all jobs that ended in a period, such as the failures of the last night
+    Runs(run_list::RunsArgs),
+    /// Mark a problem as known, with a note for others
+    Acknowledge(acknowledge::AcknowledgeArgs),
     /// Explain a schedule, and show its next scheduled times
     Schedule {
         #[command(flatten)]
@@ -369,6 +377,8 @@ fn carry_out(
         Command::Notify { command, asking } => notify::run(&command, &asking),
         Command::Audit { args, team, asking } => access::audit(&args, &team.on(&asking)),
         Command::Report(args) => report::run(&args),
+        Command::Runs(args) => run_list::run(&args),
+        Command::Acknowledge(args) => acknowledge::run(&args),
         Command::Activity(command) => activity::run(&command),
         Command::Rules(command) => rules::run(&command),
         Command::Completions(args) => {

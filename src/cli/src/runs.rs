@@ -265,7 +265,7 @@ fn pairs(values: &Value) -> String {
 }
 
 /// Returns how long a run or a step has lasted; empty if it has not started.
-fn elapsed(of: &Value) -> String {
+pub(super) fn elapsed(of: &Value) -> String {
     let time = |field| DateTime::parse_from_rfc3339(&text(of, field)).ok().map(|it| it.to_utc());
     let Some(start) = time("started_at") else { return String::new() };
     let secs = (time("finished_at").unwrap_or_else(Utc::now) - start).num_seconds();

@@ -177,7 +177,8 @@ fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool {
             name.strip_prefix("label ").and_then(|label| role.rank_for_name(label))
         }
         (None, Some(Key { name, .. })) => role.rank_for_name(&name),
-        (None, None) => None,
+        // An acknowledgement for several jobs. The view has the tokens that the role manages.
+        (None, None) => state.access().tokens.get(&entry.by.name).map(|_| Rank::Admin),
     };
     rank == Some(Rank::Admin)
 }

@@ -15,8 +15,10 @@ use cronclave_core::schedule::ZoneRulesJson;
 use cronclave_formats::cluster_file::ClusterFile;
 use serde_json::Value;
 
+use super::acknowledgements::{self, AcknowledgeBody, Acknowledged};
 use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
+use super::run_list::{self, SearchView};
 use super::{
     Api, audit, backfills, backup, cluster, debug_vars, events, executions, health, hooks,
     job_list, jobs, metrics, notifications, openapi, output, plan, problems, report, restore,
@@ -141,6 +143,7 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_secrets_and_notifications());
     calls.extend(of_audit());
     calls.push(of_reports());
+    calls.extend(of_troubleshooting());
     calls
 }
 
@@ -650,4 +653,20 @@ fn of_reports() -> Call {
     get("/v1/report", report::show, "Account for each scheduled time of a period")
         .asks(REPORT)
         .gives_or_csv::<Report>()
+}
+
+fn of_troubleshooting() -> Vec<Call> {
+    vec![
+        get("/v1/executions", run_list::list, "List the ended executions of all jobs in a period")
+            .asks(&[&run_list::PARAMS[..], &[STALE]].concat())
+            .gives::<SearchView>(),
+        post("/v1/problems/acknowledge", acknowledgements::save, "Acknowledge a problem")
+            .by(Rank::Operator)
+            .takes::<AcknowledgeBody>()
+            .gives::<Acknowledged>(),
+        post("/v1/problems/unacknowledge", acknowledgements::delete, "Delete an acknowledgement")
+            .by(Rank::Operator)
+            .takes::<AcknowledgeBody>()
+            .gives::<Acknowledged>(),
+    ]
 }

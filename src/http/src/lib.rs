@@ -29,6 +29,7 @@
 //! - Times in the job's time zone, which Dkron returns in one list only: all times are in UTC,
 //!   except in a report, which names its time zone.
 
+mod acknowledgements;
 mod any_backend;
 mod audit;
 mod authorization;
@@ -57,6 +58,7 @@ mod openapi;
 mod output;
 mod page;
 mod plan;
+mod problem_groups;
 mod problems;
 mod query;
 mod report;
@@ -65,8 +67,12 @@ mod restricted_calls;
 mod routing;
 mod rules;
 mod run_calls;
+mod run_filter;
+mod run_list;
 mod run_options;
 mod run_records;
+mod run_search;
+mod run_tally;
 mod run_view;
 mod runs;
 mod schedules;

@@ -2,8 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::jobs::recent::Acknowledgement;
 use cronclave_core::node::job_problems;
-use cronclave_core::node::job_problems::JobProblem;
+use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::node::problems::{Known, Problem, find};
 use cronclave_core::node::request::{Member, NodeStatus};
 use cronclave_core::state::State;
@@ -14,12 +15,16 @@ use super::ApiCall;
 use super::cluster::{fetch_members, fetch_stale, status};
 use super::error::ApiError;
 use super::health::ProblemView;
+use super::problem_groups::{self, Group};
 
 /// Default number of problems of jobs in an answer.
 const LISTED_DEFAULT: usize = 100;
 
 /// Maximum number of problems of jobs in an answer, which then has some megabytes.
 const LISTED_MAX: usize = 10_000;
+
+/// Maximum number of jobs, and of nodes, that a group names.
+const NAMES_MAX: usize = 100;
 
 /// Problems of the cluster that only sum up problems of jobs.
 const SUMMARIES: [&str; 2] = ["runs_late", "runs_missed"];
@@ -28,32 +33,27 @@ const SUMMARIES: [&str; 2] = ["runs_late", "runs_missed"];
 pub(super) struct Problems {
     /// Problems of the cluster, most severe first.
     pub(super) cluster: Vec<Problem>,
-    /// The most urgent problems of jobs.
+    /// Problems of jobs: first those without a recovery, and the newest first.
     pub(super) jobs: Vec<JobProblem>,
-    /// Number of all problems of jobs.
-    pub(super) jobs_total: usize,
     /// Number of all problems, without those from which a job has recovered.
     pub(super) count: usize,
 }
 
-/// Returns the problems of the cluster, and at most `max` of the jobs in `state`.
+/// Returns the problems of the cluster, and of the jobs in `state`.
 pub(super) fn list(
     asked: &ApiCall,
     status: &NodeStatus,
     members: &[Member],
     state: Option<&State>,
-    max: usize,
 ) -> Problems {
     let upkeep = &asked.api.config.resources.measure();
     let known = Known { status, members, state, upkeep, now: asked.api.now() };
     let mut cluster = find(&known);
     cluster.retain(|problem| !SUMMARIES.contains(&problem.name));
     let of_jobs = |state| job_problems::find(state, members, known.right_time());
-    let mut jobs = state.map(of_jobs).unwrap_or_default();
+    let jobs = state.map(of_jobs).unwrap_or_default();
     let count = cluster.len() + jobs.iter().filter(|it| it.recovered_at.is_none()).count();
-    let jobs_total = jobs.len();
-    jobs.truncate(max);
-    Problems { cluster, jobs, jobs_total, count }
+    Problems { cluster, jobs, count }
 }
 
 /// The problems of the cluster and of its jobs.
@@ -63,11 +63,91 @@ pub(super) struct ProblemsView {
     /// Number of all problems, without those from which a job has recovered.
     count: usize,
     /// Problems of the cluster, most severe first.
-    cluster: Vec<ProblemView>,
+    cluster: Vec<ClusterProblemView>,
     /// Problems of jobs: first those without a recovery, and the newest first.
     jobs: Vec<JobProblemView>,
     /// Number of problems of jobs, including those beyond `limit`.
     jobs_total: usize,
+    /// Problems of jobs, with those that are alike in one group, most urgent first.
+    groups: Vec<GroupView>,
+    /// Number of groups, including those beyond `limit`.
+    groups_total: usize,
+}
+
+/// A problem of the cluster, with its acknowledgement.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "ClusterProblem")]
+struct ClusterProblemView {
+    #[serde(flatten)]
+    problem: ProblemView,
+    /// The acknowledgement of the problem; `null` if there is none.
+    acknowledgement: Option<NoteView>,
+}
+
+/// The note of a user who has seen a problem.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "Acknowledgement")]
+struct NoteView {
+    /// Name of the client's token, or else its address.
+    by: String,
+    /// Time of the acknowledgement.
+    at: String,
+    /// The note; may be empty.
+    note: String,
+}
+
+impl From<&Acknowledgement> for NoteView {
+    fn from(it: &Acknowledgement) -> Self {
+        Self { by: it.by.clone(), at: it.at.to_string(), note: it.note.clone() }
+    }
+}
+
+/// Problems of jobs that are alike, or one that is unlike all others.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "ProblemGroup")]
+struct GroupView {
+    /// Description of the group.
+    text: String,
+    /// The time at which the first of the problems began.
+    since: String,
+    /// Names of the first 100 jobs.
+    jobs: Vec<String>,
+    /// Number of all jobs of the group.
+    jobs_total: usize,
+    /// Names of the first 100 nodes on which the problems last occurred.
+    nodes: Vec<String>,
+    /// The problem of the first job. The others have the same kind and acknowledgement.
+    example: JobProblemView,
+}
+
+impl From<&Group<'_>> for GroupView {
+    fn from(group: &Group<'_>) -> Self {
+        let (problem, count, nodes) =
+            (group.example().problem, group.members().len(), group.nodes());
+        let what = match problem.kind {
+            Kind::Failed => "failed alike",
+            Kind::Lost => "lost runs",
+            Kind::Missed => "missed runs",
+            Kind::Late => "did not start in time",
+            Kind::Overdue => "did not end in time",
+            Kind::Waiting => "wait for a node",
+            Kind::NodeSilent => "got no answer while they ran",
+        };
+        let text = match (count, nodes.first(), nodes.len()) {
+            (1, ..) => problem.text(),
+            (_, None, _) => format!("{count} jobs {what}"),
+            (_, Some(node), 1) => format!("{count} jobs {what} on {node}"),
+            (_, Some(_), nodes) => format!("{count} jobs {what} on {nodes} nodes"),
+        };
+        Self {
+            text,
+            since: group.period().0.to_string(),
+            jobs: group.jobs().take(NAMES_MAX).map(ToString::to_string).collect(),
+            jobs_total: count,
+            nodes: nodes.iter().take(NAMES_MAX).map(ToString::to_string).collect(),
+            example: group.example().into(),
+        }
+    }
 }
 
 /// All occurrences of one kind of problem of a job, with the details of the last.
@@ -100,10 +180,15 @@ struct JobProblemView {
     reason: String,
     /// The last line of the execution's output; may be empty.
     last_line: String,
+    /// The line of that output that names an error; empty if none does.
+    error_line: String,
+    /// The acknowledgement of the problem; `null` if there is none.
+    acknowledgement: Option<NoteView>,
 }
 
-impl From<JobProblem> for JobProblemView {
-    fn from(problem: JobProblem) -> Self {
+impl From<&problem_groups::Member<'_>> for JobProblemView {
+    fn from(member: &problem_groups::Member<'_>) -> Self {
+        let problem = member.problem;
         Self {
             job: problem.job.to_string(),
             kind: problem.kind.as_str(),
@@ -114,10 +199,12 @@ impl From<JobProblem> for JobProblemView {
             count: problem.count,
             recovered_at: problem.recovered_at.map(|at| at.to_string()),
             execution: problem.execution.map(|id| id.to_string()),
-            node: problem.node.map(|name| name.to_string()),
+            node: problem.node.as_ref().map(ToString::to_string),
             exit_code: problem.exit_code,
-            reason: problem.reason,
-            last_line: problem.last_line,
+            reason: problem.reason.clone(),
+            last_line: problem.last_line.clone(),
+            error_line: problem.error_line.clone(),
+            acknowledgement: member.note.map(Into::into),
         }
     }
 }
@@ -129,9 +216,23 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let status = status(&asked, until).await?;
     let members = fetch_members(&asked, until).await?;
     let view = fetch_stale(&asked, until, &status).await?;
-    let Problems { cluster, jobs, jobs_total, count } =
-        list(&asked, &status, &members, view.as_ref().map(|view| &view.state), max);
-    let cluster = cluster.into_iter().map(Into::into).collect();
-    let jobs = jobs.into_iter().map(Into::into).collect();
-    Ok(asked.answer(StatusCode::OK, &ProblemsView { count, cluster, jobs, jobs_total }))
+    let state = view.as_ref().map(|view| &view.state);
+    let Problems { cluster, jobs, count } = list(&asked, &status, &members, state);
+    let (empty, now) = (State::default(), asked.api.now());
+    let state = state.unwrap_or(&empty);
+    let with_note = |problem: Problem| ClusterProblemView {
+        acknowledgement: state.acknowledgement(None, problem.name, now).map(|it| (&**it).into()),
+        problem: problem.into(),
+    };
+    let listed = jobs.iter().take(max).map(|it| problem_groups::Member::new(state, it, now));
+    let groups = problem_groups::of_jobs(state, &jobs, now);
+    let view = ProblemsView {
+        count,
+        cluster: cluster.into_iter().map(with_note).collect(),
+        jobs: listed.map(|it| (&it).into()).collect(),
+        jobs_total: jobs.len(),
+        groups: groups.iter().take(max).map(Into::into).collect(),
+        groups_total: groups.len(),
+    };
+    Ok(asked.answer(StatusCode::OK, &view))
 }

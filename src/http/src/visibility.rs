@@ -140,7 +140,7 @@ fn show_entries(role: &Role, entries: &mut Vec<Arc<AuditEntry>>, state: &State) 
     entries.retain(|entry| match (&entry.job, &entry.setting) {
         (Some(job), _) => is_own(role, job),
         (None, Some(setting)) => state.shows(role, setting),
-        (None, None) => false,
+        (None, None) => entry.act == Act::Acknowledge && is_only_of(role, &entry.by, state),
     });
     hide_names(role, entries, state);
 }
@@ -170,4 +170,13 @@ fn is_of_other_teams(role: &Role, author: &Author, state: &State) -> bool {
         Some(its) => its.is_of_teams() && its.teams.iter().all(|it| is_foreign(&it.team)),
         None => author.name.split_once('/').is_some_and(|(team, _)| is_foreign(team)),
     }
+}
+
+/// Returns whether an author is only in teams that `role` is in, so that it reaches no other jobs.
+fn is_only_of(role: &Role, author: &Author, state: &State) -> bool {
+    let access = state.access();
+    let its = access.tokens.get(&author.name).and_then(|token| access.role(&token.role));
+    its.is_some_and(|its| {
+        its.is_of_teams() && its.teams.iter().all(|it| role.rank_in(&it.team).is_some())
+    })
 }

@@ -75,6 +75,7 @@ fn a_team_receives_the_same_bytes_whatever_another_team_has() {
         ("node", "echo web"),
         ("viewer: GET /v1/busy", "web-long"),
         ("viewer: GET /runs", "web-failing"),
+        ("viewer: GET /v1/executions", "web-failing"),
         ("viewer: GET /nodes/shared", "web-failing"),
         ("admin: GET /v1/audit?limit=1000", "(another team)"),
     ] {

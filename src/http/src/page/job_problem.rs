@@ -4,6 +4,10 @@ use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::state::State;
 
 use super::formatting::{Moment, link};
+use crate::problem_groups::{Group, line};
+
+/// Maximum number of jobs that the row of a group names.
+const NAMES_MAX: usize = 8;
 
 pub(super) struct Trouble {
     pub(super) job: String,
@@ -22,10 +26,33 @@ pub(super) struct Trouble {
     pub(super) recovered: Option<Moment>,
     pub(super) node: Option<String>,
     pub(super) reason: String,
-    pub(super) last_line: String,
+    /// The line of the output that names the error, or else the last one.
+    pub(super) line: String,
+    /// The number of jobs that have this problem, and the first ones if there are several.
+    pub(super) job_count: usize,
+    pub(super) alike: Vec<Self>,
+    /// The author and the note of the acknowledgement.
+    pub(super) note: Option<(String, String)>,
 }
 
 impl Trouble {
+    /// Returns one row for all problems of a group.
+    pub(super) fn of_group(state: &State, group: &Group<'_>) -> Self {
+        let (example, members, nodes) = (group.example(), group.members(), group.nodes());
+        let note = example.note.map(|it| (it.by.clone(), it.note.clone()));
+        let mut row = Self { note, ..Self::new(state, example.problem) };
+        if members.len() > 1 {
+            let first = members.iter().take(NAMES_MAX);
+            row.alike = first.map(|it| Self::new(state, it.problem)).collect();
+            (row.job_count, row.count, row.again) = (members.len(), 1, None);
+            row.since = Moment(group.period().0);
+            if nodes.len() > 1 {
+                row.node = Some(format!("{} nodes", nodes.len()));
+            }
+        }
+        row
+    }
+
     pub(super) fn new(state: &State, problem: &JobProblem) -> Self {
         let (words, has_ended) = match problem.kind {
             Kind::Failed => ("failed", true),
@@ -52,7 +79,10 @@ impl Trouble {
             recovered: problem.recovered_at.map(Moment),
             node: problem.node.as_ref().map(ToString::to_string),
             reason: problem.reason.clone(),
-            last_line: problem.last_line.clone(),
+            line: line(problem).to_owned(),
+            job_count: 1,
+            alike: Vec::new(),
+            note: None,
         }
     }
 }

@@ -193,11 +193,6 @@ struct Look {
 impl Look {
     /// Reads the state: linearizable if possible, else the state of this server.
     async fn at(asked: &ApiCall) -> Result<Self, ApiError> {
-        Self::with_problems(asked, 0).await
-    }
-
-    /// Reads the state, and lists up to `max` problems of jobs.
-    async fn with_problems(asked: &ApiCall, max: usize) -> Result<Self, ApiError> {
         let mut status = calls::status(asked, ApiCall::deadline()).await?;
         let members = calls::fetch_members(asked, ApiCall::deadline()).await?;
         let view = if status.leader.is_some()
@@ -212,7 +207,7 @@ impl Look {
             status.leader = None;
             Arc::from(view)
         };
-        let problems = problems::list(asked, &status, &members, Some(&view.state), max);
+        let problems = problems::list(asked, &status, &members, Some(&view.state));
         let (who, role) = (asked.caller.name.clone(), Role::clone(&asked.caller.role));
         let has_token = matches!(asked.caller.credential, Some(Credential::Token(_)));
         let (whole_role, team) = (Arc::clone(&asked.admitted.role), asked.team.clone());

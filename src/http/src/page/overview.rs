@@ -20,6 +20,7 @@ use super::job_problem::Trouble;
 use super::{Frame, Look, page};
 use crate::ApiCall;
 use crate::error::ApiError;
+use crate::problem_groups;
 
 /// Maximum number of running executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;
@@ -46,6 +47,8 @@ struct Now<'a> {
     frame: Frame,
     /// The number of jobs, if there are any.
     jobs: Option<String>,
+    /// The title of the worst problem of the cluster, if it is critical.
+    headline: Option<&'static str>,
     problems: &'a [Problem],
     troubles: Vec<Trouble>,
     recovered: Vec<Trouble>,
@@ -90,7 +93,7 @@ fn active_steps(row: &Execution) -> String {
 
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let is_long = asked.params.flag("problems");
-    let look = Look::with_problems(&asked, if is_long { PROBLEMS_MAX } else { PROBLEMS }).await?;
+    let look = Look::at(&asked).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));
 
     let open = state.open().filter(|row| row.outcome == Outcome::Running);
@@ -118,7 +121,12 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let mut nodes: Vec<&Member> =
         look.members.iter().filter(|node| node.status != MemberStatus::Left).collect();
     nodes.sort_by_key(|node| (node.status == MemberStatus::Alive, node.raft == RaftRole::None));
-    let all = look.problems.jobs.iter().map(|it| Trouble::new(state, it));
+    let groups = problem_groups::of_jobs(state, &look.problems.jobs, look.now);
+    let shown = if is_long { PROBLEMS_MAX } else { PROBLEMS };
+    let all = groups.iter().take(shown).map(|it| Trouble::of_group(state, it));
+    let mut problems = look.problems.cluster.clone();
+    let has_note = |it: &Problem| state.acknowledgement(None, it.name, look.now).is_some();
+    let headline = problem_groups::of_cluster(&mut problems, has_note);
     let backfills = state.backfills().filter(|it| !it.status.has_ended());
     let backfills = backfills.filter(|it| state.job(&it.plan.job).is_some());
     let (recovered, troubles) = all.partition(|it| it.recovered.is_some());
@@ -126,10 +134,11 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         // The problems include all of these notices, with a remedy for each.
         frame: Frame { notices: Vec::new(), ..look.frame("now", "Overview", String::new()) },
         jobs: (state.job_count() > 0).then(|| counted(state.job_count() as u64, "job")),
-        problems: &look.problems.cluster,
+        headline,
+        problems: &problems,
         troubles,
         recovered,
-        left_out: look.problems.jobs_total - look.problems.jobs.len(),
+        left_out: groups.len().saturating_sub(shown),
         is_long,
         approvals: Approvals::among(&look, state.open()),
         backfills: backfills.take(RUNNING_MAX).map(|it| Progress::new(it)).collect(),

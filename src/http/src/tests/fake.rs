@@ -139,6 +139,8 @@ impl FakeNode {
                 Command::Transaction(part.with(edits))
             }
             Write::Run(command) => Command::Run(command),
+            Write::Acknowledge(it) => Command::Acknowledge(it),
+            Write::Node(..) => panic!("only a leader can check a change of a node"),
             Write::RunAs(..) => panic!("only a leader can check the options of a run"),
             Write::RunWith { name: job, is_forced, settings } => {
                 let revision = self.jobs.job(&job).map(|job| job.revision).unwrap_or_default();
