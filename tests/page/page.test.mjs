@@ -37,7 +37,7 @@ const screens = async () => {
     now: "", jobs: "jobs", job: "jobs/backup", failed: "jobs/import-orders", run: await newest("rebuild-index"),
     hostile: "jobs/hostile", "hostile-run": await newest("hostile"), new: "new", edit: "jobs/backup/edit",
     versions: "jobs/backup/versions", audit: "audit", month: "month", hour: "runs", node: "nodes/worker",
-    timeline: "timeline", chains: "chains", cluster: "cluster", settings: "settings",
+    history: "history", durations: "history?job=backup&since=5m", timeline: "timeline", chains: "chains", cluster: "cluster", settings: "settings",
   };
 };
 
@@ -82,7 +82,6 @@ test("jobs are found, sorted, paused and deleted together, and come back", async
   for (const n of [1, 2, 3]) await cluster.job(`old-${n}`, "true", { metadata: { team: "old" } });
   const page = await open("jobs");
   await page.getByLabel("Search").fill("old-");
-  await page.getByRole("button", { name: "Find" }).click();
   await page.getByText(/^3 of \d+ jobs/).waitFor();
   await page.getByRole("columnheader", { name: "Job" }).getByRole("link").click();
   await page.waitForURL("**/jobs?*DESC");
@@ -98,6 +97,7 @@ test("jobs are found, sorted, paused and deleted together, and come back", async
   const left = async () => (await cluster.call(server, "GET", "v1/jobs?metadata[team]=old")).length;
   assert.equal(await left(), 0);
   await page.getByRole("button", { name: "Undo" }).click();
+  await confirm(page, "Undo");
   await until("the jobs are back", async () => await left() === 3);
   await page.locator("#rows tr", { hasText: "old-3" }).first().waitFor();
 });
@@ -203,6 +203,9 @@ test("a job has versions that can be put back, and runs once with other settings
   await page.locator(".diff .gone", { hasText: "@daily" }).waitFor();
   await page.locator(".diff .new", { hasText: "good day" }).first().waitFor();
   await page.getByRole("button", { name: "Restore this version" }).click();
+  await page.locator("#ask del", { hasText: "good day" }).waitFor();
+  assert.equal((await cluster.call(server, "GET", "v1/jobs/greet")).schedule, "@hourly");
+  await confirm(page, "Restore");
   await page.waitForURL("**/jobs/greet");
   await page.getByText("@daily").first().waitFor();
   await page.getByText("Settings for one run").click();

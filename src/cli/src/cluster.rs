@@ -10,7 +10,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list as entries, plain, text};
-use crate::job_problems::{JobProblems, in_seconds};
+use crate::job_problems::{JobProblems, in_seconds, note};
 use crate::node::{slot_counts, status_lines, with_notes};
 use crate::terminal::{Tone, paint};
 
@@ -32,8 +32,9 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         true => alive.checked_sub(quorum::size(voters)),
         false => raft["can_lose"].as_str().and_then(|count| count.parse::<usize>().ok()),
     };
-    let problems = health["problems"].as_array().cloned().unwrap_or_default();
+    let mut problems = health["problems"].as_array().cloned().unwrap_or_default();
     let of_jobs = JobProblems::fetch(asking)?;
+    problems.iter_mut().for_each(|problem| of_jobs.add_note(problem));
     // The problems are shown in any case.
     let members = node.is_object().then(|| asking.get(&["v1", "members"], &[]).ok());
     let members = members.flatten().unwrap_or_default();
@@ -50,6 +51,7 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         "problems": problems,
         "job_problems": of_jobs.listed,
         "job_problems_total": of_jobs.total,
+        "job_problem_groups": of_jobs.groups,
     });
     asking.show(&value, || {
         let leads =
@@ -127,6 +129,7 @@ fn shown(problem: &Value) -> String {
     // Callers without the permission to read the details get only the name of the problem.
     let what = if what.is_empty() { text(problem, "name") } else { what };
     let remedy = if remedy.is_empty() { remedy } else { format!("  -> {remedy}\n") };
+    let remedy = note(problem) + &remedy;
     let severity = paint(Tone::of(&severity).unwrap_or(Tone::Strong), &severity.to_uppercase());
     format!("\n{severity}: {what}\n{remedy}     {}\n", plain(&text(problem, "runbook")))
 }

@@ -178,7 +178,9 @@ pub(super) fn is_managed(role: &Role, entry: &AuditEntry, state: &State) -> bool
         }
         (None, Some(Key { name, .. })) => role.rank_for_name(&name),
         // `visibility` has kept only the entries about nodes of teams in which it is an admin.
-        (None, None) => (entry.act == Act::Node).then_some(Rank::Admin),
+        (None, None) if entry.act == Act::Node => Some(Rank::Admin),
+        // An acknowledgement for several jobs. The view has the tokens that the role manages.
+        (None, None) => state.access().tokens.get(&entry.by.name).map(|_| Rank::Admin),
     };
     rank == Some(Rank::Admin)
 }

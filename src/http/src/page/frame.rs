@@ -25,7 +25,7 @@ pub(super) struct Frame {
     pub(super) team: String,
     /// Messages that are shown on every page.
     pub(super) notices: Vec<String>,
-    /// The pauses that have a banner, and the number of the others.
+    /// The pauses that the banner lists, and the number of the others.
     pub(super) pauses: Vec<Paused>,
     pub(super) more_pauses: usize,
     pub(super) problems: usize,

@@ -20,15 +20,16 @@ use cronclave_formats::job_definition::{bare, yaml};
 
 use super::approvals::Approvals;
 use super::backfill_progress::Progress;
-use super::formatting::{Moment, Run, lasted, link};
+use super::formatting::{Moment, Run, address, lasted, link};
 use super::frame::Paused;
 use super::history::{Usual, newest};
 use super::job_problem::Trouble;
 use super::run_form::RunForm;
 use super::step_grid::Grid;
-use super::{Frame, Look, page};
+use super::{Frame, Look, page, trend};
 use crate::error::ApiError;
 use crate::job_in_path::{find, named};
+use crate::problem_groups::Member;
 use crate::schedules::time;
 use crate::{ApiCall, job_warnings};
 
@@ -64,6 +65,9 @@ struct Job {
     pause: Option<Paused>,
     troubles: Vec<Trouble>,
     usual: Option<Usual>,
+    /// How the durations have changed, and the URL of their chart.
+    trend: Option<String>,
+    durations: String,
     /// Warnings about parts of the job that have no effect, or another than it seems.
     warnings: Vec<String>,
     /// Its slots, its priority and its choice of nodes, in words.
@@ -188,8 +192,13 @@ pub(super) async fn show(
         warnings: [job_warnings::of(spec, &[]), state.placement_warnings(spec)].concat(),
         placement: super::placement::sentences(job),
         pause,
-        troubles: problems.iter().map(|it| Trouble::new(state, it)).collect(),
+        troubles: problems
+            .iter()
+            .map(|it| Trouble::new(state, &Member::new(state, it, now)))
+            .collect(),
         usual: Usual::of(&rows),
+        trend: trend::in_words(rows.iter().take(STRIP_LEN).map(|row| &**row)),
+        durations: address("history", &[("job", name.as_str()), ("since", "720h")]),
         missed: job.totals.missed,
         schedule: spec.schedule.trim().replace('\n', "; "),
         words: schedule.map(|schedule| schedule.describe()).unwrap_or_default(),

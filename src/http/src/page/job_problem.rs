@@ -1,9 +1,14 @@
 //! A problem of a job, as the overview and the page of the job show it.
 
-use cronclave_core::node::job_problems::{JobProblem, Kind};
+use cronclave_core::jobs::recent::Acknowledgement;
+use cronclave_core::node::job_problems::Kind;
 use cronclave_core::state::State;
 
 use super::formatting::{Moment, link};
+use crate::problem_groups::{Group, Member, line};
+
+/// Maximum number of jobs that the row of a group names.
+const NAMES_MAX: usize = 8;
 
 pub(super) struct Trouble {
     pub(super) job: String,
@@ -11,6 +16,8 @@ pub(super) struct Trouble {
     /// The URL of the newest run with the problem, or else of the job.
     pub(super) link: String,
     pub(super) kind: &'static str,
+    /// The name of its kind in the API.
+    pub(super) problem: &'static str,
     pub(super) words: &'static str,
     /// The id of the execution, if running it again can solve the problem.
     pub(super) again: Option<String>,
@@ -22,11 +29,41 @@ pub(super) struct Trouble {
     pub(super) recovered: Option<Moment>,
     pub(super) node: Option<String>,
     pub(super) reason: String,
-    pub(super) last_line: String,
+    /// The line of the output that names the error, or else the last one.
+    pub(super) line: String,
+    /// The number of jobs that have this problem, and the first ones if there are several.
+    pub(super) job_count: usize,
+    pub(super) alike: Vec<Self>,
+    /// The acknowledgement, in words.
+    pub(super) note: Option<String>,
+}
+
+/// Returns an acknowledgement in words.
+pub(super) fn acknowledged(it: &Acknowledgement) -> String {
+    let by = if it.by.is_empty() { String::new() } else { format!(" by {}", it.by) };
+    let colon = if it.note.is_empty() { "" } else { ": " };
+    format!("Acknowledged{by}{colon}{}", it.note)
 }
 
 impl Trouble {
-    pub(super) fn new(state: &State, problem: &JobProblem) -> Self {
+    /// Returns one row for all problems of a group.
+    pub(super) fn of_group(state: &State, group: &Group<'_>) -> Self {
+        let (example, members, nodes) = (group.example(), group.members(), group.nodes());
+        let mut row = Self::new(state, example);
+        if members.len() > 1 {
+            let first = members.iter().take(NAMES_MAX);
+            row.alike = first.map(|it| Self::new(state, it)).collect();
+            (row.job_count, row.count, row.again) = (members.len(), 1, None);
+            row.since = Moment(group.period().0);
+            if nodes.len() > 1 {
+                row.node = Some(format!("{} nodes", nodes.len()));
+            }
+        }
+        row
+    }
+
+    pub(super) fn new(state: &State, member: &Member<'_>) -> Self {
+        let problem = member.problem;
         let (words, has_ended) = match problem.kind {
             Kind::Failed => ("failed", true),
             Kind::Lost => ("lost", true),
@@ -42,6 +79,7 @@ impl Trouble {
             link: id.map_or_else(|| job_link.clone(), |id| format!("{job_link}/runs/{id}")),
             job_link,
             kind: if has_ended { words } else { "late" },
+            problem: problem.kind.as_str(),
             words,
             again: id.filter(|_| has_ended).map(|id| id.to_string()),
             is_repeated: problem.kind == Kind::Failed
@@ -52,7 +90,10 @@ impl Trouble {
             recovered: problem.recovered_at.map(Moment),
             node: problem.node.as_ref().map(ToString::to_string),
             reason: problem.reason.clone(),
-            last_line: problem.last_line.clone(),
+            line: line(problem).to_owned(),
+            job_count: 1,
+            alike: Vec::new(),
+            note: member.note.map(acknowledged),
         }
     }
 }

@@ -19,6 +19,7 @@ mod compression;
 mod definitions;
 mod dependencies;
 mod edit;
+mod explorer;
 mod formatting;
 mod frame;
 mod history;
@@ -47,6 +48,7 @@ mod step_details;
 mod step_graph;
 mod step_grid;
 mod timeline;
+mod trend;
 mod versions;
 mod workflow_run;
 
@@ -90,8 +92,8 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Maximum length of an error that is shown, in bytes.
 const ERROR_LEN_MAX: usize = 64 << 10;
 
-/// Maximum number of pauses that have a banner.
-const BANNERS_MAX: usize = 3;
+/// Maximum number of pauses that the banner lists.
+const BANNER_PAUSES_MAX: usize = 10;
 
 /// Returns the role for the routes that only read, although their method is POST.
 pub(super) fn needs() -> [((&'static str, Method), Option<Rank>); 3] {
@@ -111,6 +113,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/jobs/{job}/runs/{execution}/repeat", get(repeat::show))
         .route("/jobs/{job}/backfill", get(backfill::show))
         .route("/new", get(edit::new))
+        .route("/history", get(explorer::show))
         .route("/timeline", get(timeline::show))
         .route("/month", get(month::show))
         .route("/runs", get(period::show))
@@ -225,11 +228,6 @@ struct Look {
 impl Look {
     /// Reads the state: linearizable if possible, else the state of this server.
     async fn at(asked: &ApiCall) -> Result<Self, ApiError> {
-        Self::with_problems(asked, 0).await
-    }
-
-    /// Reads the state, and lists up to `max` problems of jobs.
-    async fn with_problems(asked: &ApiCall, max: usize) -> Result<Self, ApiError> {
         let mut status = calls::status(asked, ApiCall::deadline()).await?;
         let members = calls::fetch_members(asked, ApiCall::deadline()).await?;
         let view = if status.leader.is_some()
@@ -244,7 +242,7 @@ impl Look {
             status.leader = None;
             Arc::from(view)
         };
-        let problems = problems::list(asked, &status, &members, Some(&view.state), max);
+        let problems = problems::list(asked, &status, &members, Some(&view.state));
         let (who, role) = (asked.caller.name.clone(), Role::clone(&asked.caller.role));
         let has_token = matches!(asked.caller.credential, Some(Credential::Token(_)));
         let (whole_role, team) = (Arc::clone(&asked.admitted.role), asked.team.clone());
@@ -295,8 +293,11 @@ impl Look {
     fn frame(&self, screen: &'static str, title: &str, here: String) -> Frame {
         let status = &self.status;
         // A job that is paused without an end has a banner on its own page only.
-        let mut pauses =
+        let pauses =
             self.pauses().filter(|it| it.until.is_some() || !matches!(it.scope, Scope::Job(_)));
+        // The banner names the pause of all jobs first.
+        let (of_all, others): (Vec<_>, Vec<_>) = pauses.partition(|it| it.scope == Scope::Cluster);
+        let mut pauses = of_all.into_iter().chain(others);
         let job = here.strip_prefix("jobs/").and_then(|rest| rest.split(['/', '?']).next());
         let rank = job.and_then(|job| self.role.rank_for_name(job)).unwrap_or(self.role.rank);
         let mut notices = Vec::new();
@@ -319,7 +320,7 @@ impl Look {
             teams: self.teams.clone(),
             team: self.team.clone().unwrap_or_default(),
             notices,
-            pauses: pauses.by_ref().take(BANNERS_MAX).map(Paused::new).collect(),
+            pauses: pauses.by_ref().take(BANNER_PAUSES_MAX).map(Paused::new).collect(),
             more_pauses: pauses.count(),
             problems: self.problems.count,
             needs: Needs::of(&self.whole_role, rank),

@@ -16,10 +16,11 @@ use super::backfill_progress::Progress;
 use super::cluster::Shown;
 use super::formatting::{Duration, Moment, Run, counted, link};
 use super::history::{self, Usual};
-use super::job_problem::Trouble;
+use super::job_problem::{Trouble, acknowledged};
 use super::{Frame, Look, page};
 use crate::ApiCall;
 use crate::error::ApiError;
+use crate::problem_groups;
 
 /// Maximum number of running executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;
@@ -46,8 +47,14 @@ struct Now<'a> {
     frame: Frame,
     /// The number of jobs, if there are any.
     jobs: Option<String>,
-    problems: &'a [Problem],
+    /// The title of the worst problem of the cluster, if it is critical.
+    headline: Option<&'static str>,
+    /// The problems of the cluster that need somebody, each with its acknowledgement.
+    problems: Vec<(&'a Problem, Option<String>)>,
     troubles: Vec<Trouble>,
+    /// The problems of the cluster and of jobs that are acknowledged.
+    known_problems: Vec<(&'a Problem, Option<String>)>,
+    known: Vec<Trouble>,
     recovered: Vec<Trouble>,
     /// Number of problems of jobs that are not shown.
     left_out: usize,
@@ -90,7 +97,7 @@ fn active_steps(row: &Execution) -> String {
 
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let is_long = asked.params.flag("problems");
-    let look = Look::with_problems(&asked, if is_long { PROBLEMS_MAX } else { PROBLEMS }).await?;
+    let look = Look::at(&asked).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));
 
     let open = state.open().filter(|row| row.outcome == Outcome::Running);
@@ -118,18 +125,38 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let mut nodes: Vec<&Member> =
         look.members.iter().filter(|node| node.status != MemberStatus::Left).collect();
     nodes.sort_by_key(|node| (node.status == MemberStatus::Alive, node.raft == RaftRole::None));
-    let all = look.problems.jobs.iter().map(|it| Trouble::new(state, it));
+    let groups = problem_groups::of_jobs(state, &look.problems.jobs, look.now);
+    let shown = if is_long { PROBLEMS_MAX } else { PROBLEMS };
+    let all = groups.iter().take(shown).map(|it| Trouble::of_group(state, it));
+    let mut problems = look.problems.cluster.clone();
+    let has_note = |it: &Problem| state.acknowledgement(None, it.name, look.now).is_some();
+    let headline = problem_groups::of_cluster(&mut problems, has_note);
     let backfills = state.backfills().filter(|it| !it.status.has_ended());
     let backfills = backfills.filter(|it| state.job(&it.plan.job).is_some());
-    let (recovered, troubles) = all.partition(|it| it.recovered.is_some());
+    let (recovered, troubles): (_, Vec<_>) = all.partition(|it| it.recovered.is_some());
+    let (known, troubles) = troubles.into_iter().partition(|it| it.note.is_some());
+    let note = |it: &Problem| state.acknowledgement(None, it.name, look.now);
+    let noted = problems.iter().map(|it| (it, note(it).map(|note| acknowledged(note))));
+    // An outage stays on top, also if somebody knows of it.
+    let is_headline = |it: &Problem| headline.is_some() && it.name == problems[0].name;
+    let (known_problems, open_problems) =
+        noted.partition(|(it, note)| note.is_some() && !is_headline(it));
+    // The problems include all notices, with a remedy for each.
+    let mut frame = Frame { notices: Vec::new(), ..look.frame("now", "Overview", String::new()) };
+    if frame.leader.is_none() {
+        // Nothing stands above an outage, and no pause can be ended in it.
+        (frame.pauses, frame.more_pauses) = (Vec::new(), 0);
+    }
     page(&Now {
-        // The problems include all of these notices, with a remedy for each.
-        frame: Frame { notices: Vec::new(), ..look.frame("now", "Overview", String::new()) },
+        frame,
         jobs: (state.job_count() > 0).then(|| counted(state.job_count() as u64, "job")),
-        problems: &look.problems.cluster,
+        headline,
+        problems: open_problems,
         troubles,
+        known_problems,
+        known,
         recovered,
-        left_out: look.problems.jobs_total - look.problems.jobs.len(),
+        left_out: groups.len().saturating_sub(shown),
         is_long,
         approvals: Approvals::among(&look, state.open()),
         backfills: backfills.take(RUNNING_MAX).map(|it| Progress::new(it)).collect(),

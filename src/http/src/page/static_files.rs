@@ -19,6 +19,7 @@ const FILES: &[(&str, &str)] = files![
     "dom.js",
     "drain.js",
     "edit.js",
+    "explorer.js",
     "fresh.js",
     "icon.svg",
     "job-form.js",

@@ -58,6 +58,24 @@ const restore = async ({ dataset }) => {
   if (await reviewAndApply("Restore this version?", "Restore", { jobs: [JSON.parse(dataset.restore)] })) go(dataset.then);
 };
 
+/** Acknowledges the problem of a button with a note, or opens it again. */
+const acknowledge = async ({ dataset: { problem, job, count, known } }) => {
+  const body = { problem, jobs: job ? [job] : [], alike: count > 1 };
+  const note = make("input", { maxLength: 500, autofocus: true });
+  const lasts = make("p.quiet", {}, `It stays listed, for a day${job ? " or until a recovery" : ""}. Notifications go on.`);
+  const subject = count > 1 ? counted(Number(count), "job") : job ?? "the cluster";
+  const details = make("div.fields.answering", {}, lasts, make("label", {}, "Note (optional)", note));
+  // Enter would press the first button, which cancels.
+  note.onkeydown = (event) => {
+    if (event.key !== "Enter") return;
+    event.preventDefault();
+    note.closest("dialog").close("yes");
+  };
+  if (known === undefined && !(await asked(`Acknowledge the problem of ${subject}?`, "Acknowledge", "Cancel", details))) return;
+  await request("POST", `v1/problems/${known === undefined ? "" : "un"}acknowledge`, { ...body, note: note.value });
+  refresh();
+};
+
 const busy = new WeakSet();
 /** Does the work of a button or a form, unless it is still in progress, and shows its error. */
 export const once = async (element, work) => {
@@ -79,6 +97,7 @@ document.addEventListener("click", ({ target }) => {
   const { call, keys, close, pause, undo } = button?.dataset ?? {};
   if (call) once(button, press);
   if (button?.dataset.drain) once(button, async () => (await import("./drain.js")).drain(button.dataset.drain));
+  if (button?.dataset.problem) once(button, acknowledge);
   if (undo) once(button, async () => (await import("./plan.js")).undo(undo));
   if (button?.dataset.restore) once(button, restore);
   if (keys !== undefined) document.getElementById("keys").showModal();
@@ -99,7 +118,7 @@ document.querySelector("[role=search]")?.addEventListener("formdata", ({ formDat
   for (const [name, value] of [...formData]) if (!value) formData.delete(name);
 });
 
-const places = { n: "./", j: "jobs", t: "timeline", c: "cluster" };
+const places = { n: "./", j: "jobs", r: "history", t: "timeline", c: "cluster" };
 let going = 0;
 document.addEventListener("keydown", (event) => {
   const isTyping = event.target.closest("input, textarea, select") || document.querySelector("dialog[open]");
