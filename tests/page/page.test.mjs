@@ -99,7 +99,11 @@ test("jobs are found, sorted, paused and deleted together, and come back", async
   await page.getByRole("button", { name: "Undo" }).click();
   await confirm(page, "Undo");
   await until("the jobs are back", async () => await left() === 3);
-  await page.locator("#rows tr", { hasText: "old-3" }).first().waitFor();
+  // Their pauses come back with them.
+  await page.locator("#rows .mark-paused").nth(2).waitFor();
+  await page.getByLabel("Select all shown").check();
+  await button(page, "Resume").click();
+  await page.getByText("Resumed 3 jobs").waitFor();
 });
 
 test("a job is written in the form, with its next runs while one types", async () => {

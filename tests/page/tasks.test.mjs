@@ -232,7 +232,8 @@ test("output has colours and the last state of progress bars, and is searched an
   await button(page, "Run again").click();
   await link(page, "Open run").click();
   await page.waitForURL((url) => !url.hash);
-  await page.locator("#L5").waitFor();
+  // Lines have the numbers of the download, in which the overwritten line has its own.
+  await page.locator("#L6").waitFor();
   assert.equal(await page.locator("#output").textContent(), shown);
 });
 

@@ -205,6 +205,8 @@ pub(super) async fn show(headers: HeaderMap, asked: ApiCall) -> Result<Response,
         ended: Moment(end_of(row)),
         count: match counts.failures {
             0 => number(counts.all),
+            // A filter may have left out the successes.
+            failures if failures == counts.all => format!("{} failed", number(failures)),
             failures => format!("{} of {} failed", number(failures), number(counts.all)),
         },
         all: with(params, &[("job", row.job.as_str())]),
