@@ -97,7 +97,7 @@ impl Fleet {
         let state = applied.state;
         let is_new = |it: &&Execution| {
             it.outcome == Outcome::Claimed
-                && !before.open_execution(it.id).is_some_and(|it| slots_at(it).is_some())
+                && before.open_execution(it.id).is_none_or(|it| slots_at(it).is_none())
         };
         let open = state.open().map(Arc::as_ref);
         let started = open.filter(|it| slots_at(it).is_some()).filter(is_new).collect();
