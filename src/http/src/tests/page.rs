@@ -18,7 +18,7 @@ async fn every_screen_is_there_and_keeps_the_text_of_users_text() {
     let run = format!("/jobs/a/runs/{id}");
     for (path, shown) in [
         ("/", "Next runs"),
-        ("/jobs", "2 of 2 jobs"),
+        ("/jobs", r#"data-total="2""#),
         ("/jobs?q=a&rows", "Select a"),
         ("/jobs?owner=ONERROR&node=alpha", "1 of 2 jobs"),
         ("/jobs?owner=nobody", "0 of 2 jobs"),

@@ -122,16 +122,21 @@ async fn pauses_are_those_of_the_cluster_a_label_or_a_job() {
         let paused = |path: &str| format!("/v1/{path}{query}");
         assert_eq!(bench.get(&paused("pause")).await.json(), json!({"paused": false}));
         let pause = bench.call(Method::POST, &paused("pause")).await;
-        assert_eq!((pause.status, pause.json()), (StatusCode::OK, json!({"paused": true})));
+        let answer = match query.starts_with("?label") {
+            true => json!({"paused": true, "matching_jobs": 1}),
+            false => json!({"paused": true}),
+        };
+        assert_eq!((pause.status, pause.json()), (StatusCode::OK, answer));
         assert_eq!(bench.get(&paused("pause")).await.json(), json!({"paused": true}));
         assert_eq!(bench.get("/v1/jobs/a").await.json()["paused"], true);
         assert_eq!(bench.get("/v1/pauses").await.json().as_array().unwrap().len(), 1);
         let refused = bench.call(Method::POST, "/v1/jobs/a/run").await;
         refused.assert_error(409, "skipped", "paused at");
-        for _ in 0..2 {
-            let resumed = bench.call(Method::POST, &paused("unpause")).await;
-            assert_eq!(resumed.json(), json!({"paused": false}));
-        }
+        let resumed = bench.call(Method::POST, &paused("unpause")).await;
+        assert_eq!(resumed.json(), json!({"paused": false}));
+        let again = bench.call(Method::POST, &paused("unpause")).await.json();
+        assert_eq!(again["paused"], false);
+        assert_eq!(again["warning"].is_string(), query.starts_with("?label"), "{again}");
     }
     bench.call(Method::POST, "/v1/pause?job=b").await.assert_error(404, "not_found", "job");
     bench.call(Method::POST, "/v1/pause?job=a&label=b").await.assert_error(

@@ -91,7 +91,7 @@ async fn empty_list_in_a_file_never_widens_a_role() {
         ("new", "jobs: [a], labels: [~]", "labels is empty", ""),
         ("new", "jobs: ''", "only empty entries", ""),
         ("new", "jobs: [a], JOBS: [b]", "comes twice", ""),
-        ("new", "jobs: [a], labels: []", "", ""),
+        ("new", "jobs: [a], labels: []", "", "no job has a name like a"),
         ("all", "jobs: []", "", "jobs is empty"),
         ("web", "", "", "all jobs from now on"),
     ] {

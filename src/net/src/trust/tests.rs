@@ -180,6 +180,11 @@ async fn a_token_lets_an_agent_in_as_an_agent_and_a_server_as_one() {
     let addrs = ServerAddrs { peers: peers.clone(), gossip: String::new() };
     let foreign = JoinToken::issue(&other, addrs, Role::Agent, Duration::from_secs(60));
     assert!(refused(foreign, Role::Agent).await.contains("another cluster"));
+    // An agent has the certificate of the authority, and can show it as a server does.
+    let file = |name: &str| worker.path().join(TRUST_DIR).join(name);
+    let chain = [CERT_FILE, CA_FILE].map(|name| fs::read(file(name)).unwrap()).concat();
+    fs::write(file(CERT_FILE), chain).unwrap();
+    let agent = open(&none, &worker, "worker", Role::Agent).await;
     let addrs = ServerAddrs { peers: doorman(agent).await, gossip: String::new() };
     let misled = JoinToken::issue(&authority, addrs, Role::Server, Duration::from_secs(60));
     let reason = refused(misled, Role::Server).await;
