@@ -45,6 +45,13 @@ if [ "$1" = 0 ]; then
     systemctl disable --now cronclave.service > /dev/null 2>&1 || :
 fi
 
+# Versions before 0.5.0 die of the signal for a restart. A stop lets them wait for their runs.
+%triggerun -- cronclave < 0.5.0
+if systemctl is-active -q cronclave.service > /dev/null 2>&1; then
+    systemctl stop cronclave.service > /dev/null 2>&1 || :
+    systemctl start cronclave.service > /dev/null 2>&1 || :
+fi
+
 # A newer package restarts the node. What jobs and runs there are stays in /var/lib/cronclave.
 %postun
 systemctl daemon-reload > /dev/null 2>&1 || :

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use cronclave_config::{LogFormat, LogLevel};
 use mimalloc::MiMalloc;
 
 /// What one thread allocates for a call, another one frees: the system's allocator took a fifth of
@@ -11,5 +12,13 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
     cronclave_exec::start_confined_if_asked()
+        .or_else(|| cronclave_exec::supervise_if_asked(start_log))
         .unwrap_or_else(|| cronclave_cli::run(std::env::args_os(), cronclave_agent::run))
+}
+
+/// Starts the log of a supervisor, and returns the function that changes its level.
+fn start_log(level: &str, format: &str) -> impl Fn(&str) + use<> {
+    let read = |level: &str| level.parse().unwrap_or(LogLevel::Info);
+    let log = cronclave_cli::logging::init(read(level), format.parse().unwrap_or(LogFormat::Text));
+    move |level| log.set_level(read(level))
 }

@@ -121,9 +121,22 @@ await later api "$execution/output"
 touch "$dir/shared/end"
 ends '.exit_code == 4 and .output == "ready\nlater\n"'
 
-# The agent is killed while a container runs. It returns with a rule that forbids containers.
+# The agent is killed while a container runs. The next one takes it over, and starts another one beside it.
+start "network: \"none\", volumes: \"$dir/shared:/rw\",
+  $(script 'echo ready; until [ -e /rw/back ]; do sleep 0.2; done; echo later; exit 5')"
+end "$agent"
+start_agent
+await 'took over a run' cat "$dir/agent.log"
+check 'network: "none"' '.success'
+touch "$dir/shared/back"
+ends '.exit_code == 5 and .output == "ready\nlater\n"'
+containers 'length == 0'
+
+# The agent is killed with its supervisor. It returns with a rule that forbids containers.
 start "network: \"none\", $polite"
 end "$agent"
+# An earlier supervisor may exit at this moment.
+for key in "$dir"/agent/supervisors/*.key; do end "$(jq .process.id "$key")" || true; done
 containers 'map(.State) == ["running"]'
 start_agent --allow-users nobody
 ends '.outcome == "lost" and (.reason | contains("remaining processes were ended"))'

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use procfs::process::Process;
 use serde_json::Value;
 
 /// How long anything that a test waits for may take on a machine that has nothing else to do; on
@@ -28,6 +29,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_LINES_SHOWN: usize = 60;
 /// The last number of the address of a cluster's first node.
 const FIRST_HOST: u8 = 11;
+/// The first word of the command line of a supervisor.
+const SUPERVISOR: &str = "cronclave-supervisor";
 
 /// What a node is.
 #[derive(Clone, Copy, Debug)]
@@ -185,8 +188,22 @@ impl Cluster {
         node.child = Some(node.command().spawn().expect("the binary starts"));
     }
 
-    /// `kill -9`.
+    /// `kill -9` for a node and its supervisors. The processes of its jobs go on.
     pub(crate) fn kill(&mut self, node: usize) {
+        self.kill_agent(node);
+        self.supervisors(node).iter().for_each(kill_process);
+    }
+
+    /// The supervisors of a node that run.
+    pub(crate) fn supervisors(&self, node: usize) -> Vec<Process> {
+        let is_supervisor = |process: &Process| {
+            process.cmdline().is_ok_and(|it| it.first().is_some_and(|it| it == SUPERVISOR))
+        };
+        working_in(&self.nodes[node].dir).filter(is_supervisor).collect()
+    }
+
+    /// `kill -9` for the process of a node alone.
+    pub(crate) fn kill_agent(&mut self, node: usize) {
         let node = &mut self.nodes[node];
         let mut child = node.child.take().expect("the node runs");
         child.kill().expect("the process is ours");
@@ -349,6 +366,12 @@ impl Drop for Cluster {
                 let _ = child.wait();
             }
         }
+        // Supervisors and jobs outlive their nodes, and may start others while they are killed.
+        for node in &self.nodes {
+            poll(PATIENCE, || {
+                (working_in(&node.dir).inspect(kill_process).count() == 0).then_some(())
+            });
+        }
         let mut told = String::new();
         for node in &self.nodes {
             let log = fs::read_to_string(node.log_path()).unwrap_or_default();
@@ -454,6 +477,20 @@ impl Http {
             Some(Answer { status, headers, text: response.text().await.ok()? })
         })
     }
+}
+
+/// The processes that work in the directory of a node: itself, and what it has started.
+fn working_in(dir: &Path) -> impl Iterator<Item = Process> {
+    let dir = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let all = procfs::process::all_processes().expect("there is a table of processes");
+    all.flatten().filter(move |process| process.cwd().is_ok_and(|cwd| cwd.starts_with(&dir)))
+}
+
+/// `kill -9`, which has had its effect when this returns.
+pub(crate) fn kill_process(process: &Process) {
+    // It may have ended by itself a moment ago.
+    let _ = kill(Pid::from_raw(process.pid), Signal::SIGKILL);
+    poll(PATIENCE, || (!process.is_alive()).then_some(()));
 }
 
 /// Asks until there is an answer, for as long as a test [has patience](has_patience).

@@ -168,6 +168,20 @@ fn probe(cluster: &Cluster) {
         return skip("it needs Landlock, and an account without sockets of its own");
     }
     assert_eq!(ran["output"], "own\n", "{ran}");
+    let command = format!(
+        "set -- {} {}\n{PROBE}cat {} 2>/dev/null; true",
+        dir.display(),
+        cluster.supervisors(0)[0].pid,
+        key_of_supervisor(cluster).display(),
+    );
+    let ran = run(cluster, &confined(script("web-b", &command)));
+    assert_eq!(ran["output"], "own\n", "the supervisor is closed too: {ran}");
+}
+
+fn key_of_supervisor(cluster: &Cluster) -> std::path::PathBuf {
+    let files = fs::read_dir(cluster.nodes[0].dir.join("data/supervisors")).expect("it exists");
+    let mut paths = files.flatten().map(|file| file.path());
+    paths.find(|path| path.extension().is_some_and(|it| it == "key")).expect("it has a key")
 }
 
 #[test]
@@ -265,10 +279,10 @@ fn confined_process_of_a_killed_agent_is_ended_after_its_restart() {
     }
     cluster.put_job(0, &confined(script("a", "exec sleep 120")));
     cluster.post(0, "/v1/jobs/a/run", "").unwrap();
-    let agent = i32::try_from(cluster.pid(0)).unwrap();
+    let supervisor = cluster.supervisors(0)[0].pid;
     let process = wait("the process", || {
         let mut all = procfs::process::all_processes().ok()?.flatten();
-        all.find(|it| it.stat().is_ok_and(|stat| stat.ppid == agent && stat.comm == "sleep"))
+        all.find(|it| it.stat().is_ok_and(|stat| stat.ppid == supervisor && stat.comm == "sleep"))
     });
     let own = process.cwd().unwrap();
     cluster.kill(0);

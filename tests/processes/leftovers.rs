@@ -41,13 +41,13 @@ fn lives(pid: &str) -> bool {
 }
 
 /// The run that an agent had begun ends before another one begins, however the agent comes back.
-fn restart(change: impl FnOnce(&Cluster)) -> Vec<String> {
+fn restart(kill: fn(&mut Cluster, usize), change: impl FnOnce(&Cluster)) -> Vec<String> {
     let mut cluster = Cluster::start(1, 1);
     let (job, [pids, met]) = alone(&cluster);
     cluster.put_job(0, &job);
     wait("a run", || (lines(&pids).len() == 2).then_some(()));
     let first = lines(&pids);
-    cluster.kill(AGENT);
+    kill(&mut cluster, AGENT);
     assert!(first.iter().all(|pid| lives(pid)), "they outlive their agent");
     change(&cluster);
     cluster.spawn(AGENT);
@@ -69,15 +69,25 @@ fn restart(change: impl FnOnce(&Cluster)) -> Vec<String> {
 
 #[test]
 fn what_a_killed_agent_has_left_ends_before_its_job_runs_again() {
-    let reasons = restart(|_| {});
+    let reasons = restart(Cluster::kill, |_| {});
     assert_eq!(reasons, ["its node stopped while it ran, and its remaining processes were ended"]);
 }
 
 #[test]
 fn what_a_killed_agent_has_left_is_found_without_its_data_directory() {
-    let reasons = restart(|cluster| {
+    let reasons = restart(Cluster::kill_agent, |cluster| {
         let data = cluster.nodes[AGENT].dir.join("data");
         fs::remove_dir_all(data).expect("the directory is ours");
+    });
+    assert_eq!(reasons, ["its node returned with an empty disk"]);
+}
+
+#[test]
+fn a_new_node_in_the_same_directory_ends_the_supervisor_of_the_old_one() {
+    let reasons = restart(Cluster::kill_agent, |cluster| {
+        let data = cluster.nodes[AGENT].dir.join("data");
+        fs::remove_dir_all(data.join("log")).expect("the directory is ours");
+        fs::remove_file(data.join("node.json")).expect("the directory is ours");
     });
     assert_eq!(reasons, ["its node returned with an empty disk"]);
 }

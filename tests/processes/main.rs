@@ -31,6 +31,7 @@ mod recovery;
 mod refusals;
 mod released;
 mod report;
+mod restarts;
 mod runs;
 mod service;
 mod signals;

@@ -73,12 +73,11 @@ fn ended(cluster: &Cluster, node: usize, path: &str) -> Value {
     })
 }
 
-/// The most memory that the process of a node has had, in MiB.
+/// The most memory that the process of a node or one of its supervisors has had, in MiB.
 fn memory_peak(cluster: &Cluster, node: usize) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", cluster.pid(node)));
-    let status = status.expect("the process lives");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it has memory");
-    line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") / 1_024
+    let own = procfs::process::Process::new(cluster.pid(node).cast_signed());
+    let all = cluster.supervisors(node).into_iter().chain([own.expect("the process lives")]);
+    all.filter_map(|process| process.status().ok()?.vmhwm).max().expect("it has memory") / 1_024
 }
 
 #[test]

@@ -48,8 +48,8 @@ fn run(cluster: &Cluster, config: &Value, query: &str) -> Value {
 #[test]
 fn signals_without_a_meaning_do_not_end_a_node() {
     let mut cluster = Cluster::start(1, 0);
-    use Signal::{SIGALRM, SIGIO, SIGPROF, SIGPWR, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
-    for signal in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGPWR, SIGXCPU, SIGXFSZ] {
+    use Signal::{SIGALRM, SIGIO, SIGPROF, SIGPWR, SIGUSR1, SIGVTALRM, SIGXCPU, SIGXFSZ};
+    for signal in [SIGUSR1, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGPWR, SIGXCPU, SIGXFSZ] {
         cluster.signal(0, signal);
         wait("the log to name it", || cluster.log(0).contains(signal.as_str()).then_some(()));
     }

@@ -1,4 +1,5 @@
 #!/bin/bash
+# shellcheck disable=SC2016
 # Runs inside the machine as root. The first line that fails ends it, and is the last one told.
 set -eu
 trap 'echo "failed at line $LINENO: $BASH_COMMAND"; journalctl -u cronclave --no-pager -n 40' ERR
@@ -34,6 +35,63 @@ run stray | grep -q 'timeout after 3s'
 fails pgrep -f 'sleep 1000'
 echo "ok: nothing outlives a run that is killed"
 
+main() { systemctl show cronclave -p MainPID --value; }
+eventually() { for _ in $(seq 240); do if "$@"; then return; fi; sleep 0.5; done; false; }
+shows() { curl -fsS "$api/v1/$1" 2> /dev/null | grep -q "$2"; }
+is_replaced() { [ "$(main)" != "$1" ] && [ "$(main)" != 0 ] && shows jobs/long/executions '"running"'; }
+is_limited() { grep -qsx '50000 100000' "$group"/cronclave.*/cpu.max && grep -qsx 67108864 "$group"/cronclave.*/memory.max; }
+is_empty() { ! pgrep -u cronclave > /dev/null; }
+# Starts a run that ends with the exit code 7 when /tmp/end exists.
+start_long() {
+  rm -f /tmp/end /tmp/began
+  curl -fsS -o /dev/null -X POST "$api/v1/jobs/long/run"
+  eventually test -e /tmp/began
+}
+shell long 'echo before; touch /tmp/began; until [ -e /tmp/end ]; do sleep 1; done; echo after; exit 7' \
+  ',"cpu_limit":"0.5","mem_limit":"64M"'
+start_long
+for step in 'systemctl restart cronclave' 'dpkg -i /root/cronclave.deb' 'kill -USR2 $(main)' 'kill -9 $(main)'; do
+  before=$(main)
+  eval "$step"
+  eventually is_replaced "$before"
+  eventually is_limited
+  echo "ok: a run keeps going, with its limits, after $step"
+done
+run eat | grep -q 'mem_limit exceeded: 67108864 bytes allowed'
+touch /tmp/end
+eventually shows jobs/long/executions '"exit_code":7'
+shows jobs/long/executions 'before\\nafter'
+echo "ok: it ends with its output and its exit code, and new runs have limits"
+
+shell daemon 'setsid sleep 2000 > /dev/null 2>&1 &' ''
+run daemon > /dev/null
+start_long
+(sleep 5; touch /tmp/end) &
+systemctl stop cronclave
+[ -e /tmp/end ]
+eventually is_empty
+fails systemctl is-failed -q cronclave
+echo "ok: a stop waits for the runs, and leaves nothing"
+systemctl start cronclave
+eventually curl -fs -o /dev/null "$api/health?ready"
+start_long
+before=$(main)
+systemctl stop --no-block cronclave
+until_it_is ActiveState deactivating
+kill -9 "$before"
+eventually is_empty
+echo "ok: nothing is left if the node dies during a stop"
+systemctl reset-failed cronclave
+systemctl start cronclave
+eventually shows jobs/long/executions '"lost"'
+start_long
+(sleep 5; touch /tmp/end) &
+/var/lib/dpkg/info/cronclave.postinst configure 0.4.0-1
+[ -e /tmp/end ]
+systemctl is-active -q cronclave
+echo "ok: the upgrade from a version that does not know SIGUSR2 waits for the runs"
+
+systemctl reset-failed cronclave
 systemctl reload cronclave
 systemctl restart cronclave
 kill -9 "$(systemctl show cronclave -p MainPID --value)"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Installs a Debian package of Cronclave on a machine with systemd, and tries there what needs one: the
-# unit, limits of runs by control groups, the watchdog, removal. `tests/systemd/run.sh PACKAGE`.
+# unit, limits of runs by control groups, restarts, the watchdog, removal. `tests/systemd/run.sh PACKAGE`.
 #
 # QEMU emulates the machine, so it takes no virtualisation. Needs Debian, and root for its files.
 set -eu

@@ -1,5 +1,5 @@
 ---
-# It waits for the runs on the node, for up to 15 minutes.
+# The runs on the node continue.
 - name: Restart the node
   ansible.builtin.systemd_service:
     name: cronclave

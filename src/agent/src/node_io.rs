@@ -103,6 +103,7 @@ pub struct TokioWorld {
     finders: BTreeMap<String, Finder>,
     /// Whether an event was published since the last turn.
     has_told: bool,
+    has_had_turn: bool,
     end: Option<End>,
 }
 
@@ -134,6 +135,7 @@ impl TokioWorld {
             vault: None,
             finders: BTreeMap::new(),
             has_told: false,
+            has_had_turn: false,
             end: None,
         }
     }
@@ -176,6 +178,14 @@ impl TokioWorld {
     pub fn note_applied(&mut self, applied: Option<LogIndex>) {
         if std::mem::take(&mut self.has_told) {
             self.feed.note(applied.unwrap_or_default());
+        }
+    }
+
+    /// Drops the executions from before the restart for which the node has not asked in its first
+    /// turn.
+    pub(super) fn end_turn(&mut self) {
+        if !std::mem::replace(&mut self.has_had_turn, true) {
+            self.exec.drop_unclaimed();
         }
     }
 
@@ -245,7 +255,7 @@ impl TokioWorld {
         waiting.disks.set(disk.len() + snapshots.len() + archive.len());
     }
 
-    /// Writes what is queued for the disk and the network, then closes both.
+    /// Writes what is queued for the disk and the network, then closes both, and the executor.
     pub async fn close(mut self) {
         self.net.clone().shutdown().await;
         let (disk, storage) = (self.disk.take(), self.storage.take());
@@ -259,6 +269,7 @@ impl TokioWorld {
         if let Err(error) = stopped.await {
             tracing::error!(%error, "a disk thread has failed");
         }
+        self.exec.close().await;
     }
 
     /// Stores the node's cluster in the log and in the snapshots.
@@ -369,8 +380,9 @@ impl World for TokioWorld {
             Output::History { upto, changes } => self.ask(|archive| archive.apply(upto, changes)),
             Output::ReadHistory { id, query } => self.ask(|archive| archive.read(id, query)),
             Output::Launch(spec) => self.exec.launch(spec),
-            Output::EndLeftover(id) | Output::TakeOver(id) => self.exec.end_leftover(id),
-            Output::Release(_) => {}
+            Output::EndLeftover(id) => self.exec.end_leftover(id),
+            Output::TakeOver(id) => self.exec.take_over(id),
+            Output::Release(id) => self.exec.release(id),
             Output::Kill { execution, reason } => self.exec.kill(execution, reason),
             Output::Tell(telling) => match &self.notifier {
                 Some(notifier) => notifier.tell(*telling),

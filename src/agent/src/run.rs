@@ -5,6 +5,7 @@ mod disk_space;
 mod server_storage;
 mod signals;
 mod sockets;
+mod supervision;
 mod zone_rules;
 
 use std::net::SocketAddr;
@@ -27,7 +28,7 @@ use cronclave_disk::{
     DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
 };
 use cronclave_exec as exec;
-use cronclave_exec::{Engine, ExecEvent, Executor, OutputFiles, PluginDirs, Secrets, Terms};
+use cronclave_exec::{Engine, ExecEvent, Executor, PluginDirs, Secrets, Terms};
 use cronclave_handle::client::{Client, QUEUE_LEN_MAX};
 use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_handle::event_feed::Feed;
@@ -266,6 +267,8 @@ fn policy(config: &AgentConfig) -> Policy {
     let mut policy = Policy::default();
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
+    // Also without `live-restore`, since the last start may have had it.
+    policy.takes_over = true;
     policy.max_runs = config.settings().max_runs.get().ok().filter(|slots| *slots > 0);
     policy.leave_drain = patience(config.drain_timeout);
     policy.zone = config.zone_origin.clone();
@@ -399,8 +402,9 @@ async fn executor(
     events: mpsc::Sender<ExecEvent>,
     workers: &Handle,
 ) -> Executor {
-    let kept = OutputFiles::open(data.path().join(OUTPUTS_DIR), config.outputs);
-    let executor = Executor::keeping(events, workers.clone(), terms, kept);
+    let outputs = (data.path().join(OUTPUTS_DIR), config.outputs);
+    let supervision = supervision::of(config, data);
+    let executor = Executor::supervised(events, workers.clone(), terms, outputs, supervision).await;
     let executor = executor.with_secret_stores(&config.integrations().secret_stores);
     if data.boot() == FIRST_BOOT {
         executor.end_unknown().await;
@@ -445,7 +449,7 @@ fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Li
         )),
         End::Stopped => {
             tracing::info!("node stopped");
-            Ok(Life::Over)
+            if signals::take_restart() { Err(ExitError::Restart) } else { Ok(Life::Over) }
         }
         End::Reborn { reason, cluster, join } => {
             let aside = data.put_aside(cluster)?;
@@ -476,6 +480,7 @@ async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir, trus
     let mut found_full: Option<Instant> = None;
     loop {
         let next = turn(node, world);
+        world.end_turn();
         world.counters().node.turns.add(1);
         world.note_applied(node.raft().applied);
         trust.learn_cluster(node.level(), &node.raft().members);

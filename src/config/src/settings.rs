@@ -262,6 +262,10 @@ settings! {
     /// Maximum time for a stop; runs that are still active are ended in time.
     /// Active runs are asked to end three seconds before. Let systemd or Docker wait as long.
     drain_timeout: Timeout = "unlimited";
+    /// Keep runs going while this node restarts, or after it has crashed.
+    /// A supervisor process runs them, and the next start takes them over. SIGUSR2 stops the node
+    /// for a restart. If false, a restart waits for the runs, and a crash loses them.
+    live_restore: Switch = "true";
 
     // Gossip and Raft
     /// Timing of gossip: lan, wan or local.

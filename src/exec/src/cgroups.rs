@@ -11,15 +11,15 @@
 //!
 //! Limits need controllers, which can be enabled only if the parent group contains no processes
 //! itself. So an agent that is alone in its group moves into a group next to those of its
-//! executions.
+//! executions. Its supervisors stay in that group too.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock};
 use std::time::Duration;
 
 use nix::unistd::{Uid, geteuid};
@@ -53,6 +53,10 @@ const LOOKS_MAX: usize = 16;
 /// Number of groups that this process has created.
 static MADE: AtomicU64 = AtomicU64::new(0);
 
+/// The directory for groups, and the reason if they cannot be limited. It is found once, since the
+/// process may leave it then.
+static PLACE: OnceLock<Option<(PathBuf, Option<String>)>> = OnceLock::new();
+
 /// Creates control groups, if the system allows it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cgroups {
@@ -77,6 +81,8 @@ struct Place {
     mover: Semaphore,
     /// Groups with background processes of ended executions. They cannot be removed yet.
     left: Mutex<VecDeque<PathBuf>>,
+    /// The groups of running executions that have limits.
+    limited: Mutex<BTreeMap<PathBuf, Limits>>,
 }
 
 /// The group of one execution. After it was dropped, it is removed as soon as no process is in it.
@@ -87,14 +93,28 @@ struct Cgroup {
 }
 
 impl Cgroups {
-    /// Finds out where groups can be created, and removes empty ones of earlier agents.
-    pub(super) fn find() -> Self {
-        let found = place_of_groups().ok().flatten().filter(|dir| is_delegated(dir, geteuid()));
-        let usable = found.and_then(|dir| {
+    /// Returns where groups can be created, and the reason if they cannot be limited. The first call
+    /// removes empty groups of earlier agents.
+    pub(super) fn place() -> Option<(PathBuf, Option<String>)> {
+        let find = || {
+            let dir = place_of_groups().ok()?.filter(|dir| is_delegated(dir, geteuid()))?;
             tidy(&dir);
-            let (mover, left) = (Semaphore::new(1), Mutex::default());
             let unlimited = turn_on(&dir).err().map(|error| error.to_string());
-            let place = Arc::new(Place { dir, unlimited, mover, left });
+            Some((dir, unlimited))
+        };
+        PLACE.get_or_init(find).clone()
+    }
+
+    /// Lets a supervisor use the [`place`](Self::place) of its agent.
+    pub(super) fn preset(place: Option<(PathBuf, Option<String>)>) {
+        PLACE.get_or_init(|| place);
+    }
+
+    /// Finds out whether groups can be created.
+    pub(super) fn find() -> Self {
+        let usable = Self::place().and_then(|(dir, unlimited)| {
+            let (mover, left, limited) = (Semaphore::new(1), Mutex::default(), Mutex::default());
+            let place = Arc::new(Place { dir, unlimited, mover, left, limited });
             // The directory may be read-only, as in most containers.
             Cgroup::make(&place)
                 .map(|_| place)
@@ -104,6 +124,15 @@ impl Cgroups {
                 .ok()
         });
         Self { place: usable }
+    }
+
+    /// Sets the limits of all groups again. They are lost when the controllers are disabled, which
+    /// systemd needs to start the next agent. Blocks.
+    pub(super) fn renew_limits(&self) {
+        if let Some(place) = &self.place {
+            let limited = place.limited().clone();
+            limited.into_iter().for_each(|(dir, limits)| write_limits(&dir, limits));
+        }
     }
 
     /// Whether control groups can be created here.
@@ -232,22 +261,8 @@ impl Cgroup {
             }
             return;
         }
-        let quota = limits.processors.map(|share| u64::from(share) * PERIOD / 1_000);
-        let quota = quota.map(|quota| ("cpu.max", format!("{quota} {PERIOD}")));
-        let memory = limits.memory.map(|max| {
-            // All processes are killed together then, since a part of them would be of no use.
-            let together = ("memory.oom.group", "1".to_owned());
-            [together, ("memory.swap.max", "0".to_owned()), ("memory.max", max.to_string())]
-        });
-        for (name, value) in quota.into_iter().chain(memory.into_iter().flatten()) {
-            let written = fs::write(self.dir.join(name), &value);
-            // A system without swap has no limit for it.
-            if let Err(error) = written
-                && error.kind() != ErrorKind::NotFound
-            {
-                tracing::warn!(name, value, %error, "cannot set the limit of a cgroup");
-            }
-        }
+        self.place.limited().insert(self.dir.clone(), limits);
+        write_limits(&self.dir, limits);
     }
 
     fn ran_out_of_memory(&self) -> bool {
@@ -299,8 +314,34 @@ impl Cgroup {
     }
 }
 
+impl Place {
+    fn limited(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Limits>> {
+        self.limited.lock().expect("no holder of this lock panics")
+    }
+}
+
+fn write_limits(dir: &Path, limits: Limits) {
+    let quota = limits.processors.map(|share| u64::from(share) * PERIOD / 1_000);
+    let quota = quota.map(|quota| ("cpu.max", format!("{quota} {PERIOD}")));
+    let memory = limits.memory.map(|max| {
+        // All processes are killed together then, since a part of them would be of no use.
+        let together = ("memory.oom.group", "1".to_owned());
+        [together, ("memory.swap.max", "0".to_owned()), ("memory.max", max.to_string())]
+    });
+    for (name, value) in quota.into_iter().chain(memory.into_iter().flatten()) {
+        let written = fs::write(dir.join(name), &value);
+        // A system without swap has no limit for it.
+        if let Err(error) = written
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!(name, value, %error, "cannot set the limit of a cgroup");
+        }
+    }
+}
+
 impl Drop for Cgroup {
     fn drop(&mut self) {
+        self.place.limited().remove(&self.dir);
         let mut left = self.place.left.lock().expect("no holder of this lock panics");
         left.push_front(std::mem::take(&mut self.dir));
         for _ in 0..left.len().min(LOOKS_MAX) {

@@ -131,6 +131,11 @@ impl Confiner {
     }
 }
 
+/// Checks that the list of processes shows no secret setting of this agent.
+pub(super) fn check_arguments() -> Result<(), String> {
+    command_line::check()
+}
+
 /// Returns whether an executor acts with credentials or files of the agent.
 fn uses_rights(executor: Executor) -> bool {
     match executor {

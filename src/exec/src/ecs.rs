@@ -24,6 +24,7 @@ use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
 use super::server_calls::{SILENCE_MAX, Written, exited, filled, mark, may_go_on, stop};
+use super::sweeps::Sweeps;
 use super::{Task, failed};
 
 /// Time between the first two queries of a task's state. It grows to [`LOOK_EVERY_MAX`].
@@ -57,6 +58,7 @@ pub struct Ecs {
     config: AwsConfig,
     agent: String,
     known: Mutex<Known>,
+    pub(super) sweeps: Sweeps,
 }
 
 #[derive(Debug, Default)]
@@ -73,7 +75,7 @@ impl Ecs {
     /// Returns the clusters at AWS, or at the address in `config`. Tasks of this agent are marked
     /// with the name `agent`.
     pub fn new(config: AwsConfig, agent: &str) -> Self {
-        Self { config, agent: mark(agent), known: Mutex::default() }
+        Self { config, agent: mark(agent), known: Mutex::default(), sweeps: Sweeps::default() }
     }
 
     /// Returns the client for a cluster. Before its first use, tasks of lost executions are stopped
@@ -95,7 +97,8 @@ impl Ecs {
                 Value::Null
             }
         };
-        let arns = left["taskArns"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let arns = left["taskArns"].as_array().filter(|_| self.sweeps.are_allowed());
+        let arns = arns.into_iter().flatten().filter_map(Value::as_str);
         let arns: Vec<String> = arns.map(str::to_owned).collect();
         for arn in &arns {
             tracing::warn!(task = arn, "stopping the ECS task of a lost run");

@@ -137,6 +137,15 @@ impl Leader {
         let (session, start) = (stat.session, stat.starttime);
         Some(Self { id, session, start, system: system(), waits_for_output })
     }
+
+    /// Kills this process, if it still runs.
+    pub(super) fn kill(&self) {
+        let stat = Process::new(self.id).and_then(|process| process.stat());
+        if stat.is_ok_and(|stat| stat.starttime == self.start) && self.system == system() {
+            // The process may end at this very moment.
+            let _ = kill(Pid::from_raw(self.id), Signal::SIGKILL);
+        }
+    }
 }
 
 impl Found {

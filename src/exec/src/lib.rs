@@ -5,7 +5,8 @@
 //! `docker`, `http` the one of this name, `message` all that send a message, and `plugin` starts
 //! the plugins of Dkron. `run_values` inserts the values of a run into their settings, and
 //! `results` reads what they give to later steps. `confinement` keeps the rights of the node from
-//! executions of teams and of restricted roles.
+//! executions of teams and of restricted roles. `supervisor` runs all of this in a process that
+//! outlives the agent.
 //!
 //! **Invariants**
 //! - Every launch is answered by one [`ExecEvent::Finished`], after an [`ExecEvent::Started`] if it
@@ -34,6 +35,7 @@ mod mask;
 mod message;
 mod output_files;
 mod output_tail;
+mod output_writers;
 mod outputs;
 mod plugin;
 mod pod;
@@ -46,7 +48,9 @@ mod run_values;
 mod secrets;
 mod server_calls;
 mod sinks;
+mod supervisor;
 mod supplementary_groups;
+mod sweeps;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -97,6 +101,8 @@ pub use self::pod::Pods;
 pub use self::process::DRAIN_TIMEOUT;
 use self::secrets::Known;
 pub use self::secrets::Secrets;
+use self::supervisor::Supervisors;
+pub use self::supervisor::{Supervision, supervise_if_asked};
 
 /// Number of readers of outputs that can wait for an answer. Further ones get the answer that this
 /// node is busy.
@@ -165,6 +171,16 @@ pub struct Terms {
     pub refuses_jobs: bool,
 }
 
+impl Terms {
+    /// Leaves alone the containers, pods and tasks that other processes of the node have started.
+    fn forbid_sweeps(&self) {
+        self.engine.sweeps.forbid();
+        self.pods.sweeps.forbid();
+        #[cfg(feature = "aws")]
+        self.ecs.sweeps.forbid();
+    }
+}
+
 /// An execution to run, with its secrets.
 #[derive(Clone)]
 struct Task {
@@ -217,6 +233,7 @@ struct Shared {
     plugins: plugin::Host,
     confiner: Arc<Confiner>,
     refuses_jobs: bool,
+    supervisors: OnceLock<Supervisors>,
 }
 
 impl Executor {
@@ -302,6 +319,7 @@ impl Executor {
             leftovers: Leftovers::new(agent),
             confiner: Arc::new(terms.confiner),
             refuses_jobs: terms.refuses_jobs,
+            supervisors: OnceLock::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -319,7 +337,7 @@ impl Executor {
         self.shared.runtime.spawn(async move {
             let answer = match &place {
                 Ok(_) if question == machine_usage::QUESTION => Usage::answer(),
-                Ok(_) => shared.outputs.read(question).await,
+                Ok(_) => shared.read(question).await,
                 Err(_) => Answer::Busy,
             };
             // It fails only if there is no receiver any more.
@@ -329,6 +347,11 @@ impl Executor {
 
     /// Starts an execution. If one with the same ID is running, nothing happens.
     pub fn launch(&self, spec: LaunchSpec) {
+        self.launch_with(spec, None);
+    }
+
+    /// Like [`launch`](Self::launch), with the `secrets` if they are looked up already.
+    fn launch_with(&self, spec: LaunchSpec, secrets: Option<Known>) {
         let (kill, killed) = oneshot::channel();
         match self.shared.running().entry(spec.execution) {
             Entry::Vacant(entry) => {
@@ -343,7 +366,49 @@ impl Executor {
             }
         };
         let starting = Arc::clone(&self.shared.starting);
-        self.shared.runtime.spawn(run(Arc::clone(&self.shared), spec, starting, killed));
+        let shared = &self.shared;
+        match shared.supervisors.get().filter(|it| it.is_on()) {
+            Some(supervisors) => supervisor::launch(shared, supervisors, spec, starting, killed),
+            None => {
+                drop(shared.runtime.spawn(run(Arc::clone(shared), spec, secrets, starting, killed)))
+            }
+        }
+    }
+
+    /// Reports the end of an execution that this agent started before its restart. If no supervisor
+    /// has kept it, this is [`end_leftover`](Self::end_leftover).
+    pub fn take_over(&self, execution: ExecutionId) {
+        if !supervisor::take_over(&self.shared, execution) {
+            self.end_leftover(execution);
+        }
+    }
+
+    /// Ends and drops the executions from before the restart that were not taken over.
+    pub fn drop_unclaimed(&self) {
+        self.shared.supervisors.get().inspect(|it| it.drop_unclaimed(&self.shared.runtime));
+    }
+
+    /// Lets the supervisor of an execution drop its result, which the node has synced.
+    pub fn release(&self, execution: ExecutionId) {
+        self.shared.supervisors.get().inspect(|it| it.release(execution, &self.shared.runtime));
+    }
+
+    /// Returns whether all executions would outlive this process.
+    pub fn can_detach(&self) -> bool {
+        self.shared.supervisors.get().is_some_and(Supervisors::can_detach)
+    }
+
+    /// Changes the log level of the supervisors.
+    pub fn set_log_level(&self, level: &str) {
+        self.shared.supervisors.get().inspect(|it| it.set_log_level(level));
+    }
+
+    /// Leaves the executions that are not released to the next agent, and ends the supervisors that
+    /// have none. Has to be called after the end of the node.
+    pub async fn close(&self) {
+        if let Some(supervisors) = self.shared.supervisors.get() {
+            supervisors.close().await;
+        }
     }
 
     /// Ends what is left of an execution that this agent started before its restart, and reports
@@ -353,7 +418,7 @@ impl Executor {
         self.shared.running().insert(execution, Running { kill: Some(kill), grace: None });
         let shared = Arc::clone(&self.shared);
         self.shared.runtime.spawn(async move {
-            let result = shared.clear_until(execution, killed).await;
+            let result = shared.clear_until(execution, killed, LEFT_ALONE).await;
             shared.finish(execution, result).await;
         });
     }
@@ -364,6 +429,10 @@ impl Executor {
     pub async fn end_unknown(&self) {
         let shared = &self.shared;
         let all = async {
+            if let Some(supervisors) = shared.supervisors.get() {
+                // Whatever is left then is ended below.
+                let _ = timeout(UNKNOWN_MAX / 2, supervisors.stop_adopted()).await;
+            }
             let notes = shared.notes.clone();
             // It fails only during shutdown.
             let mut known = spawn_blocking(move || notes.all()).await.unwrap_or_default();
@@ -394,8 +463,8 @@ impl Executor {
     /// was already asked. If the reason is the stop of the node, no execution gets more than
     /// [`KILL_GRACE`] from now on.
     pub fn kill(&self, execution: ExecutionId, reason: String) {
-        if reason == NODE_STOPPED {
-            self.shared.must_stop.send_replace(true);
+        if reason == NODE_STOPPED && !self.shared.must_stop.send_replace(true) {
+            self.shared.supervisors.get().inspect(|it| it.hurry());
         }
         self.shared.kill(execution, reason);
     }
@@ -440,8 +509,26 @@ impl Shared {
         }
     }
 
-    /// Checks whether this node may run an execution, and looks up its secrets.
-    async fn prepare(&self, mut spec: LaunchSpec) -> Result<Task, String> {
+    /// See [`Terms::forbid_sweeps`].
+    fn forbid_sweeps(&self) {
+        self.engine.sweeps.forbid();
+        self.pods.sweeps.forbid();
+        #[cfg(feature = "aws")]
+        self.ecs.sweeps.forbid();
+    }
+
+    async fn read(&self, question: Question) -> Answer {
+        if let Some(supervisors) = self.supervisors.get()
+            && let Some(answer) = supervisors.read(self, question).await
+        {
+            return answer;
+        }
+        self.outputs.read(question).await
+    }
+
+    /// Checks whether this node may run an execution, and looks up its secrets unless they are
+    /// `known`.
+    async fn prepare(&self, mut spec: LaunchSpec, known: Option<Known>) -> Result<Task, String> {
         // A leader of an older version does not know the setting.
         if self.refuses_jobs {
             return Err("this node runs no jobs: run-jobs is false".to_owned());
@@ -457,7 +544,10 @@ impl Shared {
         }
         let confined = self.confiner.of(&spec)?;
         let stores = self.secret_stores.get_or_init(Arc::default);
-        let secrets = self.secrets.of(&spec, stores, confined.as_ref()).await?;
+        let secrets = match known {
+            Some(known) => known,
+            None => self.secrets.of(&spec, stores, confined.as_ref()).await?,
+        };
         let grace = Grace::new(&spec, self.must_stop.subscribe());
         Ok(Task { executor, spec, secrets, grace, confined })
     }
@@ -486,11 +576,12 @@ impl Shared {
     }
 
     /// Like [`clear`](Self::clear), but gives up after the execution was cancelled or the node
-    /// stops.
+    /// stops. `cause` says why it is lost.
     async fn clear_until(
         &self,
         execution: ExecutionId,
         killed: oneshot::Receiver<String>,
+        cause: &str,
     ) -> RunResult {
         let given_up = async {
             let reason = server_calls::stop(None, killed).await;
@@ -501,11 +592,11 @@ impl Shared {
         tokio::select! {
             biased;
             count = self.clear(execution) => match count {
-                0 => lost(LEFT_ALONE),
-                _ => lost(&format!("{LEFT_ALONE}, and its remaining processes were ended")),
+                0 => lost(cause),
+                _ => lost(&format!("{cause}, and its remaining processes were ended")),
             },
             reason = given_up => lost(&format!(
-                "{reason}; {LEFT_ALONE}, and it may still be running")),
+                "{reason}; {cause}, and it may still be running")),
         }
     }
 
@@ -545,6 +636,7 @@ impl Shared {
 async fn run(
     shared: Arc<Shared>,
     spec: LaunchSpec,
+    secrets: Option<Known>,
     starting: Arc<()>,
     killed: oneshot::Receiver<String>,
 ) {
@@ -552,7 +644,7 @@ async fn run(
     let leaves_notes =
         Kind::of(&spec.executor).outlives_agent() || spec.processors.iter().any(Named::is_plugin);
     let begun = Instant::now();
-    let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, starting, killed));
+    let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, secrets, starting, killed));
     let result = match carried.await {
         Ok(result) => result,
         Err(error) => shared.end_after(execution, error).await,
@@ -568,13 +660,14 @@ async fn run(
 async fn carry_out(
     shared: Arc<Shared>,
     spec: LaunchSpec,
+    secrets: Option<Known>,
     starting: Arc<()>,
     mut killed: oneshot::Receiver<String>,
 ) -> RunResult {
     let execution = spec.execution;
     let prepared = tokio::select! {
         biased;
-        prepared = shared.prepare(spec) => prepared,
+        prepared = shared.prepare(spec, secrets) => prepared,
         reason = cancelled(&mut killed) => Err(reason),
     };
     let task = match prepared {

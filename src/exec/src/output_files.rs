@@ -7,7 +7,7 @@
 //! - The disk never fills up: [`FREE_MIN`] bytes stay free for the log and the history.
 //! - If an output cannot be stored, its file is removed, and the execution continues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
@@ -67,14 +67,39 @@ impl OutputFiles {
     /// Opens the files in `dir`, which is created when it is needed. Files that cannot be read are
     /// ignored.
     pub fn open(dir: PathBuf, limits: KeepLimits) -> Self {
-        let mut files = Files::default();
-        for (execution, len, ended) in found_in(&dir) {
-            files.bytes += len;
-            files.all.insert(execution, Entry { len, taken: len, ended: Some(ended) });
-        }
-        let kept = Self { dir, limits, files: Mutex::new(files) };
+        Self::open_beside(dir, limits, &BTreeSet::new())
+    }
+
+    /// Like [`open`](Self::open), without the files of `others`, which other processes still write.
+    pub(super) fn open_beside(
+        dir: PathBuf,
+        limits: KeepLimits,
+        others: &BTreeSet<ExecutionId>,
+    ) -> Self {
+        let kept = Self { dir, limits, files: Mutex::default() };
+        kept.rescan(others);
         kept.remove_old(SystemTime::now());
         kept
+    }
+
+    /// Reads the directory again, except for the files of `others` and those that this process
+    /// writes.
+    pub(super) fn rescan(&self, others: &BTreeSet<ExecutionId>) {
+        let is_open = |(id, entry): (&ExecutionId, &Entry)| entry.ended.is_none().then_some(*id);
+        let own: BTreeSet<ExecutionId> = self.files().all.iter().filter_map(is_open).collect();
+        let found = found_in(&self.dir);
+        let Files { all, bytes } = &mut *self.files();
+        all.retain(|execution, entry| {
+            let stays = entry.ended.is_none() || own.contains(execution);
+            *bytes -= if stays { 0 } else { entry.taken };
+            stays
+        });
+        for (execution, len, ended) in found {
+            if !others.contains(&execution) && !all.contains_key(&execution) {
+                *bytes += len;
+                all.insert(execution, Entry { len, taken: len, ended: Some(ended) });
+            }
+        }
     }
 
     /// Starts the output of an execution.

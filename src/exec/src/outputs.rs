@@ -11,7 +11,7 @@
 //! **Left out on purpose**
 //! - Output of background processes after the end of their execution.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -32,6 +32,7 @@ use super::Task;
 use super::mask::Mask;
 use super::output_files::{Found, OutputFiles};
 use super::output_tail::{Tail, Text};
+use super::output_writers::OutputWriter;
 use super::sinks::Sinks;
 
 /// How long the end of an output that somebody reads stays in memory after the execution has ended.
@@ -94,6 +95,15 @@ impl Outputs {
         &self.clients
     }
 
+    /// Learns of the stored outputs that other processes have written or removed, except for those
+    /// of the executions `others`.
+    pub(super) async fn rescan(&self, others: BTreeSet<ExecutionId>) {
+        if let Some(kept) = self.kept.clone() {
+            // It fails only during shutdown.
+            let _ = spawn_blocking(move || kept.rescan(&others)).await;
+        }
+    }
+
     /// Starts the output of an execution. Its secrets are masked.
     pub(super) fn begin(&self, task: &Task) -> Arc<Live> {
         let (execution, keeps) = (task.spec.execution, task.spec.keeps);
@@ -103,7 +113,8 @@ impl Outputs {
             let (copy, pieces) = mpsc::channel(PIECES_MAX);
             kept.begin(execution);
             *lock(&live.copy) = Some(copy);
-            tokio::spawn(write(Arc::clone(kept), execution, pieces, Arc::clone(&live)));
+            let writer = OutputWriter::new();
+            tokio::spawn(write(Arc::clone(kept), execution, pieces, Arc::clone(&live), writer));
         }
         lock(&self.live).insert(execution, Arc::clone(&live));
         live
@@ -277,6 +288,7 @@ async fn write(
     execution: ExecutionId,
     mut pieces: mpsc::Receiver<Bytes>,
     live: Arc<Live>,
+    _writer: OutputWriter,
 ) {
     let (mut waiting, mut file) = (Vec::new(), None);
     while pieces.recv_many(&mut waiting, PIECES_MAX).await > 0 {

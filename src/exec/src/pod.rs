@@ -28,6 +28,7 @@ use super::outputs::Outputs;
 use super::pod_log::PodLog;
 use super::run_values::Marked;
 use super::server_calls::{SILENCE_MAX, Written, exited, mark, may_go_on, stop};
+use super::sweeps::Sweeps;
 use super::{Task, failed};
 
 /// Time between the first two queries of a pod's state. It grows to [`LOOK_EVERY_MAX`].
@@ -68,6 +69,7 @@ pub struct Pods {
     agent: String,
     /// Namespaces that were checked for pods from before the agent's restart.
     swept: Mutex<BTreeSet<String>>,
+    pub(super) sweeps: Sweeps,
     /// Replaces [`START_TIMEOUT`] in tests.
     pub(super) start_timeout: Option<Duration>,
 }
@@ -76,7 +78,7 @@ impl Pods {
     /// Returns the pods in the cluster of `kube`. Pods of this agent get a label made from the name
     /// `agent`.
     pub fn new(kube: Kube, agent: &str) -> Self {
-        Self { kube, agent: mark(agent), swept: Mutex::default(), start_timeout: None }
+        Self { kube, agent: mark(agent), ..Self::default() }
     }
 
     /// Deletes pods of lost executions in a namespace, before the first execution there.
@@ -92,7 +94,8 @@ impl Pods {
         let path = format!("{}?labelSelector={label}", place(namespace, ""));
         match self.kube.ask(Method::GET, &path, None).await {
             Ok(left) => {
-                for pod in left["items"].as_array().into_iter().flatten() {
+                let left = left["items"].as_array().filter(|_| self.sweeps.are_allowed());
+                for pod in left.into_iter().flatten() {
                     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
                     tracing::warn!(pod = name, "deleting the pod of a lost run");
                     self.delete(namespace, name).await;

@@ -13,12 +13,13 @@
 //!   its ID cannot belong to another group by then.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::future::{Future, pending};
 use std::io;
 use std::num::NonZero;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
@@ -92,6 +93,8 @@ pub(super) struct Machine {
     notes: Notes,
     /// The name of the agent in the environment of its processes.
     agent: String,
+    /// The process groups of commands that have just started, if somebody takes them.
+    groups: Mutex<Option<BTreeMap<ExecutionId, i32>>>,
 }
 
 impl Machine {
@@ -107,7 +110,38 @@ impl Machine {
         let left_open = Arc::new(Semaphore::new(LEFT_OPEN_MAX));
         let turns = Semaphore::new(available_parallelism().map_or(1, NonZero::get).max(2));
         let cgroups = Cgroups::find();
-        Self { left_open, turns, limits, allowed, cgroups, outputs, notes, agent }
+        Self {
+            left_open,
+            turns,
+            limits,
+            allowed,
+            cgroups,
+            outputs,
+            notes,
+            agent,
+            groups: Mutex::default(),
+        }
+    }
+
+    fn groups(&self) -> MutexGuard<'_, Option<BTreeMap<ExecutionId, i32>>> {
+        self.groups.lock().expect("no holder of this lock panics")
+    }
+
+    /// Keeps the process group of each command from now on, until it is taken.
+    pub(super) fn record_groups(&self) {
+        self.groups().get_or_insert_default();
+    }
+
+    /// Returns the process group of a command that has started.
+    pub(super) fn take_group(&self, execution: ExecutionId) -> Option<i32> {
+        self.groups().as_mut()?.remove(&execution)
+    }
+
+    /// Sets the limits of all control groups again.
+    pub(super) async fn renew_limits(&self) {
+        let cgroups = self.cgroups.clone();
+        // It fails only during shutdown.
+        let _ = spawn_blocking(move || cgroups.renew_limits()).await;
     }
 
     /// Removes the files for results that were left when this agent was killed: that of one
@@ -138,7 +172,11 @@ pub(super) async fn carry_out(
             let program = (task.executor == Executor::Exec).then(|| ProgramOutput::new(&task.spec));
             let program = Arc::new(Mutex::new(program));
             let output = Written { execution, live, program: Arc::clone(&program) };
-            let mut measured = DKRON.command(&task.spec.job, leader_of(&started.child).as_raw());
+            let group = leader_of(&started.child).as_raw();
+            if let Some(groups) = &mut *machine.groups() {
+                groups.insert(execution, group);
+            }
+            let mut measured = DKRON.command(&task.spec.job, group);
             let supervised = supervise(machine, started, settings, &task.grace, output, killed);
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;

@@ -13,6 +13,7 @@ use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::executors::secret_refs;
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::{SecretStores, without_line_end};
+use serde::{Deserialize, Serialize};
 
 use super::confinement::Confined;
 use super::mask::Mask;
@@ -30,7 +31,7 @@ pub struct Secrets {
 }
 
 /// The secrets of an execution, by name.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Known(BTreeMap<String, String>);
 
 impl fmt::Debug for Known {

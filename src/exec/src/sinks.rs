@@ -31,6 +31,7 @@ use self::fluent::Fluent;
 use self::lines::{About, Lines};
 use self::remote::Taker;
 use super::Task;
+use super::output_writers::OutputWriter;
 
 mod elasticsearch;
 mod fluent;
@@ -99,7 +100,8 @@ impl Sinks {
                 Processor::Elasticsearch { index, .. } => format!("Elasticsearch, index {index}"),
                 Processor::Fluent { .. } => "Fluent".to_owned(),
             });
-            let about = About { spec: spec.clone(), host: host.clone() };
+            let about =
+                About { spec: spec.clone(), host: host.clone(), _writer: OutputWriter::new() };
             start(processor, about, clients, taken);
             all.push(pieces);
             forwards &= forward;
@@ -165,14 +167,16 @@ fn start(
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.trim().is_empty());
     match processor {
         Processor::Log => drop(spawn_blocking(move || {
-            let LaunchSpec { job, execution, .. } = &about.spec;
+            let LaunchSpec { job, execution, .. } = about.spec();
             each_line(pieces, |line| {
                 let line = String::from_utf8_lossy(line);
                 tracing::info!(%job, %execution, ?line, "output");
             });
         })),
-        Processor::Files(dir) => drop(spawn_blocking(move || copy(&dir, &about.spec, pieces))),
-        Processor::Syslog(path) => drop(spawn_blocking(move || syslog(&path, &about.spec, pieces))),
+        Processor::Files(dir) => drop(spawn_blocking(move || copy(&dir, about.spec(), pieces))),
+        Processor::Syslog(path) => {
+            drop(spawn_blocking(move || syslog(&path, about.spec(), pieces)))
+        }
         Processor::Elasticsearch { urls, index } => {
             let clients = Arc::clone(clients);
             tokio::spawn(async move {

@@ -14,6 +14,10 @@ pub enum ExitError {
     /// Data on disk is damaged, and going on could lose acknowledged writes. Exit code 3.
     #[error("{0}")]
     Damaged(String),
+    /// The node was told to restart, and its service manager has to start it again. Exit code 75,
+    /// which is `EX_TEMPFAIL`.
+    #[error("stopped for a restart: start the node again")]
+    Restart,
 }
 
 impl ExitError {
@@ -23,6 +27,7 @@ impl ExitError {
             Self::Environment(_) => 1,
             Self::Usage(_) => 2,
             Self::Damaged(_) => 3,
+            Self::Restart => 75,
         }
     }
 }

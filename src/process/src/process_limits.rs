@@ -8,6 +8,7 @@
 use rustix::process::{
     Pid, Resource, Rlimit, getpriority_process, getrlimit, prlimit, setpriority_process, setrlimit,
 };
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Soft limits that an agent needs, as far as the hard limits allow; `None` means as much as they
 /// allow. The number of files is enough for 16,384 jobs at a time, which is the capacity of a
@@ -63,6 +64,29 @@ impl Drop for First {
 #[derive(Clone, Debug, Default)]
 pub struct Inherited {
     raised: Vec<(Resource, Rlimit)>,
+}
+
+/// The soft and the hard limit for each entry of [`WANTED`] that was raised.
+type Written = [Option<(Option<u64>, Option<u64>)>; WANTED.len()];
+
+impl Serialize for Inherited {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let written: Written = WANTED.map(|(wanted, _)| {
+            let (_, limit) = self.raised.iter().find(|(resource, _)| *resource == wanted)?;
+            Some((limit.current, limit.maximum))
+        });
+        written.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Inherited {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let limits = WANTED.into_iter().zip(Written::deserialize(deserializer)?);
+        let raised = limits.filter_map(|((resource, _), limit)| {
+            limit.map(|(current, maximum)| (resource, Rlimit { current, maximum }))
+        });
+        Ok(Self { raised: raised.collect() })
+    }
 }
 
 /// Raises the soft limits of this process, and returns the values before.

@@ -8,7 +8,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
-use std::sync::{Arc, Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// Size of the buffer in bytes. A stuck reader costs at most twice as much memory.
@@ -17,7 +17,16 @@ const WAITING_LEN_MAX: usize = 1 << 20;
 /// How long a process that has to end at once waits for its last lines to be written.
 pub const LAST_LINES_MAX: Duration = Duration::from_millis(100);
 
-static LINES: LazyLock<Lines> = LazyLock::new(|| Lines::start(stderr()));
+static LINES: OnceLock<Lines> = OnceLock::new();
+
+fn lines() -> &'static Lines {
+    LINES.get_or_init(|| Lines::start(stderr()))
+}
+
+/// Writes all lines to `out` instead of standard error. Has no effect after the first line.
+pub fn divert(out: Box<dyn Write + Send>) {
+    LINES.get_or_init(|| Lines::start(out));
+}
 
 /// Standard error, written by its own thread. Each write is one whole line or several.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +34,7 @@ pub struct Stderr;
 
 impl Write for Stderr {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        LINES.push(text);
+        lines().push(text);
         Ok(text.len())
     }
 
@@ -36,7 +45,7 @@ impl Write for Stderr {
 
 /// Waits until all lines are written, but no longer than `limit`. Called before the process ends.
 pub fn flush(limit: Duration) {
-    LINES.flush(limit);
+    lines().flush(limit);
 }
 
 /// Returns standard error without the lock of the standard library, which a write that does not

@@ -12,14 +12,13 @@ use tokio::time::sleep;
 
 /// Signals that end a process by default, apart from the real-time signals. After SIGXFSZ, the
 /// write that caused it fails with an error.
-const UNUSED: [Signal; 10] = [
+const UNUSED: [Signal; 9] = [
     Signal::SIGALRM,
     Signal::SIGIO,
     Signal::SIGPROF,
     Signal::SIGPWR,
     Signal::SIGSTKFLT,
     Signal::SIGUSR1,
-    Signal::SIGUSR2,
     Signal::SIGVTALRM,
     Signal::SIGXCPU,
     Signal::SIGXFSZ,

@@ -1,6 +1,8 @@
-//! Signals from the operator, which stop a node or make it read its settings again: [`Signals`].
+//! Signals from the operator, which stop or restart a node, or make it read its settings again:
+//! [`Signals`].
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cronclave_config::{AgentConfig, Reloaded};
@@ -21,11 +23,20 @@ const END_TIME: Duration = KILL_GRACE.saturating_add(Duration::from_secs(1));
 /// Longest time that a process may take to end after a second signal.
 const HURRY_MAX: Duration = Duration::from_secs(5);
 
+/// Whether the node stops because of SIGUSR2.
+static IS_RESTART: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether the node that has just stopped was told to restart.
+pub(super) fn take_restart() -> bool {
+    IS_RESTART.swap(false, Ordering::Relaxed)
+}
+
 /// Signals from the operator.
 pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
+    restart: Signal,
 }
 
 impl Signals {
@@ -39,11 +50,13 @@ impl Signals {
             terminate: listen(SignalKind::terminate())?,
             interrupt: listen(SignalKind::interrupt())?,
             hangup: listen(SignalKind::hangup())?,
+            restart: listen(SignalKind::user_defined2())?,
         })
     }
 
     /// The first SIGTERM or SIGINT stops the node once its executions have ended, the second ends
-    /// them, and the third ends the process at once.
+    /// them, and the third ends the process at once. SIGUSR2 stops it without waiting for executions
+    /// that can outlive it.
     pub(super) async fn watch(
         mut self,
         config: AgentConfig,
@@ -64,8 +77,9 @@ impl Signals {
                             "cannot read the new certificate: the old one stays in use"
                         );
                     }
-                    reload(&config).await
+                    reload(&config, &executor).await
                 }
+                _ = self.restart.recv() => restart(&executor, stopping),
                 _ = self.terminate.recv() => None,
                 _ = self.interrupt.recv() => None,
             };
@@ -102,9 +116,10 @@ impl Signals {
         }
     }
 
-    /// Waits for SIGTERM or SIGINT.
+    /// Waits for SIGTERM, SIGINT or SIGUSR2.
     pub(super) async fn stop(&mut self) {
         tokio::select! {
+            _ = self.restart.recv() => {}
             _ = self.terminate.recv() => {}
             _ = self.interrupt.recv() => {}
         }
@@ -120,6 +135,16 @@ impl Signals {
         stderr::flush(stderr::LAST_LINES_MAX);
         std::process::exit(1);
     }
+}
+
+/// Returns the input for SIGUSR2: an error for none, and `None` for a stop that waits.
+fn restart(executor: &Executor, is_stopping: bool) -> Option<Result<Input, ()>> {
+    IS_RESTART.store(true, Ordering::Relaxed);
+    if !executor.can_detach() {
+        return is_stopping.then_some(Err(()));
+    }
+    tracing::info!(running = executor.running(), "stopping for a restart: the runs continue");
+    Some(Ok(Input::Detach))
 }
 
 /// How the node stops.
@@ -142,7 +167,7 @@ pub(super) fn patience(drain_timeout: Duration) -> Duration {
 
 /// Reads tags and log level again. The files are read on a blocking thread, not on those that move
 /// bytes.
-async fn reload(config: &AgentConfig) -> Option<Result<Input, ()>> {
+async fn reload(config: &AgentConfig, executor: &Executor) -> Option<Result<Input, ()>> {
     let reload = config.reload.clone();
     let plugins = PluginDirs::new(config.config_file.as_deref());
     let tagged = move |read: Reloaded| Reloaded { tags: plugins.tagged(read.tags), ..read };
@@ -153,6 +178,7 @@ async fn reload(config: &AgentConfig) -> Option<Result<Input, ()>> {
                 tracing::warn!("{warning}");
             }
             tracing::info!(log_level = %reloaded.log_level, "read tags and log level again");
+            executor.set_log_level(&reloaded.log_level.to_string());
             Ok(Input::Retag(reloaded.tags))
         }
         Ok(Err(error)) => {

@@ -112,6 +112,8 @@ impl Nodes {
         command.args(["agent", "--node-name", node.name, "--bind-addr", &node.addr.to_string()]);
         command.arg("--data-dir").arg(self.directory.path.join(node.name));
         command.args(["--retry-interval", "1s", "--drain-timeout", "2s", "--profile", "local"]);
+        // A supervisor would outlive the demo if its node is killed.
+        command.arg("--live-restore=false");
         for peer in self.servers() {
             command.args(["--retry-join", &peer.1.to_string()]);
         }

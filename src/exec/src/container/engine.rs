@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::grace::KILL_GRACE;
 use crate::server_calls::ANSWER_TIMEOUT;
+use crate::sweeps::Sweeps;
 
 /// Default address of the engine.
 const SOCKET: &str = "unix:///var/run/docker.sock";
@@ -37,6 +38,7 @@ pub struct Engine {
     /// Random ID of this process of the agent, to recognize containers from before a restart.
     life: String,
     client: OnceLock<Result<(Client, String), String>>,
+    pub(crate) sweeps: Sweeps,
 }
 
 /// Reason why a call to the engine failed.
@@ -80,7 +82,7 @@ impl Engine {
     /// agent get a label with the name `agent`.
     pub fn new(address: Option<String>, agent: String) -> Self {
         let life = format!("{:016x}", rand::random::<u64>());
-        Self { address, agent, life, client: OnceLock::new() }
+        Self { address, agent, life, client: OnceLock::new(), sweeps: Sweeps::default() }
     }
 
     /// Returns the labels by which this agent recognizes its containers.
@@ -160,7 +162,7 @@ impl Engine {
             // Most machines have no engine.
             Err(refusal) => return tracing::debug!(%refusal, "Docker is not available"),
         };
-        let all = list.as_array().into_iter().flatten();
+        let all = list.as_array().filter(|_| self.sweeps.are_allowed()).into_iter().flatten();
         let is_left = |container: &&Value| container["Labels"][LIFE] != self.life.as_str();
         for id in all.filter(is_left).filter_map(|container| container["Id"].as_str()) {
             self.stop(id).await;

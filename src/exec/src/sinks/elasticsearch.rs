@@ -94,7 +94,7 @@ fn give_up(lines: &mut Vec<Line>, reason: String) -> Result<(), String> {
 
 /// Returns the bulk action and the document for a line. Its ID ensures that it is stored once,
 /// however often it is sent.
-fn documents(About { spec, host }: &About, line: &Line) -> String {
+fn documents(About { spec, host, .. }: &About, line: &Line) -> String {
     let (job, execution, number) = (&spec.job, spec.execution, line.number);
     let id = format!("{job}/{}/{execution}/{host}/{number}", spec.due);
     let order = json!({ "create": { "_id": id } });

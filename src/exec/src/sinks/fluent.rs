@@ -59,7 +59,11 @@ impl Fluent {
         sent
     }
 
-    async fn send(&mut self, About { spec, host }: &About, lines: &[Line]) -> Result<(), String> {
+    async fn send(
+        &mut self,
+        About { spec, host, .. }: &About,
+        lines: &[Line],
+    ) -> Result<(), String> {
         let first = lines.first().map_or(0, |line| line.number);
         let chunk = format!("{}/{}/{host}/{first}", spec.job, spec.execution);
         let (job_name, execution) = (spec.job.as_str(), spec.execution.to_string());

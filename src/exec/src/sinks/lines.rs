@@ -22,11 +22,19 @@ pub(super) struct Line {
 }
 
 /// Origin of an output.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct About {
     pub(super) spec: LaunchSpec,
     /// Host name of this machine.
     pub(super) host: String,
+    pub(super) _writer: crate::output_writers::OutputWriter,
+}
+
+impl About {
+    /// Returns the execution. A closure that calls this owns the writer too, not only one field.
+    pub(super) fn spec(&self) -> &LaunchSpec {
+        &self.spec
+    }
 }
 
 /// Splits an output into lines.

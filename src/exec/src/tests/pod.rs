@@ -251,6 +251,47 @@ async fn a_pod_can_be_ended_and_is_not_left_behind() {
 }
 
 #[tokio::test]
+async fn a_pod_survives_the_restart_of_its_agent_and_the_first_pod_of_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (api, account) = server(dir.path()).await;
+    let terms = || {
+        let pods = Arc::new(Pods::new(Kube::at(api.clone(), account.clone()), "here"));
+        let allowed = Allowed { executors: ["kubernetes".to_owned()].into(), ..Allowed::default() };
+        Terms { pods, allowed, ..Terms::default() }
+    };
+    let start = async || {
+        let (sender, events) = mpsc::channel(16);
+        let supervision = Supervision {
+            is_on: true,
+            folder: dir.path().join("supervisors"),
+            in_process: Some(Arc::new(std::sync::Mutex::new(vec![terms()]))),
+            ..Supervision::default()
+        };
+        let outputs = (dir.path().join("outputs"), KeepLimits { bytes: 0, age: Duration::ZERO });
+        let runtime = Handle::current();
+        (Executor::supervised(sender, runtime, terms(), outputs, supervision).await, events)
+    };
+    let (gate, execution) = (dir.path().join("gate"), launch(&[]).execution);
+    let waits = format!("until [ -e {} ]; do sleep 0.1; done", gate.display());
+    let (first, mut events) = start().await;
+    first.launch(pod(&format!("sh -c 'echo before; {waits}; echo after; exit 3'")));
+    assert_eq!(events.recv().await, Some(ExecEvent::Started { execution }));
+    first.close().await;
+
+    let (next, mut events) = start().await;
+    next.take_over(execution);
+    next.drop_unclaimed();
+    let other = ExecutionId { slot: 2, ..execution };
+    next.launch(LaunchSpec { execution: other, ..pod("true") });
+    assert_eq!(events.recv().await, Some(ExecEvent::Started { execution: other }));
+    let result = RunResult { exit_code: Some(0), ..succeeded() };
+    assert_eq!(events.recv().await, Some(ExecEvent::Finished { execution: other, result }));
+    std::fs::write(gate, "").unwrap();
+    let (result, _) = finished(events).await;
+    assert_eq!((result.exit_code, &*result.output), (Some(3), "before\nafter\n"), "{result:?}");
+}
+
+#[tokio::test]
 async fn a_refusal_of_kubernetes_is_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     let (api, account) = server(dir.path()).await;

@@ -1,0 +1,153 @@
+//! The task of an agent for an execution that a supervisor runs: [`launch`], [`take_over`].
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+
+use cronclave_core::dispatch::agent::LEFT_ALONE;
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::executors::Executor as Kind;
+use cronclave_core::id::ExecutionId;
+use cronclave_handle::dkron_metrics::DKRON;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use super::client::{Kept, Supervisors};
+use super::link::{Link, Progress, Reports};
+use super::protocol::{Active, Order};
+use crate::{ExecEvent, Running, Shared, Task, cancelled, confinement, failed, run};
+
+/// The reason of an execution that was lost with its supervisor.
+const SUPERVISOR_ENDED: &str = "its supervisor ended while it ran";
+
+/// An execution that a supervisor has.
+struct Supervised {
+    execution: ExecutionId,
+    link: Arc<Link>,
+    active: Active,
+    reports: Reports,
+}
+
+/// Checks an execution, and sends it to the supervisor for new ones.
+pub(crate) fn launch(
+    shared: &Arc<Shared>,
+    supervisors: &Supervisors,
+    spec: LaunchSpec,
+    starting: Arc<()>,
+    mut killed: oneshot::Receiver<String>,
+) {
+    let (owner, handing_over) = (Arc::clone(shared), Arc::clone(&supervisors.handing_over));
+    shared.runtime.spawn(async move {
+        let (shared, execution) = (owner, spec.execution);
+        let Some(supervisors) = shared.supervisors.get() else { return };
+        let Some(link) = supervisors.assign(&shared, execution).await else {
+            drop(handing_over);
+            Box::pin(run(Arc::clone(&shared), spec, None, starting, killed)).await;
+            return supervisors.end_own(execution);
+        };
+        let active = Active { job: Some(spec.job.clone()), ..Active::default() };
+        let starting = Kind::of(&spec.executor).is_process().then_some(starting);
+        let prepared = tokio::select! {
+            biased;
+            prepared = shared.prepare(spec, None) => prepared.and_then(order_of),
+            reason = cancelled(&mut killed) => Err(reason),
+        };
+        let reports = link.follow(execution);
+        link.send(&prepared.unwrap_or_else(|reason| Order::Refuse(execution, failed(reason))));
+        drop(handing_over);
+        follow(&shared, Supervised { execution, link, active, reports }, starting, killed).await;
+    });
+}
+
+fn order_of(Task { executor, mut spec, secrets, confined, .. }: Task) -> Result<Order, String> {
+    if confined.is_some() && matches!(executor, Kind::Shell | Kind::Exec) {
+        // The supervisor does not know the secrets in the arguments of the agent.
+        confinement::check_arguments()?;
+    }
+    spec.secrets.clear();
+    Ok(Order::Launch(Box::new(spec), secrets))
+}
+
+/// Follows an execution of an earlier agent to its end. Returns false if nothing has kept it.
+pub(crate) fn take_over(shared: &Arc<Shared>, execution: ExecutionId) -> bool {
+    let Some(kept) = shared.supervisors.get().and_then(|it| it.claim(execution)) else {
+        return false;
+    };
+    let (kill, killed) = oneshot::channel();
+    let grace = if let Kept::Supervised(_, active, _) = &kept { active.grace } else { None };
+    shared.running().insert(execution, Running { kill: Some(kill), grace });
+    tracing::info!(%execution, "took over a run of the previous agent process");
+    let owner = Arc::clone(shared);
+    shared.runtime.spawn(async move {
+        let folder = match kept {
+            Kept::Supervised(link, active, reports) => {
+                let supervised = Supervised { execution, link, active, reports };
+                return follow(&owner, supervised, None, killed).await;
+            }
+            Kept::Saved(folder) => folder,
+        };
+        let read = spawn_blocking(move || folder.result(execution)).await;
+        let result = match read.map_err(io::Error::other).flatten() {
+            Ok(result) => result,
+            Err(error) => {
+                tracing::warn!(%execution, %error, "cannot read the saved result of a run");
+                owner.clear_until(execution, killed, LEFT_ALONE).await
+            }
+        };
+        owner.finish(execution, result).await;
+    });
+    true
+}
+
+/// Passes on the start, a cancellation and the end of an execution.
+async fn follow(
+    shared: &Shared,
+    Supervised { execution, link, active, mut reports }: Supervised,
+    mut starting: Option<Arc<()>>,
+    mut killed: oneshot::Receiver<String>,
+) {
+    let measure = |group: Option<i32>| Some(DKRON.command(active.job.as_ref()?, group?));
+    let (begun, mut measured, mut reason) = (Instant::now(), measure(active.group), None);
+    let result = {
+        let mut cancelled = pin!(cancelled(&mut killed));
+        loop {
+            tokio::select! {
+                biased;
+                report = reports.recv() => match report {
+                    Some(Progress::Started(group)) => {
+                        drop(starting.take());
+                        measured = measure(group);
+                        // It fails only if there is no receiver any more.
+                        let _ = shared.events.send(ExecEvent::Started { execution }).await;
+                    }
+                    Some(Progress::Finished(result)) => break Some(result),
+                    None => break None,
+                },
+                why = &mut cancelled, if reason.is_none() => {
+                    link.send(&Order::Kill(execution, why.clone()));
+                    reason = Some(why);
+                }
+            }
+        }
+    };
+    drop(starting);
+    let result = match result {
+        Some(result) => result,
+        None if link.is_detached() => return,
+        None => {
+            if let Some(reason) = reason {
+                let kill;
+                (kill, killed) = oneshot::channel();
+                // The receiver is here.
+                let _ = kill.send(reason);
+            }
+            Box::pin(shared.clear_until(execution, killed, SUPERVISOR_ENDED)).await
+        }
+    };
+    if let Some(mut measured) = measured {
+        measured.exit_code = result.exit_code;
+    }
+    DKRON.time("agent_agent_run", active.age + begun.elapsed());
+    shared.finish(execution, result).await;
+}

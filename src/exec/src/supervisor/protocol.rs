@@ -1,0 +1,232 @@
+//! The messages between an agent and a supervisor, and how they travel over a Unix socket.
+//!
+//! An agent talks to supervisors of other versions, so the types grow as stored ones do (see
+//! [`cronclave_core::codec::value`]). A message that the receiver does not know is ignored. Only
+//! [`Setup`] is always read by the program that has written it.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use cronclave_core::codec::{decode, encode};
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::dispatch::output::{Answer, Question};
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::RunResult;
+use cronclave_process::process_limits::Inherited;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::secrets::Known;
+
+/// Raised by a change that older programs cannot ignore. An agent ends a supervisor with a higher
+/// version, and its executions.
+pub(super) const VERSION: u32 = 1;
+
+/// Largest message of a process that has shown its key. An order fits into one frame between nodes,
+/// which is much smaller.
+const MESSAGE_LEN_MAX: usize = 256 << 20;
+
+/// Largest [`Hello`].
+const HELLO_LEN_MAX: usize = 1 << 10;
+
+/// Number of bytes that are read at once.
+const READ_LEN: usize = 32 << 10;
+
+/// Number of messages that are written at once.
+const BATCH_MAX: usize = 64;
+
+/// The first message to a new supervisor: its settings.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Setup {
+    /// Name of its files in the folder.
+    pub(super) name: String,
+    /// What later agents have to show.
+    pub(super) key: String,
+    pub(super) folder: OsString,
+    /// The executions that other processes supervise.
+    pub(super) others: BTreeSet<ExecutionId>,
+    pub(super) log_level: String,
+    pub(super) log_format: String,
+    pub(super) limits: Inherited,
+    pub(super) allowed: [Arc<[String]>; 3],
+    pub(super) agent: String,
+    pub(super) node: String,
+    pub(super) node_id: String,
+    pub(super) notes: Option<OsString>,
+    pub(super) plugins: Vec<OsString>,
+    pub(super) private: Vec<OsString>,
+    pub(super) allowed_confined: Vec<String>,
+    pub(super) outputs: OsString,
+    pub(super) output_bytes: u64,
+    pub(super) output_age: Duration,
+    /// The directory for control groups, and the reason if they cannot be limited.
+    pub(super) cgroups: Option<(OsString, Option<String>)>,
+}
+
+/// The first message of an agent that adopts a supervisor.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Hello {
+    pub(super) version: u32,
+    pub(super) key: String,
+}
+
+/// The answer to [`Setup`] or [`Hello`]. A [`Report::Finished`] follows for each execution that has
+/// ended.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Greeting {
+    pub(super) version: u32,
+    pub(super) running: Vec<(ExecutionId, Active)>,
+    pub(super) ended: Vec<ExecutionId>,
+}
+
+/// What an agent has to know about a running execution.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Active {
+    pub(super) job: Option<JobName>,
+    /// The setting `kill_grace`.
+    pub(super) grace: Option<Duration>,
+    /// The process group of its command, once that has started.
+    pub(super) group: Option<i32>,
+    /// Time since its launch.
+    pub(super) age: Duration,
+}
+
+/// A message of an agent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// Start an execution that the agent has checked, with its secrets.
+    Launch(Box<LaunchSpec>, Known),
+    /// Keep and report the result of an execution that cannot start.
+    Refuse(ExecutionId, RunResult),
+    /// End an execution for this reason.
+    Kill(ExecutionId, String),
+    /// Cut all grace periods short: the node can wait no more for its stop.
+    Hurry,
+    /// Answer a question about an output under this number.
+    Read(u64, Question),
+    /// Drop the result of an execution. If it still runs, end it.
+    Release(ExecutionId),
+    /// Read the stored outputs again, except for those of these executions.
+    Rescan(BTreeSet<ExecutionId>),
+    /// Set the limits of control groups again.
+    RenewLimits,
+    /// Change the log level.
+    LogLevel(String),
+    /// End all executions, drop their results, and exit.
+    Stop,
+}
+
+/// A message of a supervisor.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Report {
+    /// An execution has started, a command with this process group.
+    Started(ExecutionId, Option<i32>),
+    Finished(ExecutionId, RunResult),
+    /// The answer to [`Order::Read`].
+    Output(u64, Answer),
+    /// Lines for the log of the agent.
+    Log(Bytes),
+    /// Number of processors that have not accepted a whole output since the last report.
+    Untaken(u64),
+}
+
+/// The messages that arrive on a connection.
+#[derive(Debug)]
+pub(super) struct Inbox {
+    stream: OwnedReadHalf,
+    buffer: BytesMut,
+}
+
+/// The messages that leave on a connection. They are written in order by a task, which closes its
+/// direction when all clones are dropped.
+#[derive(Clone, Debug)]
+pub(super) struct Outbox {
+    messages: mpsc::UnboundedSender<Bytes>,
+    /// Number of bytes that are not written yet.
+    queued: Arc<AtomicUsize>,
+}
+
+/// Returns both directions of a connection, and the task that writes.
+pub(super) fn split(stream: UnixStream) -> (Inbox, Outbox, JoinHandle<()>) {
+    let (stream, writing) = stream.into_split();
+    // The journal of the node and the limit for readers bound this queue.
+    let (messages, taken) = mpsc::unbounded_channel();
+    let queued = Arc::new(AtomicUsize::new(0));
+    let writer = tokio::spawn(write(writing, taken, Arc::clone(&queued)));
+    (Inbox { stream, buffer: BytesMut::new() }, Outbox { messages, queued }, writer)
+}
+
+async fn write(
+    mut stream: OwnedWriteHalf,
+    mut messages: mpsc::UnboundedReceiver<Bytes>,
+    queued: Arc<AtomicUsize>,
+) {
+    let mut batch = Vec::new();
+    while messages.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let len: usize = batch.iter().map(Bytes::len).sum();
+        let mut bytes = Vec::with_capacity(len + 4 * batch.len());
+        for message in batch.drain(..) {
+            bytes.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
+            bytes.extend_from_slice(&message);
+        }
+        if stream.write_all(&bytes).await.is_err() {
+            return;
+        }
+        queued.fetch_sub(len, Ordering::Relaxed);
+    }
+}
+
+impl Outbox {
+    /// Queues a message. If the other side is gone, its [`Inbox`] says so.
+    pub(super) fn send(&self, message: &impl Serialize) {
+        let message = encode(message);
+        self.queued.fetch_add(message.len(), Ordering::Relaxed);
+        let _ = self.messages.send(message);
+    }
+
+    /// Returns the number of bytes that are not written yet.
+    pub(super) fn queued(&self) -> usize {
+        self.queued.load(Ordering::Relaxed)
+    }
+}
+
+impl Inbox {
+    /// Returns the next message, or `None` at the end of the connection. Can be cancelled.
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Option<T> {
+        loop {
+            match decode("message", &self.frame(MESSAGE_LEN_MAX).await?) {
+                Ok(message) => return Some(message),
+                Err(error) => tracing::warn!(%error, "ignored a message of another version"),
+            }
+        }
+    }
+
+    /// Returns the first message of a process that is not known yet.
+    pub(super) async fn hello(&mut self) -> Option<Hello> {
+        decode("hello", &self.frame(HELLO_LEN_MAX).await?).ok()
+    }
+
+    async fn frame(&mut self, len_max: usize) -> Option<BytesMut> {
+        loop {
+            if let Some(head) = self.buffer.first_chunk::<4>() {
+                let len = usize::try_from(u32::from_be_bytes(*head)).ok();
+                let len = len.filter(|len| *len <= len_max)?;
+                if self.buffer.len() >= 4 + len {
+                    self.buffer.advance(4);
+                    return Some(self.buffer.split_to(len));
+                }
+            }
+            self.buffer.reserve(READ_LEN);
+            self.stream.read_buf(&mut self.buffer).await.ok().filter(|read| *read > 0)?;
+        }
+    }
+}
