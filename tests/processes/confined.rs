@@ -178,7 +178,7 @@ fn probe(cluster: &Cluster) {
     assert_eq!(ran["output"], "own\n", "the supervisor is closed too: {ran}");
 }
 
-fn key_of_supervisor(cluster: &Cluster) -> std::path::PathBuf {
+fn key_of_supervisor(cluster: &Cluster) -> PathBuf {
     let files = fs::read_dir(cluster.nodes[0].dir.join("data/supervisors")).expect("it exists");
     let mut paths = files.flatten().map(|file| file.path());
     paths.find(|path| path.extension().is_some_and(|it| it == "key")).expect("it has a key")

@@ -120,7 +120,7 @@ fn run_keeps_its_whole_output_and_exit_code_through_an_upgrade_and_two_crashes()
     let new = Run::start(&cluster, "new", "true", &json!({}));
     assert_eq!(cluster.supervisors(0).len(), 2, "new runs get the new program");
 
-    [&run, &failing, &new].map(Run::open_gate);
+    [&run, &failing, &new].into_iter().for_each(Run::open_gate);
     let failed = ended(&cluster, &failing.path);
     assert_eq!(failed["exit_code"], 7, "{failed}");
     assert_eq!(failed["output"], "exit status 7\nbefore\n42th line\n");
