@@ -93,8 +93,8 @@ struct Cgroup {
 }
 
 impl Cgroups {
-    /// Returns where groups can be created, and the reason if they cannot be limited. The first call
-    /// removes empty groups of earlier agents.
+    /// Returns where groups can be created, and the reason if they cannot be limited. The first
+    /// call removes empty groups of earlier agents.
     pub(super) fn place() -> Option<(PathBuf, Option<String>)> {
         let find = || {
             let dir = place_of_groups().ok()?.filter(|dir| is_delegated(dir, geteuid()))?;

@@ -1,7 +1,7 @@
 //! Whether a process may search for containers, pods and tasks of lost executions: [`Sweeps`].
 //!
-//! All processes of a node mark them in the same way. So a search would also find those that another
-//! supervisor runs. Those with a note are ended in any case when their execution is lost.
+//! All processes of a node mark them in the same way. So a search would also find those that
+//! another supervisor runs. Those with a note are ended in any case when their execution is lost.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -55,8 +55,8 @@ impl Signals {
     }
 
     /// The first SIGTERM or SIGINT stops the node once its executions have ended, the second ends
-    /// them, and the third ends the process at once. SIGUSR2 stops it without waiting for executions
-    /// that can outlive it.
+    /// them, and the third ends the process at once. SIGUSR2 stops it without waiting for
+    /// executions that can outlive it.
     pub(super) async fn watch(
         mut self,
         config: AgentConfig,

@@ -112,8 +112,8 @@ fn take_sockets() -> io::Result<(UnixStream, UnixListener)> {
     Ok((UnixStream::from_std(stream)?, UnixListener::from_std(listener)?))
 }
 
-/// Returns a channel for SIGTERM and SIGINT. Signals for an agent have no effect: `pkill` sends them
-/// to its supervisor as well.
+/// Returns a channel for SIGTERM and SIGINT. Signals for an agent have no effect: `pkill` sends
+/// them to its supervisor as well.
 fn catch_signals() -> io::Result<mpsc::Receiver<()>> {
     unused_signals::catch();
     // A handler stays after its stream is dropped.
