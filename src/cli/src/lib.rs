@@ -31,7 +31,7 @@
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
 //! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
 //! | `backup` | `backup`, `restore` |
-//! | `cluster` | `members`, `status`, `pause`, `resume`, `schedule` |
+//! | `cluster` | `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
 //! | `demo` | `demo`: a cluster on this machine |
 //! | `import` | `import`: jobs from Dkron, a crontab, systemd or Kubernetes |
@@ -40,6 +40,7 @@
 //! | `leave` | `leave` |
 //! | `log` | `log`: inspects, verifies and repairs a data directory |
 //! | `manual` | `completions`, `man` |
+//! | `node` | `node`, `members`: the nodes and their maintenance |
 //! | `notify` | `notify`: notification rules |
 //! | `raft` | `raft`: voters, leader, recovery without a quorum |
 //! | `rehearse` | `rehearse`: starts the program `cronclave-rehearse` |
@@ -58,6 +59,8 @@
 //! - An error about a wrong value names the setting, the source of the value and what would be
 //!   valid.
 //! - A secret is never printed.
+//! - What runs a node or reads its files is built only for Linux.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports, reason = "nodes use them"))]
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -65,6 +68,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
+#[cfg(target_os = "linux")]
 use cronclave_config::AgentConfig;
 use cronclave_core::executors::redact::without_password;
 use cronclave_process::exit::ExitError;
@@ -74,7 +78,9 @@ use cronclave_process::stderr::Stderr;
 mod access;
 mod activity;
 pub mod addr;
+#[cfg(target_os = "linux")]
 mod agent;
+#[cfg(target_os = "linux")]
 mod agent_config;
 mod apply;
 mod backfill;
@@ -83,21 +89,28 @@ mod cluster;
 mod cluster_client;
 mod config_file;
 mod confirm;
+#[cfg(target_os = "linux")]
 mod demo;
 pub mod fuzzing;
 mod http_client;
 mod import;
+#[cfg(target_os = "linux")]
 mod init;
 mod job;
 mod job_definitions;
 mod job_problems;
 mod leave;
+#[cfg(target_os = "linux")]
 mod local_token;
+#[cfg(target_os = "linux")]
 mod log;
+#[cfg(target_os = "linux")]
 pub mod logging;
 mod machine_timezone;
 mod manual;
+mod node;
 mod notify;
+#[cfg(target_os = "linux")]
 mod print_config;
 mod raft;
 mod rehearse;
@@ -108,14 +121,20 @@ mod runs;
 mod schema;
 mod secret;
 mod server_choice;
+#[cfg(target_os = "linux")]
 mod setting_sources;
 mod team;
 mod terminal;
 mod timezone;
 mod version;
 
+#[cfg(target_os = "linux")]
 pub use agent_config::{BOOTSTRAP_EXPECT_MAX, JOIN_COUNT_MAX};
 pub use import::read_with_each_importer;
+
+/// The settings of a node. There are none where no node can run.
+#[cfg(not(target_os = "linux"))]
+type AgentConfig = std::convert::Infallible;
 
 /// Longest time that the process waits at its end for the reader of stderr.
 const COMPLAINT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -123,6 +142,7 @@ const COMPLAINT_TIME_MAX: Duration = Duration::from_secs(2);
 /// Highly available cron: a cluster of servers that runs every job at its time.
 #[derive(Debug, Parser)]
 #[command(name = "cronclave", version, long_version = version::long(), propagate_version = true)]
+#[command(after_help = "Every server has the manual at /docs, such as http://127.0.0.1:8080/docs")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -131,20 +151,25 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Run a server or an agent
+    #[cfg(target_os = "linux")]
     Agent(agent::AgentArgs),
     /// Create the secret of a new cluster, and print a join token for another node
+    #[cfg(target_os = "linux")]
     Init(init::InitArgs),
     /// Print a key for the setting encrypt, which encrypts the traffic between nodes
+    #[cfg(target_os = "linux")]
     Keygen,
     /// Make a server leave its cluster: it hands over leadership, gives up its vote and stops
     Leave(leave::LeaveArgs),
     /// Inspect, verify or repair the data directory of a node
     #[command(subcommand)]
+    #[cfg(target_os = "linux")]
     Log(log::LogCommand),
     /// Manage the servers of the Raft cluster, and recover from a lost quorum
     #[command(subcommand)]
     Raft(raft::RaftCommand),
     /// Run a demo cluster on this machine: three servers and an agent, shown in a table
+    #[cfg(target_os = "linux")]
     Demo(demo::DemoArgs),
     /// Show, change and run jobs
     Job {
@@ -205,8 +230,17 @@ enum Command {
     },
     /// List the members of the cluster
     Members {
+        #[command(subcommand)]
+        command: Option<node::Forget>,
         #[command(flatten)]
         team: cluster_client::TeamFilter,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// List the nodes with their slots; drain, resume or forget one
+    Node {
+        #[command(subcommand)]
+        command: node::NodeCommand,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -332,21 +366,27 @@ pub fn run(
 }
 
 /// Runs a command. A dry run may set the exit `code` without an error.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "no agent is started"))]
 fn carry_out(
     command: Command,
     start: impl FnOnce(AgentConfig) -> Result<(), ExitError>,
     code: &mut u8,
 ) -> Result<(), ExitError> {
     match command {
+        #[cfg(target_os = "linux")]
         Command::Agent(args) => agent::run(args, start),
+        #[cfg(target_os = "linux")]
         Command::Init(args) => init::init(args),
+        #[cfg(target_os = "linux")]
         Command::Keygen => {
             init::keygen();
             Ok(())
         }
         Command::Leave(args) => leave::run(&args),
+        #[cfg(target_os = "linux")]
         Command::Log(command) => log::run(&command),
         Command::Raft(command) => raft::run(&command),
+        #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(&args),
         Command::Job { command, asking } => job::run(&command, &asking, code),
         Command::Run { command, asking } => runs::run(&command, &asking),
@@ -357,7 +397,10 @@ fn carry_out(
         Command::Rehearse(args) => Err(rehearse::start(&args)),
         Command::Import { command, asking } => import::run(&command, &asking),
         Command::Status { check, team, asking } => cluster::status(check, &team.on(&asking)),
-        Command::Members { team, asking } => cluster::members(&team.on(&asking)),
+        Command::Members { command, team, asking } => {
+            node::members(command.as_ref(), &team.on(&asking))
+        }
+        Command::Node { command, asking } => node::run(&command, &asking),
         Command::Expel { agent, asking } => access::expel(&agent, &asking),
         Command::Pause { args, asking } => cluster::pause(&args, &asking),
         Command::Resume { scope, asking } => cluster::resume(&scope, &asking),

@@ -51,7 +51,7 @@ pub const GOSSIP_PORT: u16 = 8946;
 /// Default port for peers.
 pub const PEER_PORT: u16 = 6868;
 /// Default port of HTTP.
-pub const HTTP_PORT: u16 = 8080;
+pub const HTTP_PORT: u16 = cronclave_net::url::HTTP_PORT;
 /// Largest size of all tags of a node together, in bytes of keys and values.
 pub const TAGS_LEN_MAX: usize = 512;
 
@@ -71,7 +71,8 @@ pub struct AgentConfig {
     /// Address where gossip listens. Peers listen on the same address, at
     /// [`rpc_port`](Self::rpc_port).
     pub bind: SocketAddr,
-    /// Address where others reach this node's gossip. Never an unspecified address.
+    /// Address where others reach this node's gossip. It is `0.0.0.0:0` on an agent that only
+    /// dials out, and otherwise never an unspecified address.
     pub advertise: SocketAddr,
     /// The port where this node accepts peers.
     pub rpc_port: u16,

@@ -37,10 +37,12 @@ mod backup;
 mod calls;
 mod changes;
 mod cluster;
+mod connect;
 mod debug_vars;
 mod error;
 mod events;
 mod executions;
+mod failure_pauses;
 mod health;
 mod hooks;
 mod job_in_path;
@@ -49,7 +51,9 @@ mod job_warnings;
 mod jobs;
 mod listener;
 mod local_callers;
+mod member_work;
 mod metrics;
+mod nodes;
 mod notifications;
 mod older_nodes;
 mod open_calls;
@@ -58,6 +62,7 @@ mod output;
 mod page;
 mod plan;
 mod problems;
+mod public_url;
 mod query;
 mod report;
 mod restore;
@@ -73,6 +78,7 @@ mod schedules;
 mod secrets;
 mod selection;
 mod shared_reads;
+mod slot_waits;
 mod team_filter;
 mod teams;
 #[cfg(test)]
@@ -188,6 +194,8 @@ pub struct HttpConfig {
     pub provider: Option<Arc<Provider>>,
     /// Whether `/metrics` also contains Dkron's names.
     pub has_dkron_names: bool,
+    /// The URL of the web UI behind a proxy, for links to the manual.
+    pub page_url: Option<String>,
 }
 
 impl HttpConfig {
@@ -208,6 +216,7 @@ impl HttpConfig {
             notifier: None,
             provider: None,
             has_dkron_names: false,
+            page_url: None,
         }
     }
 }
@@ -257,7 +266,7 @@ fn all_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         .with_state(api)
 }
 
-/// Returns a router with `GET /metrics` and `GET /health` only, without authentication.
+/// Returns a router with `/metrics`, `/health` and the manual only, without authentication.
 pub fn gauges<B: Backend>(backend: B, config: HttpConfig) -> Router {
     gauge_routes(AnyBackend::new(backend), config)
 }
@@ -278,6 +287,7 @@ fn gauge_routes(backend: AnyBackend, config: HttpConfig) -> Router {
     Router::new()
         .route("/metrics", get(metrics::show))
         .route("/health", get(health::show))
+        .merge(page::manual_routes())
         .fallback(no_route)
         .method_not_allowed_fallback(no_method)
         .layer(from_fn_with_state(config, around))

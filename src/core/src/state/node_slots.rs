@@ -21,7 +21,6 @@ use crate::jobs::execution::{Execution, Outcome, Target};
 use crate::jobs::job::JobSpec;
 use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::nodes::{KnownNode, NodeLimits};
-use crate::planted::{Fault, is_planted};
 
 /// Returns whether a run on this many nodes takes the slots on all of them together.
 pub(crate) fn needs_room_at_once(spec: &JobSpec, nodes: usize) -> bool {
@@ -101,8 +100,7 @@ impl State {
 
     /// Returns whether a node has this many free slots.
     pub(super) fn has_room(&self, target: &Target, slots: u32) -> bool {
-        let more = u32::from(is_planted(Fault::SlotTooMany));
-        let after = self.slots_in_use(target.id).saturating_add(slots).saturating_sub(more);
+        let after = self.slots_in_use(target.id).saturating_add(slots);
         self.limits_of_target(target).can_hold(after)
     }
 
@@ -116,8 +114,7 @@ impl State {
             Need::Node(id) => *id == target.id,
         };
         let mut lanes = self.queues.queues.keys();
-        self.has_room(target, slots)
-            && (!lanes.any(|lane| wants_it(&lane.need)) || is_planted(Fault::NewRunJumpsTheQueue))
+        self.has_room(target, slots) && !lanes.any(|lane| wants_it(&lane.need))
     }
 
     /// Returns whether a new run has to wait for other nodes than the leader has chosen.
@@ -141,9 +138,21 @@ impl State {
         record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
     }
 
+    /// Returns whether a pause keeps an execution from taking slots. It does not stop retries,
+    /// steps, turns and forced runs.
+    pub(crate) fn is_held_by_pause(&self, record: &Execution) -> bool {
+        let course = &record.course;
+        record.attempt < 2
+            && course.step.is_none()
+            && course.in_turn.is_none()
+            && !course.is_forced
+            && self.job_of(record).is_some_and(|job| self.pauses.of(&job.spec).is_some())
+    }
+
     /// Lets an execution that waits on its node take its slots, if they are free.
     pub(super) fn give_slots(&mut self, turn: &Turn, record: Arc<Execution>, place: ExecutionId) {
-        if record.node.as_ref().is_some_and(|node| self.has_room(node, record.slots())) {
+        let has_room = record.node.as_ref().is_some_and(|node| self.has_room(node, record.slots()));
+        if has_room && !self.is_held_by_pause(&record) {
             let mut record = Arc::unwrap_or_clone(record);
             record.course.awaits_slots = false;
             record.not_before = record.not_before.max(turn.stamp);

@@ -1,8 +1,8 @@
 //! Agents that listen on no port, and have one connection to any server.
 //!
-//! Such an agent takes no part in gossip. It dials [`ANY_SERVER`], and the server that answers names
-//! the others. The agent then has a session with each, like any agent. Its driver carries them all
-//! through the one connection, and the first server passes their bytes on.
+//! Such an agent takes no part in gossip. It dials [`ANY_SERVER`], and the server that answers
+//! names the others. The agent then has a session with each, like any agent. Its driver carries
+//! them all through the one connection, and the first server passes their bytes on.
 //!
 //! That server may be cut off from the rest. So an agent that has no session with a leader for a
 //! while gives the connection up, and gets another server sooner or later.
@@ -15,7 +15,6 @@ use super::links::{ENTRY, LinkEvent};
 use super::message::Message;
 use crate::id::NodeId;
 use crate::node::io::ANY_SERVER;
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// How long an agent keeps a connection through which it has no leader: this long, and up to half
@@ -69,10 +68,7 @@ impl Peers {
     /// Ends all sessions of this agent if they have led to no leader for too long.
     pub(super) fn leave_dead_end(&mut self) -> Vec<LinkEvent> {
         let has_leader = self.leader().is_some_and(|leader| self.is_linked(leader));
-        if has_leader
-            || self.linked().next().is_none()
-            || is_planted(Fault::AgentStaysWithItsServer)
-        {
+        if has_leader || self.linked().next().is_none() {
             self.dial_out.leaves_at = None;
             return Vec::new();
         }
