@@ -29,6 +29,8 @@ says --hours engine exec node cronclave rehearse --help
 stop_node
 serve docker.io/library/cronclave
 holds "$(node_api jobs/a/executions)" 'map(.success) == [true]'
+# A supervisor could not outlive process 1, so the node starts jobs itself.
+holds "$(run_job 'command: "grep PPid /proc/self/status"')" '.output == "PPid:\t1\n"'
 stop_node
 
 # A release is static. Another binary needs the libraries of the base image.

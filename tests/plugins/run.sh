@@ -48,6 +48,7 @@ have_ended() {
   done
   count=$((count + 1))
 }
+kill_agent() { kill -KILL "$agent"; wait "$agent" 2>/dev/null || true; }
 start_agent() {
   TMPDIR=$dir/tmp CRONCLAVE_SECRET_KEY=hunter2 "$binary" agent --config "$dir/dkron.yml" \
     --node-name worker --bind-addr $net.2 --data-dir "$dir/agent" --retry-join $net.1 \
@@ -97,16 +98,22 @@ check "$(after true invert)" '.reason == "the processor own reported a failure"'
 check "$(after false invert)" '.success and .output == "exit status 1\n"'
 check "$(after 'echo kept' crash)" '.success and .output == "kept\n"'
 
-# A plugin ends with all that it has started: when it is cancelled, and after its agent was killed.
+# A plugin survives a crash of its agent. It ends with all that it has started when it is cancelled, and after its
+# supervisor was killed too.
 hang
+kill_agent
+start_agent
+await "$execution/output" processes
+for id in $processes; do [ -e "/proc/$id" ] || fail "process $id has ended with its agent"; done
 api "$execution/cancel" -X POST >/dev/null
 await "$execution" '"outcome":"cancelled"'
 have_ended
 [ -z "$(ls "$dir/tmp")" ] || fail "sockets are left"
 grep -q 'out of paper' "$dir/agent.log" || fail "the log lacks the crash of the processor"
 hang
-kill -KILL "$agent"
-wait "$agent" 2>/dev/null || true
+kill_agent
+# An earlier supervisor may exit at this moment.
+for key in "$dir"/agent/supervisors/*.key; do kill -KILL "$(jq .process.id "$key")" || true; done
 start_agent
 await "$execution" 'remaining processes were ended'
 have_ended

@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -152,6 +153,26 @@ fn result_and_log_wait_in_files_for_an_agent_that_returns_later() {
     assert_eq!(execution["output"], "exit status 3\nbefore\n42th line\n", "{execution}");
     wait("the line in the log", || cluster.log(0).contains("42th line").then_some(()));
     wait("an empty folder", || files(&cluster).is_empty().then_some(()));
+}
+
+#[test]
+fn secret_is_masked_without_an_agent_and_written_to_no_file() {
+    let mut cluster = Cluster::start_with(1, 0, &["--secrets-dir", "secrets"]);
+    let dir = cluster.nodes[0].dir.clone();
+    fs::create_dir(dir.join("secrets")).unwrap();
+    fs::write(dir.join("secrets/db"), "hunter2-of-db").unwrap();
+    let more = json!({ "output": "keep", "processors": { "log": { "forward": "true" } } });
+    let run = Run::start(&cluster, "a", "echo is ${secret:db}", &more);
+    cluster.kill_agent(0);
+    run.open_gate();
+    await_supervisors(&cluster, 0);
+    let search = |text: &str| {
+        let mut grep = Command::new("grep");
+        grep.args(["-rq", text]).arg(dir.join("data")).status().unwrap().code()
+    };
+    assert_eq!((search(r"is \*\*\*"), search("hunter2")), (Some(0), Some(1)));
+    start_again(&mut cluster);
+    assert_eq!(ended(&cluster, &run.path)["output"], "before\nis ***\n");
 }
 
 #[test]

@@ -63,6 +63,18 @@ eventually shows jobs/long/executions '"exit_code":7'
 shows jobs/long/executions 'before\\nafter'
 echo "ok: it ends with its output and its exit code, and new runs have limits"
 
+start_long
+echo 'max-runs: [' >> /etc/cronclave/cronclave.yml
+fails systemctl restart cronclave
+sleep 10
+sed -i '$d' /etc/cronclave/cronclave.yml
+systemctl reset-failed cronclave
+systemctl restart cronclave
+touch /tmp/end
+eventually shows jobs/long '"error_count":2'
+fails shows jobs/long/executions '"lost"'
+echo "ok: a run survives starts that fail"
+
 shell daemon 'setsid sleep 2000 > /dev/null 2>&1 &' ''
 run daemon > /dev/null
 start_long

@@ -26,6 +26,8 @@ mod host;
 mod link;
 mod program;
 mod protocol;
+#[cfg(test)]
+mod tests;
 
 pub use self::client::Supervision;
 pub(crate) use self::client::Supervisors;

@@ -14,8 +14,8 @@ pub enum ExitError {
     /// Data on disk is damaged, and going on could lose acknowledged writes. Exit code 3.
     #[error("{0}")]
     Damaged(String),
-    /// The node was told to restart, and its service manager has to start it again. Exit code 75,
-    /// which is `EX_TEMPFAIL`.
+    /// The node got the signal for a restart, and its service manager has to start it again. Exit
+    /// code 75, which is `EX_TEMPFAIL`.
     #[error("stopped for a restart: start the node again")]
     Restart,
 }

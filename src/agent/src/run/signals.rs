@@ -26,7 +26,7 @@ const HURRY_MAX: Duration = Duration::from_secs(5);
 /// Whether the node stops because of SIGUSR2.
 static IS_RESTART: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether the node that has just stopped was told to restart.
+/// Returns whether the node that has just stopped got the signal for a restart.
 pub(super) fn take_restart() -> bool {
     IS_RESTART.swap(false, Ordering::Relaxed)
 }

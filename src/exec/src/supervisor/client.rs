@@ -444,7 +444,10 @@ impl Home {
         match self {
             Self::Supervisor(link) => link.release(execution),
             Self::File(folder) => {
-                runtime.spawn_blocking(move || folder.remove(&execution.to_string(), RESULT));
+                // A thread that the caller starts would have the priority of the node, and pass it
+                // on to jobs.
+                let remove = move || folder.remove(&execution.to_string(), RESULT);
+                runtime.spawn(async move { spawn_blocking(remove).await });
             }
             Self::Agent => {}
         }

@@ -112,12 +112,13 @@ impl Folder {
         serde_json::from_slice(&fs::read(self.path(name, KEY)).ok()?).ok()
     }
 
-    /// Writes a result, completely or not at all.
+    /// Writes and syncs a result, completely or not at all.
     pub(super) fn save_result(&self, execution: ExecutionId, result: &RunResult) -> io::Result<()> {
         let name = execution.to_string();
         let written = self.write(&name, PARTIAL, &encode(result)).and_then(|file| file.sync_all());
         written
             .and_then(|()| fs::rename(self.path(&name, PARTIAL), self.path(&name, RESULT)))
+            .and_then(|()| self.0.sync_all())
             .inspect_err(|_| self.remove(&name, PARTIAL))
     }
 

@@ -228,6 +228,7 @@ impl Host {
             Order::RenewLimits => shared.machine.renew_limits().await,
             Order::LogLevel(level) => (self.set_log_level)(&level),
             Order::Stop => self.drop_all(),
+            Order::Ping => self.report(&Report::Pong),
         }
     }
 

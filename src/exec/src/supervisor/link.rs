@@ -25,6 +25,13 @@ const READ_MAX: Duration = WAIT_MAX.saturating_add(Duration::from_secs(1));
 /// How long the end of an agent waits for a supervisor that does not answer.
 const CLOSE_MAX: Duration = Duration::from_secs(10);
 
+/// How long a supervisor may be silent. It is killed then, since its executions have neither
+/// timeouts nor results.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// Number of pings in that time. They are counted, so a pause of the whole machine is only one.
+const PINGS: u32 = 6;
+
 /// What a supervisor reports about an execution.
 #[derive(Debug)]
 pub(super) enum Progress {
@@ -133,7 +140,7 @@ impl Link {
     /// Passes on reports until the connection ends. Unless this agent has detached, the supervisor
     /// is gone when this returns.
     pub(super) async fn listen(&self, mut inbox: Inbox, peer: Peer) {
-        while let Some(report) = inbox.next().await {
+        while let Some(report) = self.next(&mut inbox).await {
             self.take(report);
         }
         let (is_detached, lost) = {
@@ -153,6 +160,18 @@ impl Link {
         self.has_ended.send_replace(true);
     }
 
+    /// Returns the next report, or `None` if the supervisor has ended or does not answer.
+    async fn next(&self, inbox: &mut Inbox) -> Option<Report> {
+        for _ in 0..PINGS {
+            match timeout(SILENCE_MAX / PINGS, inbox.next()).await {
+                Ok(report) => return report,
+                Err(_) => self.send(&Order::Ping),
+            }
+        }
+        tracing::warn!("a supervisor has not answered for a minute");
+        None
+    }
+
     fn take(&self, report: Report) {
         // Sending fails only if nobody waits for the report any more.
         match report {
@@ -170,6 +189,7 @@ impl Link {
             }
             Report::Log(lines) => log(&lines),
             Report::Untaken(count) => RUNS.untaken.add(count),
+            Report::Pong => {}
         }
     }
 

@@ -27,8 +27,8 @@ use tokio::task::JoinHandle;
 
 use crate::secrets::Known;
 
-/// Raised by a change that older programs cannot ignore. An agent ends a supervisor with a higher
-/// version, and its executions.
+/// Raised by a change that older programs cannot ignore, such as a new variant within a result. An
+/// agent ends a supervisor with a higher version, and its executions.
 pub(super) const VERSION: u32 = 1;
 
 /// Largest message of a process that has shown its key. An order fits into one frame between nodes,
@@ -123,6 +123,8 @@ pub(super) enum Order {
     LogLevel(String),
     /// End all executions, drop their results, and exit.
     Stop,
+    /// Answer with [`Report::Pong`].
+    Ping,
 }
 
 /// A message of a supervisor.
@@ -137,6 +139,8 @@ pub(super) enum Report {
     Log(Bytes),
     /// Number of processors that have not accepted a whole output since the last report.
     Untaken(u64),
+    /// The answer to [`Order::Ping`].
+    Pong,
 }
 
 /// The messages that arrive on a connection.

@@ -77,7 +77,8 @@ async fn a_run_whose_task_panics_fails_with_the_reason_and_does_not_go_on() {
     assert_ended(process).await;
 
     let execution = ExecutionId { claim: LogIndex(8), slot: 0 };
-    let task = executor.shared.prepare(LaunchSpec { execution, ..launch(&[]) }).await.unwrap();
+    let task =
+        executor.shared.prepare(LaunchSpec { execution, ..launch(&[]) }, None).await.unwrap();
     let outputs = &executor.shared.outputs;
     outputs.begin(&task).push(execution, outputs, b"begun\n").await;
     let panic = tokio::spawn(async { panic!("again") }).await.unwrap_err();

@@ -264,7 +264,7 @@ async fn a_pod_survives_the_restart_of_its_agent_and_the_first_pod_of_the_next_o
         let supervision = Supervision {
             is_on: true,
             folder: dir.path().join("supervisors"),
-            in_process: Some(Arc::new(std::sync::Mutex::new(vec![terms()]))),
+            in_process: Some(Arc::new(Mutex::new(vec![terms()]))),
             ..Supervision::default()
         };
         let outputs = (dir.path().join("outputs"), KeepLimits { bytes: 0, age: Duration::ZERO });
@@ -286,7 +286,7 @@ async fn a_pod_survives_the_restart_of_its_agent_and_the_first_pod_of_the_next_o
     assert_eq!(events.recv().await, Some(ExecEvent::Started { execution: other }));
     let result = RunResult { exit_code: Some(0), ..succeeded() };
     assert_eq!(events.recv().await, Some(ExecEvent::Finished { execution: other, result }));
-    std::fs::write(gate, "").unwrap();
+    fs::write(gate, "").unwrap();
     let (result, _) = finished(events).await;
     assert_eq!((result.exit_code, &*result.output), (Some(3), "before\nafter\n"), "{result:?}");
 }

@@ -1,0 +1,140 @@
+//! An agent with supervisors of other versions, and with one that hangs.
+
+use std::path::Path;
+use std::time::Duration;
+
+use cronclave_core::codec::encode;
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::execution::{Outcome, RunResult};
+use serde::Serialize;
+use tokio::net::UnixListener;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, pause, resume};
+
+use super::folder::{Access, Folder, SOCKET};
+use super::host::Connection;
+use super::protocol::{Active, Greeting, Hello, Order, Report, VERSION, split};
+use crate::{ExecEvent, Executor, KeepLimits, Supervision, Terms, failed};
+
+const RUN: ExecutionId = ExecutionId { claim: LogIndex(7), slot: 1 };
+
+/// Starts an agent that takes [`RUN`] over. The test is its supervisor, and sends `greeting`.
+async fn adopt(
+    dir: &Path,
+    greeting: &impl Serialize,
+) -> (Executor, mpsc::Receiver<ExecEvent>, Connection) {
+    let supervision = Supervision { folder: dir.join("supervisors"), ..Supervision::default() };
+    let folder = Folder::create(&supervision.folder).unwrap();
+    let listener = UnixListener::bind(folder.path("a", SOCKET)).unwrap();
+    folder.save_access("a", &Access { key: "key".to_owned(), process: None }).unwrap();
+    let greet = async {
+        let mut agent = split(listener.accept().await.unwrap().0);
+        assert_eq!(agent.0.hello().await.unwrap().key, "key");
+        agent.1.send(greeting);
+        agent
+    };
+    let (sender, events) = mpsc::channel(16);
+    let outputs = (dir.join("outputs"), KeepLimits { bytes: 0, age: Duration::ZERO });
+    let allowed = crate::Allowed { executors: ["shell".to_owned()].into(), ..Default::default() };
+    let terms = Terms { allowed, ..Terms::default() };
+    let start = Executor::supervised(sender, Handle::current(), terms, outputs, supervision);
+    let (executor, agent) = tokio::join!(start, greet);
+    executor.take_over(RUN);
+    (executor, events, agent)
+}
+
+fn greeting(version: u32) -> Greeting {
+    Greeting { version, running: vec![(RUN, Active::default())], ended: Vec::new() }
+}
+
+async fn result(events: &mut mpsc::Receiver<ExecEvent>) -> RunResult {
+    let Some(ExecEvent::Finished { execution: RUN, result }) = events.recv().await else {
+        panic!("the next event is not the end of the run");
+    };
+    result
+}
+
+#[tokio::test]
+async fn unknown_fields_and_reports_of_a_later_supervisor_are_ignored() {
+    #[derive(Serialize)]
+    struct Later {
+        version: u32,
+        running: Vec<(ExecutionId, Active)>,
+        ended: Vec<ExecutionId>,
+        more: &'static str,
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let Greeting { version, running, ended } = greeting(VERSION);
+    let later = Later { version, running, ended, more: "unknown" };
+    let (_executor, mut events, (_inbox, outbox, _)) = adopt(dir.path(), &later).await;
+    // A variant is written as its index and its fields.
+    outbox.send(&(99_u32, "unknown"));
+    outbox.send(&Report::Finished(RUN, failed("its own reason".to_owned())));
+    assert_eq!(result(&mut events).await.reason, "its own reason");
+}
+
+#[tokio::test]
+async fn runs_of_a_supervisor_with_a_newer_protocol_are_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_executor, mut events, _agent) = adopt(dir.path(), &greeting(VERSION + 1)).await;
+    assert_eq!(result(&mut events).await.outcome, Outcome::Lost);
+    assert_eq!(std::fs::read_dir(dir.path().join("supervisors")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn runs_of_a_supervisor_are_lost_a_minute_after_its_last_answer() {
+    let dir = tempfile::tempdir().unwrap();
+    let (executor, mut events, (mut inbox, outbox, _)) =
+        adopt(dir.path(), &greeting(VERSION)).await;
+    pause();
+    let mut answers = 0;
+    while answers < 10 {
+        if matches!(inbox.next().await.unwrap(), Order::Ping) {
+            outbox.send(&Report::Pong);
+            answers += 1;
+        }
+    }
+    assert_eq!(executor.running(), 1);
+    let since = Instant::now();
+    while inbox.next::<Order>().await.is_some() {}
+    assert!((50..=80).contains(&since.elapsed().as_secs()), "{:?}", since.elapsed());
+    resume();
+    let result = result(&mut events).await;
+    assert_eq!(result.outcome, Outcome::Lost);
+    assert_eq!(result.reason, "its supervisor ended while it ran");
+}
+
+/// Supervisors of released versions use these bytes. A message may only grow at its end: then add
+/// the new bytes here, and give the new field a default.
+#[test]
+fn messages_keep_their_bytes() {
+    let (grace, age) = (Some(Duration::from_secs(3)), Duration::from_secs(4));
+    let active = Active { job: Some(JobName::new("a").unwrap()), grace, group: Some(5), age };
+    let result = RunResult { exit_code: Some(3), output: "o".to_owned(), ..failed("r".to_owned()) };
+    let orders = [
+        Order::Kill(RUN, "r".to_owned()),
+        Order::Hurry,
+        Order::Release(RUN),
+        Order::Rescan([RUN].into()),
+        Order::RenewLimits,
+        Order::LogLevel("l".to_owned()),
+        Order::Stop,
+        Order::Ping,
+    ];
+    let reports = [
+        Report::Started(RUN, Some(5)),
+        Report::Finished(RUN, result),
+        Report::Log("l".into()),
+        Report::Untaken(2),
+        Report::Pong,
+    ];
+    let all = [
+        encode(&Hello { version: 1, key: "k".to_owned() }),
+        encode(&Greeting { version: 1, running: vec![(RUN, active)], ended: vec![RUN] }),
+        encode(&orders),
+        encode(&reports),
+    ];
+    let expected = ["", "", "", ""];
+    assert_eq!(all.map(|bytes| format!("{bytes:x}")), expected);
+}
