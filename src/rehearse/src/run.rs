@@ -44,6 +44,8 @@ struct Run<'a> {
     record: Record,
     agenda: BTreeMap<Wall, Vec<Task>>,
     running: BTreeMap<ExecutionId, Running>,
+    /// The processes that have ended, until their node has made the result durable.
+    ended: BTreeMap<ExecutionId, Running>,
     /// Writes without an answer, each with its subject.
     writes: BTreeMap<RequestId, String>,
     /// The last log entry whose executions are in the record.
@@ -78,6 +80,7 @@ pub(super) fn simulate(
         record: Record { outages, full, ..Record::default() },
         agenda: BTreeMap::new(),
         running: BTreeMap::new(),
+        ended: BTreeMap::new(),
         writes: BTreeMap::new(),
         recorded: None,
         health: vec![Health::Up; nodes],
@@ -148,8 +151,8 @@ impl Run<'_> {
         match output {
             Output::Launch(spec) => self.launch(host, spec),
             Output::Kill { execution, reason } => self.kill(execution, reason),
-            Output::EndLeftover(id) | Output::TakeOver(id) => self.end_leftover(host, id),
-            Output::Release(_) => {}
+            Output::TakeOver(id) => self.take_over(host, id),
+            Output::Release(id) => drop(self.ended.remove(&id)),
             Output::History { upto, changes } => {
                 self.cluster.give_later(host, Input::HistoryKept { upto });
                 self.keep_history(upto, changes);

@@ -15,7 +15,7 @@ use crate::record::Process;
 /// A process that runs.
 pub(super) struct Running {
     host: usize,
-    /// The [life](cronclave_sim_engine::rehearsed::Cluster::life) of the node that has started it.
+    /// The [life](cronclave_sim_engine::rehearsed::Cluster::life) of the node that watches it.
     life: u64,
     result: RunResult,
 }
@@ -54,10 +54,15 @@ impl Run<'_> {
         self.end_process(execution);
     }
 
-    /// A restarted node ends what is left of an execution.
-    pub(super) fn end_leftover(&mut self, host: usize, execution: ExecutionId) {
-        self.end_process(execution);
-        self.cluster.give(host, Input::RunFinished { execution, result: lost(LEFT_ALONE) });
+    /// A restarted node takes over the process of an execution, or its result.
+    pub(super) fn take_over(&mut self, host: usize, execution: ExecutionId) {
+        if let Some(running) = self.running.get_mut(&execution) {
+            running.life = self.cluster.life(host);
+            return;
+        }
+        self.record.unreported.remove(&execution);
+        let result = self.ended.get(&execution).map_or(lost(LEFT_ALONE), |it| it.result.clone());
+        self.cluster.give(host, Input::RunFinished { execution, result });
     }
 
     pub(super) fn end_processes_of(&mut self, host: usize) {
@@ -65,14 +70,16 @@ impl Run<'_> {
         for execution in there.map(|(execution, _)| *execution).collect::<Vec<_>>() {
             self.end_process(execution);
         }
+        self.ended.retain(|_, ended| ended.host != host);
     }
 
-    /// Ends a process. Only the node that has started it learns the result.
+    /// Ends a process. If its node has gone down, the next one learns the result.
     pub(super) fn end_process(&mut self, execution: ExecutionId) {
         let Some(Running { host, life, result }) = self.running.remove(&execution) else { return };
         if let Some(process) = self.record.processes.get_mut(&execution) {
             process.end = self.cluster.now();
         }
+        self.ended.insert(execution, Running { host, life, result: result.clone() });
         if self.cluster.life(host) == life {
             self.cluster.give(host, Input::RunFinished { execution, result });
         } else {

@@ -69,6 +69,7 @@ pub(super) fn cluster(backup: &Backup, scenario: &Scenario, jobs: &Levels) -> Cl
         skew: 0,
         clients: 0,
         segment_kb: 1_024,
+        live_restore: true,
         ..Options::default()
     };
     let mut cluster = Cluster::start(options, first - STAGE * 2, |host, config| {
