@@ -1,5 +1,5 @@
 // The state of the lab in the fragment of its address. `lab_link` of cronclave-sim writes the same format.
-import { EXPERIMENTS, REPLAY, TRIALS } from "./experiments.js";
+import { CHALLENGES, EXPERIMENTS, REPLAY, TRIALS } from "./experiments.js";
 import { SECOND } from "./format.js";
 
 /** The simulator's limit for times in a plan, in seconds. */
@@ -11,7 +11,7 @@ export const readAddress = (fragment) => {
   const [id, time] = [fields.get("experiment"), fields.get("t")];
   const plan = fields.get("plan")?.replaceAll(";", "\n") ?? fields.get("seed");
   const unnamed = plan === null ? EXPERIMENTS[0] : REPLAY;
-  const experiment = id ? [...EXPERIMENTS, ...TRIALS].find((known) => known.id === id) : unnamed;
+  const experiment = id ? [...EXPERIMENTS, ...CHALLENGES, ...TRIALS].find((known) => known.id === id) : unnamed;
   if (!experiment) throw new Error(`there is no experiment "${id}"`);
   if (time && !(time >= 0 && time < TIME_MAX)) throw new Error(`t=${time} is not a time in seconds below ${TIME_MAX}`);
   return { experiment, plan, at: time ? Math.round(time * SECOND) : null };

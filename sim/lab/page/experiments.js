@@ -2,15 +2,14 @@
 import { count, numbers } from "./format.js";
 import { quorumOf } from "./health.js";
 
-/** A network that is slow enough to watch, and a few jobs that run long enough to be seen. */
+/** A network that is slow enough to watch, and one job that is due each second and runs long enough to be seen. */
 const OPTIONS = {
   servers: 3,
   agents: 2,
   latency: "6000..12000us",
   clients: 1,
   rest: "500000..1000000us",
-  jobs: 3,
-  period: 3,
+  reads: 100,
   run: "500000..1500000us",
   fails: 0,
 };
@@ -33,7 +32,7 @@ export const EXPERIMENTS = [
   {
     id: "free",
     title: "Free play",
-    summary: "Select a node to kill it, wipe its disk or put its clock forward, or click a link to cut it. "
+    summary: "A job is due each second. Select a node to kill it, wipe its disk or put its clock forward, or click a link to cut it. "
       + "Slow the time down to see an election vote by vote.",
     plan: planOf({ servers: 5 }),
   },
@@ -49,6 +48,7 @@ export const EXPERIMENTS = [
     title: "Leader in the minority",
     summary: "At 5 s the network splits and leaves the leader with one follower, so the other three elect their own. "
       + "The old leader cannot commit what it still wrote, and drops it when the network heals at 14 s.",
+    panel: "logs-panel",
     plan: planOf({ servers: 5 }, { 5: ["mark", "partition @2,@3,@4 @0,@1", "burst @0 3"], 14: ["heal all"] }),
   },
   {
@@ -118,6 +118,36 @@ export const EXPERIMENTS = [
     summary: "At 6 s an agent loses power while it runs jobs, and the cluster takes a few seconds to notice. "
       + "Then all new runs go to the other agent, and those of the dead one are recorded as lost.",
     plan: planOf({ "lost-after": 3, run: "2500000..3500000us" }, { 6: [crash("n4")], 18: ["restart n4"] }),
+  },
+];
+
+/** The agent starts a run of which the leader never hears, and loses power before its journal is on the disk. */
+const FORGOTTEN_START = {
+  4: ["pause n4"], 5.5: ["isolate n4 both"], 6: ["disk n4 full"], 6.5: ["resume n4"], 7: ["crash n4 keep=none"], 7.5: ["heal all"],
+};
+
+const challenge = (options) => ({
+  isChallenge: true,
+  plan: planOf({ agents: 1, ...options }),
+  solution: planOf({ agents: 1, ...options }, FORGOTTEN_START),
+});
+
+export const CHALLENGES = [
+  {
+    id: "twice",
+    title: "Make a job run twice",
+    summary: "Use any buttons to get two processes started for one scheduled time of the job, which has no retries. "
+      + "This is the real code, and we claim that you cannot.",
+    solutionLabel: "Try what beats the bug",
+    ...challenge({}),
+  },
+  {
+    id: "twice-planted",
+    title: "The same, with a bug",
+    summary: "This agent starts a process before its journal has the start on the disk. Make a job run twice: "
+      + "the leader must not hear of a start, and the agent must forget it.",
+    solutionLabel: "Show a solution",
+    ...challenge({ mutant: "launch-before-journal" }),
   },
 ];
 

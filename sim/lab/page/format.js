@@ -5,6 +5,11 @@ export const SECOND = 1_000_000;
 
 export const seconds = (micros) => (micros / SECOND).toFixed(3);
 
+/** Returns a length of time with as many digits as a reader needs. */
+export const duration = (micros) => `${Number((micros / SECOND).toFixed(micros < SECOND / 10 ? 3 : 1))} s`;
+
+export const list = new Intl.ListFormat("en-GB");
+
 export const count = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
 
 /** Returns `length` numbers from `first` on. */

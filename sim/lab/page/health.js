@@ -1,9 +1,7 @@
 // Says what a cluster can still do, and why.
-import { numbers } from "./format.js";
+import { list, numbers } from "./format.js";
 
 export const quorumOf = (servers) => Math.floor(servers / 2) + 1;
-
-const list = new Intl.ListFormat("en-GB");
 
 const nameOf = (identity) => identity.split("#")[0];
 

@@ -37,7 +37,7 @@ export const drawInspector = (run, host, act) => {
     setText(Object.assign($("actions").children[at], properties), label);
   });
   update($("cuts"), run.machines.length, () => [
-    element("span", { className: "quiet", hidden: run.machines.length < 2 }, "Cut the link to"),
+    element("span", { className: "quiet", hidden: run.machines.length < 2 }, "Cut link to"),
     ...run.machines.map(({ name }) => element("button", { ariaLabel: `Cut the link to ${name}` }, name)),
   ]);
   $("cuts").querySelectorAll("button").forEach((button, other) => Object.assign(button, {

@@ -13,6 +13,7 @@ const BEHIND_SHOWN = 6;
 
 /** Draws the ends of all logs. Equal indexes are below each other, except in logs that are far behind. */
 export const drawLogs = (run) => {
+  if (!$("logs").clientWidth) return;
   const servers = run.machines.filter(({ isServer, isUnused }) => isServer && !isUnused);
   const length = Math.floor(($("logs").clientWidth - LABELS_WIDTH) / ENTRY_WIDTH);
   const newest = Math.max(...servers.map(lastIndex));

@@ -1,15 +1,18 @@
 // Connects the player with the views, the controls and the address.
 import { readAddress, writeAddress } from "./address.js";
 import { $, download, element, notify, setText } from "./dom.js";
-import { EXPERIMENTS, planOf, REPLAY, TRIALS } from "./experiments.js";
+import { CHALLENGES, EXPERIMENTS, planOf, REPLAY, TRIALS } from "./experiments.js";
 import { count, numbers, SECOND, seconds } from "./format.js";
-import { health, isLostForGood, quorumOf } from "./health.js";
+import { health, quorumOf } from "./health.js";
 import { drawInspector, toggleLink } from "./inspector.js";
 import { drawEvents, drawLogs, shownEvents } from "./logs.js";
 import { Player } from "./player.js";
 import "./rehearsal.js";
+import { drawResults } from "./results.js";
 import { drawStage } from "./stage.js";
 import { drawTimeline } from "./timeline.js";
+
+const LISTED = [...EXPERIMENTS, ...CHALLENGES];
 
 let experiment;
 /** The plan of the experiment, which the address need not repeat. */
@@ -21,6 +24,7 @@ let isDrawDue = false;
 const player = new Player({
   onFrame: drawSoon,
   onChange: saveAddress,
+  onVerdict: pauseAtVerdict,
   onError: (error) => notify($("error"), `Cannot continue: ${error.message}`),
 });
 
@@ -31,9 +35,24 @@ function saveAddress() {
   notify($("error"));
 }
 
+/** A guided experiment stops at its verdict, unless the reader has taken it over. */
+function pauseAtVerdict() {
+  if (player.run.plan !== original) return;
+  player.play(false);
+  $("verdict").scrollIntoView({ block: "nearest" });
+}
+
+function showPanel(id) {
+  for (const tab of $("tabs").children) {
+    tab.ariaPressed = tab.value === id;
+    $(tab.value).hidden = tab.value !== id;
+  }
+  drawSoon();
+}
+
 function drawSoon() {
-  if (player.run && !isDrawDue) requestAnimationFrame(draw);
-  isDrawDue = Boolean(player.run);
+  if (experiment && !isDrawDue) requestAnimationFrame(draw);
+  isDrawDue = Boolean(experiment);
 }
 
 function select(host) {
@@ -53,9 +72,8 @@ function draw() {
   setText($("reason"), reason);
   setText($("play"), isPlaying ? "Pause" : "Play");
   setText($("clock"), `${seconds(run.now)} s`);
-  setText($("totals"), `${count(run.writes, "write")} · ${count(run.starts, "run")}`);
   [...$("quorums").rows].forEach((row, at) => { row.ariaCurrent = at + 1 === run.voters.length; });
-  drawVerdict(run);
+  drawResults(run, experiment);
   drawStage(run, { speed, selected, onSelect: select, onLink: (...ends) => player.act(toggleLink(player.run, ...ends)) });
   drawTimeline(run, goal ?? run.now);
   drawLogs(run);
@@ -64,18 +82,6 @@ function draw() {
     chosen = selected;
     player.act(actions);
   });
-}
-
-function drawVerdict(run) {
-  const { verdict, now } = run;
-  if (!verdict) return notify($("verdict"));
-  const lines = verdict.violations.map(([checker, text]) => `The checker "${checker}" has found a violation: ${text}`);
-  if (lines.length && isLostForGood(run)) {
-    lines.unshift("More disks were lost than this cluster tolerates, so its guarantees no longer hold.");
-  }
-  const result = lines.join("\n") || `No violation in ${count(verdict.comparisons, "comparison")}.`;
-  $("verdict").classList.toggle("bad", lines.length > 0);
-  notify($("verdict"), `${result}\nThe run has ended at ${seconds(now)} s with the hash ${verdict.hash}.`);
 }
 
 /** Opens a state as `readAddress` returns it. */
@@ -87,13 +93,19 @@ async function open(state) {
   document.title = `${experiment.title} · Cronclave lab`;
   setText($("title"), experiment.title);
   setText($("summary"), experiment.summary);
-  $("experiments").querySelectorAll("button").forEach((button, at) => {
-    button.ariaCurrent = EXPERIMENTS[at] === experiment;
-    if (EXPERIMENTS[at] === experiment) $("experiments").scrollLeft = button.offsetLeft - 60;
+  const next = experiment.isChallenge ? undefined : LISTED[LISTED.indexOf(experiment) + 1];
+  const offer = experiment.solution ? { experiment, plan: experiment.solution } : { experiment: next };
+  Object.assign($("next"), { hidden: !LISTED.includes(experiment), onclick: () => go(offer) });
+  setText($("next"), experiment.solutionLabel ?? "Next");
+  $("menu").querySelectorAll("button").forEach((button, at) => {
+    button.ariaCurrent = LISTED[at] === experiment;
+    if (LISTED[at] === experiment) $("menu").scrollLeft = button.offsetLeft - 60;
   });
+  if (experiment.panel) showPanel(experiment.panel);
   $("servers").value = player.run.machines.filter(({ isServer, isUnused }) => isServer && !isUnused).length;
   $("agents").value = player.run.machines.filter(({ isServer }) => !isServer).length;
   $("intro").scrollIntoView({ block: "nearest" });
+  drawSoon();
 }
 
 async function openAddress() {
@@ -113,8 +125,10 @@ function go(state) {
   openAddress();
 }
 
-$("experiments").append(...EXPERIMENTS.map((listed) =>
-  element("li", {}, element("button", { onclick: () => go({ experiment: listed }) }, listed.title))));
+const itemOf = (listed) => element("li", {}, element("button", { onclick: () => go({ experiment: listed }) }, listed.title));
+$("experiments").append(...EXPERIMENTS.map(itemOf));
+$("challenges").append(...CHALLENGES.map(itemOf));
+for (const tab of $("tabs").children) tab.onclick = () => showPanel(tab.value);
 
 $("quorums").append(...TRIALS.map((trial, at) => {
   const [servers, quorum] = [at + 1, quorumOf(at + 1)];

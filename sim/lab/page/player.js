@@ -24,7 +24,10 @@ export class Player {
   #wake = () => {};
   #listener;
 
-  /** `listener` has `onFrame()` for each new state, `onChange()` after each command, and `onError(error)`. */
+  /**
+   * `listener` has `onFrame()` for each new state, `onChange()` after each command, `onVerdict()` when playing reaches
+   * an interim verdict, and `onError(error)`.
+   */
   constructor(listener) {
     this.#listener = listener;
   }
@@ -105,7 +108,9 @@ export class Player {
       await (run.now < near ? run.advance(near, "skip") : run.advance(this.goal, "play"));
       if (run.now >= this.goal) this.goal = null;
     } else if (this.isPlaying) {
+      const { interim } = run;
       await run.advance(run.now + passed * 1_000 * this.speed, this.speed > 10 ? "skip" : "play");
+      if (run.interim && !interim) this.#listener.onVerdict();
     }
   }
 }

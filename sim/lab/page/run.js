@@ -5,8 +5,8 @@ import { SECOND } from "./format.js";
 const EVENTS_MAX = 200;
 const MESSAGES_MAX = 1_500;
 
-/** Starts of processes share a mark on the timeline if they are this close. */
-const START_GAP = SECOND / 20;
+/** A verdict comes this long after the last step of the plan, and up to the second time later while runs wait. */
+const [SETTLE, SETTLE_MAX] = [4 * SECOND, 20 * SECOND];
 
 /** Marks of the plan, and events that repeat a change of roles. */
 const NO_NEWS = /^mark$| is the leader \(|, lease over$/;
@@ -29,7 +29,13 @@ export class Run {
   events = [];
   clusterEvents = [];
   messages = [];
-  startTimes = [];
+  /** Time and fate of the runs of jobs, by both. */
+  marks = new Map();
+  /** The time of the next interim verdict, or null. */
+  verdictAt = null;
+  /** `now`, `score` and `outages` when the cluster had settled after the last step, or null. */
+  interim = null;
+  /** The result of the checkers, when the run is over. */
   verdict = null;
   #ask;
   #votersSince = -1;
@@ -45,8 +51,9 @@ export class Run {
 
   #setPlan(plan) {
     this.plan = plan;
-    this.steps = [...plan.matchAll(/^t=(\S+) (.*)/gm)].map(([, at, action]) => ({ at: at * SECOND, action }));
+    this.steps = [...plan.matchAll(/^t=(\S+) (.*)/gm)].map(([, at, action]) => ({ at: Math.round(at * SECOND), action }));
     this.end = this.steps.pop().at;
+    [this.interim, this.verdictAt] = [null, this.steps.length ? this.steps.at(-1).at + SETTLE : null];
   }
 
   /** Adds actions to the plan, and carries them out. */
@@ -58,7 +65,8 @@ export class Run {
 
   /** Continues towards the time `until`. A long way takes several calls. */
   async advance(until, pace) {
-    const { leaders, events, messages, ...state } = await this.#ask({ advance: { until: Math.round(until), pace } });
+    const advance = { until: Math.round(Math.min(until, this.verdictAt ?? until)), pace };
+    const { leaders, events, messages, marksAdded, marksRemoved, ...state } = await this.#ask({ advance });
     Object.assign(this, state);
     this.leaders.push(...leaders);
     this.leader = this.leaders.at(-1)?.[1] ?? null;
@@ -66,11 +74,16 @@ export class Run {
     const news = events.filter(({ text }) => !NO_NEWS.test(text));
     this.events = this.events.concat(news).slice(-EVENTS_MAX);
     this.clusterEvents = this.clusterEvents.concat(news.filter((event) => !isAboutJobs(event))).slice(-EVENTS_MAX);
-    for (const { at, kind, text } of events) {
-      const isStart = kind === "process" && text.endsWith(" starts");
-      if (isStart && at > (this.startTimes.at(-1) ?? 0) + START_GAP) this.startTimes.push(at);
-    }
+    for (const mark of marksRemoved) this.marks.delete(String(mark));
+    for (const mark of marksAdded) this.marks.set(String(mark), mark);
     this.#noteServers();
+    if (this.now === this.verdictAt) this.#judge();
+  }
+
+  #judge() {
+    const { now, score, outages, steps } = this;
+    if (score.waiting && now < steps.at(-1).at + SETTLE_MAX) this.verdictAt += SECOND;
+    else [this.interim, this.verdictAt] = [{ now, score, outages }, null];
   }
 
   #noteServers() {

@@ -24,12 +24,12 @@ const layout = (machines, width, height) => {
   const [across, down] = isWide ? [width - lines * 150, height] : [width, height - lines * 105];
   // A ring with an odd number of servers has none at its lowest point.
   const depth = 1 + (servers.length % 2 ? Math.cos(Math.PI / servers.length) : 1);
-  const radiusY = Math.min((down - 118) / depth, 180);
-  const radiusX = Math.min(across / 2 - 48, radiusY * 1.3);
+  const radiusY = Math.min((down - 100) / depth, 180);
+  const radiusX = Math.min(across / 2 - 48, Math.max(radiusY * 1.3, 210));
   return machines.map((machine) => {
     if (machine.isServer) {
       const angle = 2 * Math.PI * servers.indexOf(machine) / servers.length;
-      return [across / 2 + radiusX * Math.sin(angle), down / 2 - 14 + radiusY * (1 - depth / 2 - Math.cos(angle))];
+      return [across / 2 + radiusX * Math.sin(angle), down / 2 - 12 + radiusY * (1 - depth / 2 - Math.cos(angle))];
     }
     const at = agents.indexOf(machine);
     const [line, share] = [at % lines, (Math.floor(at / lines) + 0.5) / Math.ceil(agents.length / lines)];
@@ -38,7 +38,7 @@ const layout = (machines, width, height) => {
 };
 
 /** A link keeps this far from the centres of other nodes, if one of the bends allows it. In pixels. */
-const CLEARANCE = 52;
+const CLEARANCE = 44;
 const BENDS = [0, 25, -25, 50, -50, 75, -75];
 
 /** Returns the way between two machines: a function from a share of it, and a distance beside it, to a point. */

@@ -1,7 +1,8 @@
-// The timeline: steps of the plan, leaders, and starts of runs. A slider lies over it.
+// The timeline: steps of the plan, leaders, and what became of each run. A slider lies over it.
 import { $, clearCanvas } from "./dom.js";
 import { LENGTH } from "./experiments.js";
 import { SECOND, termColour } from "./format.js";
+import { FATES } from "./score.js";
 
 /** The timeline grows by this much, and has a label at each sixth of its length. */
 const SECTION = 30 * SECOND;
@@ -41,7 +42,11 @@ export const drawTimeline = (run, at) => {
     box(termColour(term), x(from), 20, length, 14);
     if (length > 22) label("#0b1a18", length > 72 ? `${name} · term ${term}` : name, x(from) + 5, 31);
   });
-  pen.fillStyle = "#8fc0f2";
-  for (const left of new Set(run.startTimes.map((time) => Math.round(x(time))))) pen.fillRect(left, 40, 2, 10);
+  const places = Object.fromEntries(Object.keys(FATES).map((fate) => [fate, new Set()]));
+  for (const [time, fate] of run.marks.values()) places[fate].add(Math.round(x(time)));
+  Object.assign(pen, { font: "700 12px Inter, system-ui, sans-serif", textAlign: "center" });
+  for (const [fate, [sign, colour]] of Object.entries(FATES)) {
+    for (const left of places[fate]) label(colour, sign, left, 49);
+  }
   if (!$("time").dataset.dragged) Object.assign($("time"), { max: span / SECOND, value: at / SECOND });
 };

@@ -2,6 +2,7 @@
 
 mod committed;
 mod recorded;
+pub(crate) mod run_records;
 mod service;
 mod step_runs;
 

@@ -69,5 +69,6 @@ mod test_run;
 mod violations;
 
 pub use self::checkers::Checkers;
+pub(crate) use self::checkers::run_records::RunKey;
 pub use self::setup::Setup;
 pub use self::violations::{Verdict, Violation};

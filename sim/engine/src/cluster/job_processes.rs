@@ -70,6 +70,7 @@ impl Sim {
         self.check_start(spec);
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);
+        self.keep_launch(start, spec);
         self.tell(host, || What::Process(format!("{} of {} starts", spec.execution, spec.job)));
         self.serial += 1;
         let life = self.machines[host].life;

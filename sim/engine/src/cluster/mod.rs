@@ -358,6 +358,8 @@ pub(crate) struct Sim {
     pub(crate) is_watched: bool,
     /// In a rehearsal, the outputs that it carries out itself, each with its machine.
     diverted: Option<Vec<(usize, Output)>>,
+    /// In a live run, all starts of processes, each with the id of its run.
+    launches: Option<Vec<(crate::check::observations::Start, ExecutionId)>>,
     serial: u64,
     /// Ids that nodes had, and the machines on which they ran, oldest first.
     ids: Vec<(NodeId, usize)>,
@@ -431,6 +433,7 @@ impl Sim {
             traced: traced.then(Trace::default),
             is_watched: watched,
             diverted: None,
+            launches: None,
             serial: 0,
             ids: Vec::new(),
             events: 0,

@@ -2,10 +2,13 @@
 
 use serde::Serialize;
 
+use super::outages::Outages;
+use super::score::{Mark, Score};
 use crate::cluster::machine_view::MachineView;
 
 /// The result of one piece of a run.
 #[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Frame {
     /// The time that the run has reached.
     pub(super) now: u64,
@@ -14,10 +17,12 @@ pub struct Frame {
     pub(super) leaders: Vec<(u64, Option<(usize, u64)>)>,
     pub(super) events: Vec<LogLine>,
     pub(super) messages: Vec<Message>,
-    /// Number of acknowledged writes in the whole run.
-    pub(super) writes: u64,
-    /// Number of started processes in the whole run.
-    pub(super) starts: u64,
+    /// Changes of the marks of runs on the timeline.
+    pub(super) marks_added: Vec<Mark>,
+    pub(super) marks_removed: Vec<Mark>,
+    /// The totals of the whole run.
+    pub(super) score: Score,
+    pub(super) outages: Outages,
     /// The result, if the run is over.
     pub verdict: Option<Verdict>,
 }

@@ -5,7 +5,12 @@
 //!   into pieces and whenever steps were added. So a link only has to contain the plan.
 
 mod frame;
+mod outages;
+mod score;
+#[cfg(test)]
+mod tests;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronclave_core::time::Mono;
@@ -13,6 +18,8 @@ use serde::Deserialize;
 
 pub use self::frame::{Frame, Verdict};
 use self::frame::{LogLine, Message};
+use self::outages::Outages;
+use self::score::Mark;
 use crate::cluster::clock::MONO_BEGIN;
 use crate::cluster::{Detail, Event, Sim};
 use crate::heap::Heap;
@@ -49,6 +56,9 @@ pub struct LiveRun {
     hosts: Vec<String>,
     log: Log,
     leader: Option<(usize, u64)>,
+    outages: Outages,
+    /// The marks of runs that the frames so far add up to.
+    marks: BTreeSet<Mark>,
     #[cfg(feature = "planted-faults")]
     _planted: cronclave_core::planted::Planted,
 }
@@ -60,6 +70,7 @@ impl LiveRun {
         let planted = crate::planted::plant(&plan);
         let mut sim = Sim::new(&plan, Look { detail: Detail::Short, traced, ..Look::default() });
         sim.unschedule_steps();
+        sim.keep_launches();
         let hosts: Vec<String> =
             (0..plan.options.machines()).map(|host| Target::Host(host).to_string()).collect();
         Self {
@@ -70,6 +81,8 @@ impl LiveRun {
             log: Log::new(&hosts),
             hosts,
             leader: None,
+            outages: Outages::default(),
+            marks: BTreeSet::new(),
             #[cfg(feature = "planted-faults")]
             _planted: planted,
         }
@@ -116,8 +129,12 @@ impl LiveRun {
                 break;
             }
         }
-        let (counts, machines) = (self.sim.counts(), self.sim.machine_views());
-        Frame { now: self.now, machines, writes: counts.acked, starts: counts.starts, ..frame }
+        let (score, marks) = score::count(&self.sim, self.now);
+        frame.marks_added = marks.difference(&self.marks).copied().collect();
+        frame.marks_removed = self.marks.difference(&marks).copied().collect();
+        self.marks = marks;
+        let (machines, outages) = (self.sim.machine_views(), self.outages.clone());
+        Frame { now: self.now, machines, score, outages, ..frame }
     }
 
     /// Handles the next event, unless it is after `until`. A step precedes other events of the same
@@ -135,6 +152,7 @@ impl LiveRun {
 
     /// Adds the effects of the last event to the frame.
     fn record(&mut self, frame: &mut Frame) {
+        self.outages.note(self.now, &self.sim, self.hosts.len());
         let leader = self.sim.acting_leader();
         if std::mem::replace(&mut self.leader, leader) != leader {
             frame.leaders.push((self.now, leader));
