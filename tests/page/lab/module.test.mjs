@@ -5,10 +5,11 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 
-import { EXPERIMENTS, planOf, TRIALS } from "../../../sim/lab/page/experiments.js";
+import { CHALLENGES, EXPERIMENTS, planOf, TRIALS } from "../../../sim/lab/page/experiments.js";
 import { SECOND } from "../../../sim/lab/page/format.js";
 import { health } from "../../../sim/lab/page/health.js";
 import { Run } from "../../../sim/lab/page/run.js";
+import { verdictOf } from "../../../sim/lab/page/score.js";
 import { instantiate } from "../../../sim/lab/page/simulator.js";
 import { folder, hashIn, native, replay } from "./builds.mjs";
 
@@ -71,6 +72,12 @@ test("wrong plans and actions are rejected with their cause, and change nothing"
   await assert.rejects((await reach(run, 1)).act(["kill n1"]), /the plan has ended/);
 });
 
+test("the same faults make a job run twice with the planted bug, and not without it", async () => {
+  const [real, planted] = CHALLENGES.map(({ solution }) => solution);
+  assert.match(verdictOf(await reach(await Run.open(ask, planted), 30)).text, /started twice: on n4 at .* and on n4 at/);
+  assert.match(verdictOf(await reach(await Run.open(ask, real), 30)).text, /none ran twice/);
+});
+
 /** For each experiment: what its status, followed by its events, says at some seconds. */
 const PROMISES = {
   free: { 3: /^5 of 5 answer: a quorum. Can lose 2 more/ },
@@ -96,5 +103,9 @@ for (const { id, title, plan } of [...EXPERIMENTS, TRIALS[1], TRIALS[4]]) {
       assert.equal((await reach(run, at)).verdict, null);
       assert.match([said(run), ...run.clusterEvents.map(({ text }) => text)].join("\n"), promise);
     }
+    if (id === "free") return;
+    await reach(run, run.steps.at(-1).at / SECOND + 4);
+    while (run.verdictAt && !run.verdict) await reach(run, run.verdictAt / SECOND);
+    assert.match(verdictOf(run).text, /^Of \d+ runs due, .*none ran twice/);
   });
 }

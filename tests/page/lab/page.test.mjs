@@ -31,7 +31,7 @@ before(async () => {
   site = `http://${HOST}:${server.address().port}/docs/lab/index.html`;
   const args = ["--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"];
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args });
-  page = await browser.newPage({ viewport: { width: 1440, height: 900 }, hasTouch: true, permissions: ["clipboard-read", "clipboard-write"] });
+  page = await browser.newPage({ viewport: { width: 1366, height: 680 }, hasTouch: true, permissions: ["clipboard-read", "clipboard-write"] });
   page.setDefaultTimeout(120_000);
   page.on("pageerror", (error) => faults.push(error.message));
   page.on("console", (line) => line.type() === "error" && faults.push(line.text()));
@@ -77,7 +77,7 @@ test("it starts by itself, and each button breaks and repairs", async () => {
     ["Cut all links", "is cut off", "Reconnect"],
     ["Fill disk", "disk full", "Repair disk"],
     ["Clock +1 hour", "clock +1 h", "Correct clock"],
-    ["Wipe disk", "disk wiped", "Repair everything"],
+    ["Wipe disk", "disk wiped", "Repair all"],
   ]) {
     await button(fault).click();
     await see("#cluster", effect);
@@ -136,6 +136,7 @@ test("wrong links and plans are explained as text", async () => {
 });
 
 test("sizes can be chosen and tried", async () => {
+  await button("Cluster size").click();
   await page.selectOption("#servers", "7");
   await see('#quorums [aria-current="true"]', /^743/);
   await button("Try 1 server").click();
@@ -143,6 +144,18 @@ test("sizes can be chosen and tried", async () => {
   await button("Pause").click();
   await seek(5);
   await see("#headline", "no quorum");
+});
+
+test("an experiment ends with a verdict, and the challenge can be won against the bug", async () => {
+  await open("leader-dies", 1);
+  await page.selectOption("#speed", "4");
+  await button("Play").click();
+  await see("#verdict", /Of \d+ runs due, .*none ran twice; the failover took/);
+  await see("#score", /\d+ due\d+ ran0 twice.*failover/);
+  await button("The same, with a bug").click();
+  await button("Show a solution").click();
+  await see("#verdict", /You win.*started twice/s);
+  await page.selectOption("#speed", "1");
 });
 
 test("a backup is rehearsed in the browser", async () => {
@@ -164,6 +177,7 @@ test("it is accessible and fits, on a desk and on a phone", async () => {
   await open("partition", 6.3);
   await page.mouse.click(1, 1);
   await inspect("desk");
+  assert.ok(await page.evaluate(() => document.documentElement.scrollHeight <= innerHeight), "it is too high");
   await page.setViewportSize({ width: 390, height: 844 });
   await page.emulateMedia({ colorScheme: "dark" });
   await open("clock", 7.2);
