@@ -64,7 +64,7 @@ struct Change {
     can_undo: bool,
 }
 
-/// What a change did to one job or setting.
+/// The effect of a change on one job or setting.
 struct Part {
     name: String,
     /// The URL of the versions of a job.

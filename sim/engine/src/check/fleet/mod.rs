@@ -63,7 +63,7 @@ pub(crate) struct Fleet {
     failures: failures::Failures,
 }
 
-/// What an entry has changed.
+/// The changes that one log entry has made.
 struct Entry<'a> {
     before: &'a State,
     applied: &'a AppliedEntry<'a>,

@@ -41,7 +41,7 @@ pub(crate) struct Availability {
     downs: BTreeMap<usize, Vec<Mono>>,
     /// When the disk of each machine was lost, ascending.
     wipes: BTreeMap<usize, Vec<Mono>>,
-    /// When each machine last lost its power or its disk.
+    /// The time at which each machine last lost its power or its disk.
     power_lost: BTreeMap<usize, Mono>,
     /// Since when all nodes that run are well and reach each other, if they do.
     sound_since: Option<Mono>,
