@@ -42,7 +42,7 @@ fn runs_are_due_without_a_quorum_and_run_late_after_it() {
 
 #[test]
 fn process_that_dies_with_its_machine_is_lost_at_once() {
-    let score = reach("t=5 crash n4 keep=all", 5).1.score;
+    let score = reach("t=4.5 crash n4 keep=all", 5).1.score;
     assert_eq!((score.lost, score.ran), (1, score.due - 1));
 }
 
