@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 use serde_json::Value;
 
-use super::cluster::{Cluster, micros, poll};
+use super::cluster::{Cluster, Role, micros, poll};
 use super::{calls, jobs, machine, sample};
 
 /// The servers of the cluster.
@@ -62,6 +62,28 @@ impl Bench {
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let (now, peak) = (mib(sample::memory(pid)), mib(sample::peak_memory(pid)));
         line("  memory of the leader", format!("{now:.0} MiB, at most {peak:.0} MiB"), "");
+    }
+
+    /// Reads the first page of the jobs, and adds a server.
+    pub(crate) fn grow(&mut self) {
+        let (leader, start) = (self.cluster.leader(), Instant::now());
+        let page = self.cluster.get(leader, "/v1/jobs?_end=100");
+        assert_eq!(page.map(|it| it.status), Some(200));
+        line("  the first page of the list", format!("{:.1?}", start.elapsed()), "");
+        let join = self.cluster.addr_of(leader).to_string();
+        let new = self.cluster.add("new", Role::Server);
+        self.cluster.nodes[new].args.extend(["--retry-join".to_owned(), join]);
+        let start = Instant::now();
+        self.cluster.spawn(new);
+        self.wait_for_jobs(new);
+        line("  until a new server has all", format!("{:.1?}", start.elapsed()), "");
+    }
+
+    /// Waits until a server answers a read that is up to date.
+    fn wait_for_jobs(&self, node: usize) {
+        let read =
+            || self.cluster.get(node, "/v1/jobs/backup-0000000").filter(|it| it.status == 200);
+        poll(PATIENCE, read).expect("the server catches up");
     }
 
     /// One job that runs every second.
@@ -147,12 +169,15 @@ impl Bench {
             times.push(format!("{}", (first - death.timestamp_micros()) / 1_000));
             let start = Instant::now();
             self.cluster.spawn(leader);
+            self.wait_for_jobs(leader);
             self.cluster.settle(SERVERS, 0);
             let back = start.elapsed().as_secs_f64();
             if times.len() == KILLS {
                 let text = format!("{} ms", times.join(", "));
                 line("  from a leader's death to the next start", text, "");
                 line("  until the dead one is back", format!("{back:.1} s"), "");
+                let mib = sample::memory(self.cluster.pid(leader)) >> 20;
+                line("  its memory then", format!("{mib} MiB"), "");
             }
         }
         calls::delete(self.leader(), PULSES, name);

@@ -8,11 +8,16 @@
 //! - `-- --only state` measures the replicated state alone: bytes and time for each job.
 //! - `-- --only steps` measures workflows alone: a chain of 200 steps, and 1,000 elements.
 //! - `-- --only teams` measures how late the job of one team is beside the flood of another.
+//! - `-- --only jobs` measures only what depends on the number of jobs.
+//! - `-- --only callbacks` measures HTTP jobs at `--rates 1000,5000` for `--seconds 20` each.
+//!   `--beside PROGRAM` measures another build in turns, and `--program PROGRAM` only that.
+//! - `-- --only overload` has the last of `--rates` be due for two minutes, and then the first.
 
 #![expect(clippy::print_stdout, reason = "a bench prints what it measures")]
 #![expect(clippy::print_stderr, reason = "the shared harness shows logs of a failed run")]
 
 mod bench;
+mod callbacks;
 mod calls;
 #[path = "../../tests/processes/cluster.rs"]
 #[allow(dead_code, reason = "the tests use what this bench does not")]
@@ -22,12 +27,15 @@ mod jobs;
 #[allow(dead_code, reason = "the other bench uses what this one does not")]
 mod load;
 mod machine;
+mod receiver;
 #[path = "../writes/sample.rs"]
 #[allow(dead_code, reason = "the other bench uses what this one does not")]
 mod sample;
 mod state;
 mod steps;
 mod teams;
+
+use std::path::{Path, PathBuf};
 
 use mimalloc::MiMalloc;
 
@@ -38,6 +46,9 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// How many jobs rest, unless the command line says so.
 const JOBS_DEFAULT: usize = 100_000;
 
+/// How many HTTP jobs are due each second, unless the command line says so.
+const RATES: [usize; 4] = [1_000, 3_000, 5_000, 10_000];
+
 fn main() {
     let args: Vec<String> = std::env::args().collect();
     let value = |name: &str| {
@@ -46,13 +57,31 @@ fn main() {
     };
     let count = value("--jobs").map(|text| text.parse().expect("--jobs takes a number"));
     let count = count.unwrap_or(JOBS_DEFAULT);
+    let rates = value("--rates").map(|text| {
+        text.split(',').map(|rate| rate.parse().expect("--rates takes numbers")).collect()
+    });
+    let rates: Vec<usize> = rates.unwrap_or_else(|| RATES.into());
+    let seconds = value("--seconds").map_or(20, |it| it.parse().expect("--seconds takes a number"));
+    let [program, beside]: [Option<PathBuf>; 2] = ["--program", "--beside"]
+        .map(|name| value(name).map(|it| Path::new(&it).canonicalize().expect("it is a program")));
+    let mut programs = vec![program.as_deref()];
+    programs.extend(beside.as_deref().map(Some));
     println!("{}", sample::machine());
     match value("--only").as_deref() {
         Some("state") => state::measure(count),
         Some("steps") => steps::measure(),
         Some("teams") => teams::measure(),
-        Some(other) => panic!("--only takes `state`, `steps` or `teams`, not {other:?}"),
+        Some("jobs") => {
+            let mut bench = bench::Bench::start();
+            bench.fill(count);
+            bench.takeover();
+            bench.grow();
+        }
+        Some("callbacks") => callbacks::measure(&rates, seconds, &programs),
+        Some("overload") => callbacks::overload(rates[rates.len() - 1], rates[0], programs[0]),
+        Some(other) => panic!("--only does not know {other:?}: see benches/runs/main.rs"),
         None => {
+            callbacks::measure(&rates, seconds, &programs);
             steps::measure();
             teams::measure();
             let mut bench = bench::Bench::start();

@@ -1,0 +1,74 @@
+//! A small HTTP server that notes when each call of a job arrives: [`Receiver`].
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
+
+use chrono::Utc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::runtime::{Builder, Runtime};
+
+const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+
+/// Connections that can wait to be accepted. A thousand are opened at once.
+const BACKLOG: u32 = 4_096;
+
+/// What has arrived.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Arrivals {
+    /// The number of the job and the time in microseconds, in the order of arrival.
+    pub(crate) calls: Vec<(usize, i64)>,
+    pub(crate) connections: usize,
+}
+
+/// Answers `GET /NUMBER` on one thread, until it is dropped.
+pub(crate) struct Receiver {
+    pub(crate) addr: SocketAddr,
+    arrivals: Arc<Mutex<Arrivals>>,
+    _runtime: Runtime,
+}
+
+impl Receiver {
+    pub(crate) fn start(host: Ipv4Addr) -> Self {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime = runtime.expect("the system gives a runtime");
+        let listener = runtime.block_on(async {
+            let socket = TcpSocket::new_v4()?;
+            socket.bind((host, 0).into())?;
+            socket.listen(BACKLOG)
+        });
+        let listener = listener.expect("the address is ours");
+        let addr = listener.local_addr().expect("it is bound");
+        let arrivals = Arc::new(Mutex::new(Arrivals::default()));
+        let all = Arc::clone(&arrivals);
+        runtime.spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                all.lock().expect("no holder panics").connections += 1;
+                tokio::spawn(answer(stream, Arc::clone(&all)));
+            }
+        });
+        Self { addr, arrivals, _runtime: runtime }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.arrivals.lock().expect("no holder panics").calls.len()
+    }
+
+    pub(crate) fn arrivals(&self) -> Arrivals {
+        self.arrivals.lock().expect("no holder panics").clone()
+    }
+}
+
+async fn answer(mut stream: TcpStream, arrivals: Arc<Mutex<Arrivals>>) -> Option<()> {
+    let mut request = Vec::with_capacity(1_024);
+    while stream.read_buf(&mut request).await.ok()? > 0 {
+        if request.ends_with(b"\r\n\r\n") {
+            let path = request.split(|byte| *byte == b' ').nth(1)?;
+            let job = str::from_utf8(path.get(1..)?).ok()?.parse().ok()?;
+            arrivals.lock().ok()?.calls.push((job, Utc::now().timestamp_micros()));
+            request.clear();
+            stream.write_all(ANSWER).await.ok()?;
+        }
+    }
+    None
+}
