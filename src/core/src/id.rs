@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 macro_rules! number_id {
     ($(#[$doc:meta])* $name:ident) => {
@@ -46,6 +47,38 @@ macro_rules! hex_id {
         }
     };
 }
+
+/// Writes and reads a name as a string, without the copy that serde's `into` and `try_from` make.
+macro_rules! as_text {
+    ($name:ident) => {
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(&self.0)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                struct Text;
+                impl de::Visitor<'_> for Text {
+                    type Value = $name;
+
+                    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                        f.write_str("a string")
+                    }
+
+                    fn visit_str<E: de::Error>(self, text: &str) -> Result<$name, E> {
+                        $name::new(text).map_err(E::custom)
+                    }
+                }
+                deserializer.deserialize_string(Text)
+            }
+        }
+    };
+}
+
+as_text!(NodeName);
+as_text!(JobName);
 
 hex_id!(
     /// Identity of a data directory: drawn at random when the directory is created, and never
@@ -111,9 +144,8 @@ impl NodeId {
 
 /// A node's name, unique in the cluster: 1 to 128 characters without white space or control
 /// characters.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct NodeName(String);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NodeName(Arc<str>);
 
 /// The most characters that a [`NodeName`] may have.
 pub const NODE_NAME_LEN_MAX: usize = 128;
@@ -139,7 +171,7 @@ impl NodeName {
         if len == 0 || len > NODE_NAME_LEN_MAX || bad {
             return Err(NodeNameError(text.chars().take(NODE_NAME_LEN_MAX).collect()));
         }
-        Ok(Self(text))
+        Ok(Self(text.into()))
     }
 
     /// The name as text.
@@ -164,15 +196,14 @@ impl TryFrom<String> for NodeName {
 
 impl From<NodeName> for String {
     fn from(name: NodeName) -> Self {
-        name.0
+        name.0.as_ref().to_owned()
     }
 }
 
 /// A job's name: 1 to 255 characters of `[\p{Ll}0-9_-]`. This is Dkron's rule with a limit on the
 /// length.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub struct JobName(std::sync::Arc<str>);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct JobName(Arc<str>);
 
 /// The most characters that a [`JobName`] may have.
 pub const JOB_NAME_LEN_MAX: usize = 255;

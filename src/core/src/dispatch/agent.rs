@@ -114,6 +114,8 @@ pub struct Agent {
     journal: BTreeMap<ExecutionId, Entry>,
     outbox: Outbox,
     forgotten: VecDeque<ExecutionId>,
+    /// No id in `forgotten` is greater. That of a new order nearly always is.
+    forgotten_max: ExecutionId,
     term_max: Term,
     stopping: bool,
     held: bool,
@@ -166,6 +168,7 @@ impl Agent {
     /// outlived it.
     pub fn recover(checkpoint: Checkpoint, facts: impl IntoIterator<Item = Fact>) -> Self {
         let mut agent = Self { term_max: checkpoint.term_max, ..Self::default() };
+        agent.forgotten_max = checkpoint.forgotten.iter().copied().max().unwrap_or_default();
         agent.forgotten = checkpoint.forgotten.into();
         for (execution, at, result) in checkpoint.entries {
             if let Some(result) = &result {
@@ -257,7 +260,7 @@ impl Agent {
         let too_small = self.max_runs.filter(|max| *max < order.slots.unwrap_or(1));
         let refusal = if order.term < self.term_max && !is_planted(Fault::DeposedLeaderObeyed) {
             Some("it comes from an earlier leader")
-        } else if self.forgotten.contains(&execution) {
+        } else if execution <= self.forgotten_max && self.forgotten.contains(&execution) {
             Some("it ended and was acknowledged")
         } else if self.stopping || self.is_detached {
             Some("the node is stopping")
@@ -402,6 +405,7 @@ impl Agent {
         self.journal.remove(&execution);
         self.outbox.forget(execution);
         self.forgotten.push_back(execution);
+        self.forgotten_max = self.forgotten_max.max(execution);
         if self.forgotten.len() > FORGOTTEN_MAX {
             self.forgotten.pop_front();
         }

@@ -102,6 +102,8 @@ impl Queue {
             ) if before.len() + changes.len() <= GROUP_LEN => {
                 *last = upto;
                 before.extend(changes);
+                // The thread knows of this command already.
+                return Ok(());
             }
             (Command::Read { id, .. }, _) if inner.reads >= READS_MAX => {
                 inner.commands.push_back(Command::Refuse { id });
@@ -139,6 +141,15 @@ impl Queue {
                 }
             };
         }
+    }
+
+    /// Waits up to `duration` for more changes, unless something else than a few changes is queued.
+    pub(super) fn gather(&self, duration: Duration) {
+        let has_room = |inner: &mut Inner| {
+            let are_changes = inner.commands.iter().all(|it| matches!(it, Command::Apply { .. }));
+            inner.door == Door::Open && inner.commands.len() <= 1 && are_changes
+        };
+        drop(self.changed.wait_timeout_while(self.lock(), duration, has_room));
     }
 
     /// Removes all reads from the queue and returns them. `first` are changes that come before the

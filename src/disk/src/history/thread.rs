@@ -21,6 +21,10 @@ const COMMIT_AFTER: Duration = Duration::from_secs(1);
 /// has to be applied again after a crash, and the database can reuse its space.
 const COMMIT_LEN: u64 = 16 << 20;
 
+/// Pause after a transaction, in which the changes for the next one gather. A transaction copies
+/// each page that it changes, so a large one costs less for each change. A read ends the pause.
+const GATHERS_FOR: Duration = Duration::from_millis(100);
+
 /// Pause before a full disk is checked again.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
@@ -84,6 +88,7 @@ impl Worker {
                         return Ok(());
                     }
                     self.apply(upto, &changes)?;
+                    self.queue.gather(GATHERS_FOR);
                 }
                 Next::Command(Command::Read { id, query }) => self.read(id, &query)?,
                 Next::Command(Command::Refuse { id }) => {

@@ -18,7 +18,6 @@ use crate::history::retention::Limits;
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
 use crate::planted::{Fault, is_planted};
-use crate::time::Wall;
 
 /// The most records that one change deletes, besides those that make up for what it adds.
 pub const DROPS_MAX: u64 = 64;
@@ -36,6 +35,8 @@ pub(super) struct Writer<'t> {
     deeds: AuditTables<'t>,
     /// The records with the earliest end, the next one to delete last; empty until it is needed.
     oldest: Vec<EndKey>,
+    /// No record has ended before this time, in microseconds.
+    none_before: i64,
 }
 
 impl<'t> Writer<'t> {
@@ -56,14 +57,15 @@ impl<'t> Writer<'t> {
             steps: StepIndex::open(txn)?,
             deeds: AuditTables::open(txn)?,
             oldest: Vec::new(),
+            none_before: i64::MIN,
         })
     }
 
     pub(super) fn carry_out(&mut self, change: &Change) -> Result<(), HistoryError> {
         match change {
             Change::Put(row) => {
-                self.put(row)?;
-                self.drop_excess(row)
+                let job = self.put_for(row)?;
+                self.drop_excess(row, job)
             }
             Change::Forget(job) => self.forget(job),
             Change::Did(entry) => self.put_deed(entry),
@@ -83,6 +85,11 @@ impl<'t> Writer<'t> {
 
     /// Adds a record, or replaces the one with its id. It deletes nothing else.
     pub(super) fn put(&mut self, row: &Execution) -> Result<(), HistoryError> {
+        self.put_for(row).map(drop)
+    }
+
+    /// As [`put`](Self::put). Returns the entry of the record's job.
+    fn put_for(&mut self, row: &Execution) -> Result<JobRecord, HistoryError> {
         let mut job = match self.job(&row.job)? {
             Some(job) => job,
             None => {
@@ -91,15 +98,17 @@ impl<'t> Writer<'t> {
             }
         };
         let key = key_of(job, row.id);
-        if let Some(old) = self.take(key)? {
+        let old = self.rows.insert(key, &*encode_row(row))?;
+        if let Some(old) = old.map(|value| BareRow::decode(key, value.value())).transpose()? {
+            self.unlist(key, &old)?;
             job.rows = job.rows.saturating_sub(1);
             job.bytes = job.bytes.saturating_sub(old.weight());
         }
-        self.rows.insert(key, &*encode_row(row))?;
         if !row.output.is_empty() {
             self.outputs.insert(key, row.output.as_bytes())?;
         }
         self.ends.insert(end_key(row, key), ())?;
+        self.none_before = self.none_before.min(end_of(row).as_micros());
         if let Some(step) = &row.course.step {
             self.steps.set(step.run, key, true)?;
         }
@@ -113,17 +122,17 @@ impl<'t> Writer<'t> {
         self.meta.bytes += weight;
         self.meta.newest = self.meta.newest.max(end_of(row));
         self.jobs.insert(row.job.as_str(), <(u64, u64, u64)>::from(job))?;
-        Ok(())
+        Ok(job)
     }
 
     /// Deletes records over the limits after `added` was stored: as many as make up for it, and
     /// some more.
-    fn drop_excess(&mut self, added: &Execution) -> Result<(), HistoryError> {
+    fn drop_excess(&mut self, added: &Execution, job: JobRecord) -> Result<(), HistoryError> {
         // No record is smaller than the overhead, so this many deletions free at least what was
         // added.
         let making_up = weight(added, added.output.len()).div_ceil(ROW_OVERHEAD);
         let mut drops = DROPS_MAX + making_up;
-        if let Some(job) = self.job(&added.job)?.filter(|job| job.rows > self.limits.rows_per_job) {
+        if job.rows > self.limits.rows_per_job {
             let rows = job.rows.saturating_sub(self.steps.count(job.number)?);
             let rows = rows.saturating_sub(u64::from(is_planted(Fault::HistoryRowTooMany)));
             let excess = rows.saturating_sub(self.limits.rows_per_job).min(drops);
@@ -133,10 +142,11 @@ impl<'t> Writer<'t> {
                 self.drop_run(key)?;
             }
         }
-        while drops > 0 {
+        let oldest_kept = (end_of(added) - self.limits.age).as_micros();
+        while drops > 0 && (self.none_before < oldest_kept || self.meta.bytes > self.limits.bytes) {
             let Some(first) = self.ends.first()?.map(|(key, _)| key.value()) else { break };
-            let aged = Wall::from_micros(first.0) < end_of(added) - self.limits.age
-                && !is_planted(Fault::HistoryAgeIgnored);
+            self.none_before = first.0;
+            let aged = first.0 < oldest_kept && !is_planted(Fault::HistoryAgeIgnored);
             if !aged && self.meta.bytes <= self.limits.bytes {
                 break;
             }
@@ -258,6 +268,12 @@ impl<'t> Writer<'t> {
         let Some(value) = self.rows.remove(key)? else { return Ok(None) };
         let row = BareRow::decode(key, value.value())?;
         drop(value);
+        self.unlist(key, &row)?;
+        Ok(Some(row))
+    }
+
+    /// Removes a record from all tables except `jobs` and `rows`.
+    fn unlist(&mut self, key: RowKey, row: &BareRow) -> Result<(), HistoryError> {
         if row.output_len > 0 {
             self.outputs.remove(key)?;
         }
@@ -267,6 +283,6 @@ impl<'t> Writer<'t> {
         }
         self.meta.rows = self.meta.rows.saturating_sub(1);
         self.meta.bytes = self.meta.bytes.saturating_sub(row.weight());
-        Ok(Some(row))
+        Ok(())
     }
 }
