@@ -2,14 +2,17 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::executors::HttpSettings;
 use cronclave_core::jobs::execution::RunResult;
 use cronclave_net::outbound::{Clients, tell, with_body};
 use cronclave_net::tls::ClientFiles;
-use reqwest::{Client, Method, Response, StatusCode};
+use reqwest::{Client, Method, Request, Response, StatusCode};
 use tokio::sync::oneshot;
 
+use super::http_hosts::{Hosts, PER_HOST_MAX};
 use super::outputs::Outputs;
 use super::results::SOURCE_LEN_MAX;
 use super::run_values::Marked;
@@ -22,10 +25,13 @@ const SEARCHED_LEN_MAX: usize = 1 << 20;
 /// Header with the trace context of a request.
 const TRACE: &str = "traceparent";
 
+/// The variable of an order with the id of its run.
+const RUN_VARIABLE: &str = "CRONCLAVE_RUN";
+
 /// Sends a request, and uses the answer as the output. `killed` can end it, and `on_start` runs at
 /// the same time.
 pub(super) async fn carry_out(
-    clients: &Clients,
+    (clients, hosts): (&Clients, &Hosts),
     outputs: &Arc<Outputs>,
     task: Task,
     on_start: impl Future<Output = ()>,
@@ -36,10 +42,7 @@ pub(super) async fn carry_out(
         Ok(settings) => settings,
         Err(reason) => return failed(reason),
     };
-    let is_traced = settings.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(TRACE));
-    if !(spec.trace.is_none() || is_traced) {
-        settings.headers.push((TRACE.to_owned(), spec.trace.parent(spec.execution)));
-    }
+    add_own_headers(&mut settings, spec);
     let files = ClientFiles {
         own: settings.certificate.clone(),
         authorities: settings.authorities.clone(),
@@ -57,9 +60,43 @@ pub(super) async fn carry_out(
         Err(reason) => return failed(reason),
     };
     let written = Written::begin(outputs, &task);
-    let talk = talk(&client, &settings, &written);
+    let is_sent = AtomicBool::new(false);
+    let talk = async {
+        let request = request(&client, &settings)?;
+        let team = spec.confinement.as_ref().map(|it| it.team.clone()).unwrap_or_default();
+        let (host, port) = (request.url().host_str(), request.url().port_or_known_default());
+        let key = (team, host.unwrap_or_default().to_owned(), port);
+        let send = || {
+            is_sent.store(true, Ordering::Relaxed);
+            Box::pin(talk(&client, request, &settings, &written))
+        };
+        hosts.in_turn(key, send).await
+    };
     let ended = within(settings.timeout, killed, on_start, talk).await;
+    let ended =
+        ended.map_err(|reason| match reason.starts_with("timeout") && !is_sent.into_inner() {
+            true => format!(
+                "{reason}: it was not sent, since {PER_HOST_MAX} requests to its host are open"
+            ),
+            false => reason,
+        });
     written.end(ended)
+}
+
+/// Adds the headers that identify an execution, except for those that its job sets itself.
+fn add_own_headers(settings: &mut HttpSettings, spec: &LaunchSpec) {
+    let own = [
+        (TRACE, (!spec.trace.is_none()).then(|| spec.trace.parent(spec.execution))),
+        ("x-cronclave-execution", Some(spec.execution.to_string())),
+        ("x-cronclave-attempt", Some(spec.attempt.to_string())),
+        ("x-cronclave-run", spec.run.variables.get(RUN_VARIABLE).cloned()),
+        ("x-cronclave-scheduled-time", Some(spec.time.clone()).filter(|time| !time.is_empty())),
+    ];
+    for (name, value) in own {
+        if !settings.headers.iter().any(|(set, _)| set.eq_ignore_ascii_case(name)) {
+            settings.headers.extend(value.map(|value| (name.to_owned(), value)));
+        }
+    }
 }
 
 /// Returns the settings of a request, with its secrets and the values of its run.
@@ -71,19 +108,27 @@ fn settings(marked: &Marked<'_>) -> Result<HttpSettings, String> {
     Ok(HttpSettings { url, ..settings })
 }
 
-/// Sends the request, and checks whether the answer is a success.
-async fn talk(client: &Client, settings: &HttpSettings, to: &Written<'_>) -> Result<(), String> {
+fn request(client: &Client, settings: &HttpSettings) -> Result<Request, String> {
     let method = Method::from_bytes(settings.method.as_bytes());
     let method = method.map_err(|error| format!("method {}: {error}", settings.method))?;
     let mut request = client.request(method.clone(), &settings.url);
     for (name, value) in &settings.headers {
         request = request.header(name, value);
     }
-    let request = with_body(request, &method, &settings.body);
+    with_body(request, &method, &settings.body).build().map_err(tell)
+}
+
+/// Sends the request, and checks whether the answer is a success.
+async fn talk(
+    client: &Client,
+    request: Request,
+    settings: &HttpSettings,
+    to: &Written<'_>,
+) -> Result<(), String> {
     if settings.is_verbose {
         to.push(shown_request(settings).as_bytes()).await;
     }
-    let mut response = request.send().await.map_err(tell)?;
+    let mut response = client.execute(request).await.map_err(tell)?;
     if settings.is_verbose {
         to.push(shown_response(&response).as_bytes()).await;
     }

@@ -28,8 +28,10 @@ mod container;
 mod ecs;
 mod environment;
 mod execution_notes;
+mod execution_task;
 mod grace;
 mod http;
+mod http_hosts;
 mod leftover_processes;
 mod mask;
 mod message;
@@ -42,6 +44,7 @@ mod pod;
 mod pod_log;
 mod process;
 mod program_protocol;
+mod request_pace;
 mod result_file;
 mod results;
 mod run_values;
@@ -57,20 +60,19 @@ use std::collections::btree_map::Entry;
 use std::future::pending;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use cronclave_brokers::Brokers;
 use cronclave_core::dispatch::agent::{LEFT_ALONE, NODE_STOPPED, lost};
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::dispatch::output::{Answer, Question};
 use cronclave_core::dispatch::trace::TraceId;
+use cronclave_core::executors::Executor as Kind;
 use cronclave_core::executors::plugins::PluginKind;
-use cronclave_core::executors::{Executor as Kind, Named};
 use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::node::io::Reader;
 use cronclave_handle::counters::RUNS;
-use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_net::outbound::Clients;
 use cronclave_process::machine_usage;
 use cronclave_process::machine_usage::Usage;
@@ -89,6 +91,7 @@ pub use self::container::Engine;
 #[cfg(feature = "aws")]
 pub use self::ecs::Ecs;
 use self::execution_notes::{Notes, Workload};
+use self::execution_task::{needs_cpu_to_start, run};
 use self::grace::Grace;
 pub use self::grace::KILL_GRACE;
 use self::leftover_processes::Leftovers;
@@ -217,6 +220,8 @@ struct Shared {
     starting: Arc<()>,
     machine: Arc<process::Machine>,
     clients: Arc<Clients>,
+    hosts: http_hosts::Hosts,
+    pace: request_pace::Pace,
     brokers: Brokers,
     engine: Engine,
     #[cfg(feature = "aws")]
@@ -304,6 +309,8 @@ impl Executor {
             machine,
             plugins,
             clients: Arc::clone(outputs.clients()),
+            hosts: Default::default(),
+            pace: Default::default(),
             brokers: Brokers::default(),
             engine,
             #[cfg(feature = "aws")]
@@ -546,7 +553,7 @@ impl Shared {
         let stores = self.secret_stores.get_or_init(Arc::default);
         let secrets = match known {
             Some(known) => known,
-            None => self.secrets.of(&spec, stores, confined.as_ref()).await?,
+            None => Box::pin(self.secrets.of(&spec, stores, confined.as_ref())).await?,
         };
         let grace = Grace::new(&spec, self.must_stop.subscribe());
         Ok(Task { executor, spec, secrets, grace, confined })
@@ -629,103 +636,6 @@ impl Shared {
         self.running().remove(&execution);
         if let Ok(permit) = permit {
             permit.send(ExecEvent::Finished { execution, result });
-        }
-    }
-}
-
-async fn run(
-    shared: Arc<Shared>,
-    spec: LaunchSpec,
-    secrets: Option<Known>,
-    starting: Arc<()>,
-    killed: oneshot::Receiver<String>,
-) {
-    let execution = spec.execution;
-    let leaves_notes =
-        Kind::of(&spec.executor).outlives_agent() || spec.processors.iter().any(Named::is_plugin);
-    let begun = Instant::now();
-    let carried = tokio::spawn(carry_out(Arc::clone(&shared), spec, secrets, starting, killed));
-    let result = match carried.await {
-        Ok(result) => result,
-        Err(error) => shared.end_after(execution, error).await,
-    };
-    DKRON.time("agent_agent_run", begun.elapsed());
-    if leaves_notes {
-        shared.forget(execution).await;
-    }
-    shared.finish(execution, result).await;
-}
-
-/// Runs an execution, and passes its result to the processors of its job that are plugins.
-async fn carry_out(
-    shared: Arc<Shared>,
-    spec: LaunchSpec,
-    secrets: Option<Known>,
-    starting: Arc<()>,
-    mut killed: oneshot::Receiver<String>,
-) -> RunResult {
-    let execution = spec.execution;
-    let prepared = tokio::select! {
-        biased;
-        prepared = shared.prepare(spec, secrets) => prepared,
-        reason = cancelled(&mut killed) => Err(reason),
-    };
-    let task = match prepared {
-        Ok(task) => task,
-        Err(reason) => return failed(reason),
-    };
-    let processed = task.spec.processors.iter().any(Named::is_plugin).then(|| task.clone());
-    let begun = SystemTime::now();
-    let result = execute(&shared, task, starting, killed).await;
-    let Some(task) = processed else { return result };
-    let is_cancelled = shared.running().get(&execution).is_some_and(|it| it.kill.is_none());
-    Box::pin(plugin::process(&shared.plugins, &task, begun, is_cancelled, result)).await
-}
-
-/// Passes an execution to the executor that its job names.
-async fn execute(
-    shared: &Shared,
-    task: Task,
-    starting: Arc<()>,
-    killed: oneshot::Receiver<String>,
-) -> RunResult {
-    let execution = task.spec.execution;
-    // A process counts as waiting until it has started, so that less urgent work leaves it the CPU.
-    let starting = task.executor.is_process().then_some(starting);
-    let on_start = async {
-        drop(starting);
-        // It fails only if there is no receiver any more.
-        let _ = shared.events.send(ExecEvent::Started { execution }).await;
-    };
-    match task.executor {
-        Kind::Shell | Kind::Exec => {
-            process::carry_out(&shared.machine, task, on_start, killed).await
-        }
-        Kind::Plugin => {
-            let (plugins, outputs) = (&shared.plugins, &shared.outputs);
-            Box::pin(plugin::carry_out(plugins, outputs, task, on_start, killed)).await
-        }
-        Kind::Http => {
-            http::carry_out(&shared.clients, &shared.outputs, task, on_start, killed).await
-        }
-        Kind::Docker => {
-            let (engine, outputs, notes) = (&shared.engine, &shared.outputs, &shared.notes);
-            container::carry_out(engine, outputs, notes, task, on_start, killed).await
-        }
-        #[cfg(feature = "aws")]
-        Kind::Ecs => {
-            let (ecs, outputs, notes) = (&shared.ecs, &shared.outputs, &shared.notes);
-            ecs::carry_out(ecs, outputs, notes, task, on_start, killed).await
-        }
-        #[cfg(not(feature = "aws"))]
-        Kind::Ecs => failed("the agent on this node was built without AWS support".to_owned()),
-        Kind::Kubernetes => {
-            let (pods, outputs, notes) = (&shared.pods, &shared.outputs, &shared.notes);
-            pod::carry_out(pods, outputs, notes, task, on_start, killed).await
-        }
-        Kind::Message(service) => {
-            let (brokers, clients, outputs) = (&shared.brokers, &shared.clients, &shared.outputs);
-            message::carry_out(brokers, clients, outputs, service, task, on_start, killed).await
         }
     }
 }

@@ -21,8 +21,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an unused connection is kept.
 pub const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Number of unused connections that are kept for one host.
-const IDLE_PER_HOST_MAX: usize = 32;
+/// Number of unused connections that are kept for one host: as many as jobs can have open there.
+const IDLE_PER_HOST_MAX: usize = 1_024;
 
 /// Number of clients with different certificates or authorities that are kept.
 const CLIENTS_MAX: usize = 100;

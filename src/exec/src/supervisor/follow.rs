@@ -16,7 +16,9 @@ use tokio::time::Instant;
 use super::client::{Kept, Supervisors};
 use super::link::{Link, Progress, Reports};
 use super::protocol::{Active, Order};
-use crate::{ExecEvent, Running, Shared, Task, cancelled, confinement, failed, run};
+use crate::{
+    ExecEvent, Running, Shared, Task, cancelled, confinement, failed, needs_cpu_to_start, run,
+};
 
 /// The reason of an execution that was lost with its supervisor.
 const SUPERVISOR_ENDED: &str = "its supervisor ended while it ran";
@@ -47,7 +49,7 @@ pub(crate) fn launch(
             return supervisors.end_own(execution);
         };
         let active = Active { job: Some(spec.job.clone()), ..Active::default() };
-        let starting = Kind::of(&spec.executor).is_process().then_some(starting);
+        let starting = needs_cpu_to_start(Kind::of(&spec.executor)).then_some(starting);
         let prepared = tokio::select! {
             biased;
             prepared = shared.prepare(spec, None) => prepared.and_then(order_of),

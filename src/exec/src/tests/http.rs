@@ -18,8 +18,15 @@ async fn serve() -> String {
         let header = |name: &str| headers.get(name).map_or("-", |value| value.to_str().unwrap());
         format!("{verb} {} {} {}", header("x-time"), header("authorization"), body.len())
     };
+    let ids = |headers: HeaderMap| async move {
+        let values = ["execution", "attempt", "run", "scheduled-time"].map(|name| {
+            headers.get_all(format!("x-cronclave-{name}")).into_iter().collect::<Vec<_>>()
+        });
+        format!("{values:?}")
+    };
     let router = Router::new()
         .route("/echo", any(echo))
+        .route("/ids", get(ids))
         .route("/login", get(|| async { (StatusCode::UNAUTHORIZED, "who?") }))
         .route("/broken", get(|| async { (StatusCode::INTERNAL_SERVER_ERROR, "oh") }))
         .route("/long", get(|| async { "x".repeat(1 << 20) + "ok" }))
@@ -51,6 +58,37 @@ async fn a_request_is_sent_as_the_job_says_and_its_answer_is_the_output() {
     assert_eq!(result.reason, right);
     let result = ask(&[("url", &url), ("debug", "true")]).await;
     assert!(result.output.starts_with(&format!("> GET {url}\n< 200 OK\n")), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_request_names_its_execution_and_run_unless_the_job_sets_such_a_header() {
+    let url = format!("{}/ids", serve().await);
+    let mut spec = launch(&[("url", &url), ("headers", "X-Cronclave-Attempt: mine")]);
+    (spec.executor, spec.time) = ("http".to_owned(), "2026-12-24T02:30:00+01:00".to_owned());
+    spec.run.variables.insert("CRONCLAVE_RUN".to_owned(), "5-0".to_owned());
+    let (executor, events) = executor();
+    executor.launch(spec);
+    let right = r#"[["7-1"], ["mine"], ["5-0"], ["2026-12-24T02:30:00+01:00"]]"#;
+    assert_eq!(finished(events).await.0.output, right);
+    assert_eq!(ask(&[("url", &url)]).await.output, r#"[["7-1"], ["2"], [], []]"#);
+}
+
+#[tokio::test]
+async fn requests_to_a_silent_server_do_not_hold_up_another_one() {
+    let url = serve().await;
+    let (executor, mut events) = executor();
+    for slot in 0..=200 {
+        let url = format!("{url}/{}", if slot < 200 { "silent" } else { "echo" });
+        let spec = launch(&[("url", &url), ("timeout", "600")]);
+        let execution = ExecutionId { slot, ..spec.execution };
+        executor.launch(LaunchSpec { execution, executor: "http".to_owned(), ..spec });
+    }
+    while let Some(event) = events.recv().await {
+        if let ExecEvent::Finished { execution, result } = event {
+            return assert_eq!((execution.slot, result.outcome), (200, Outcome::Succeeded));
+        }
+    }
+    panic!("no request has ended");
 }
 
 #[tokio::test]
