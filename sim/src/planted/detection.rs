@@ -130,6 +130,7 @@ impl From<Fault> for Detection {
             Fault::CancelForgottenWhenLost => {
                 by(&["service"]).plan("corpus/cancelled-while-its-agent-is-away").seen_in(CRONCLAVE)
             }
+            Fault::OverloadNeverEnds => by(&["service"]).plan("scenarios/overload_that_passes"),
             Fault::ResultReleasedEarly => {
                 by(&["run ledger"]).plan("scenarios/runs_outlive_their_agent")
             }

@@ -67,6 +67,8 @@ faults! {
         BusyNodeChosen = "busy-node-chosen",
         /// A cancelled execution goes on if it was given up as lost before its node heard of that.
         CancelForgottenWhenLost = "cancel-forgotten-when-lost",
+        /// A node that was overloaded once never gets a run again.
+        OverloadNeverEnds = "overload-never-ends",
         /// A drained node gets new runs.
         DrainIgnored = "drain-ignored",
         /// A drain with an end lasts for ever.

@@ -35,7 +35,7 @@ const WATCH: Duration = Duration::from_secs(90);
 const CLOCK_OFF: Duration = Duration::from_secs(10);
 
 /// The problems that a cluster has only if something is wrong with its machines or links.
-const OF_FAULTS: [&str; 13] = [
+const OF_FAULTS: [&str; 14] = [
     "clock_off",
     "disk_full",
     "history_behind",
@@ -43,6 +43,7 @@ const OF_FAULTS: [&str; 13] = [
     "log_in_doubt",
     "no_leader",
     "not_founded",
+    "overloaded",
     "quorum_lost",
     "schedule_late",
     "separate_clusters",

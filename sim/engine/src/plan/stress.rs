@@ -21,6 +21,7 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
         Limit::Claims | Limit::EndedPauses | Limit::MessageNotices => 2..=3,
         Limit::CheckpointEvery | Limit::Looks | Limit::OpenPerJob | Limit::Schedules => 2..=12,
         Limit::QueuedNotices => 4..=8,
+        Limit::Unstarted => 1..=4,
         Limit::Writes => 8..=30,
     }
 }
@@ -33,7 +34,10 @@ fn suits(options: &Options, limit: Limit, has_script: bool) -> bool {
     let throttles = [AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims];
     // An older cluster forgets ended pauses beyond its limit.
     let is_new = options.level >= Level::NO_SILENT_LIMITS.0;
-    (is_new || limit != Limit::EndedPauses) && !(needs_speed && throttles.contains(&limit))
+    // Only stored plans have overloads: the checkers expect all runs on a node that is well.
+    limit != Limit::Unstarted
+        && (is_new || limit != Limit::EndedPauses)
+        && !(needs_speed && throttles.contains(&limit))
 }
 
 impl Options {
@@ -123,7 +127,7 @@ mod tests {
             limits.extend(stress.limits.into_keys());
             rare.extend(stress.rare);
         }
-        assert_eq!((limits.len(), rare.len()), (Limit::ALL.len(), Rare::ALL.len()));
+        assert_eq!((limits.len(), rare.len()), (Limit::ALL.len() - 1, Rare::ALL.len()));
     }
 
     #[test]

@@ -96,6 +96,7 @@ scenarios! {
     nodes_away_for_minutes,
     older_version_after_an_upgrade,
     one_job_of_many_clients,
+    overload_that_passes,
     pauses_while_an_agent_restarts,
     pauses_with_an_end,
     power_cut_after_a_failed_sync,

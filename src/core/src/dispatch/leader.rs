@@ -10,13 +10,16 @@
 //! - An order is sent only for an execution that is open in the applied state.
 //! - A scheduled time without a fitting node waits for one as long as its job allows, and is then
 //!   recorded as missed. None is dropped. See [`due`].
+//! - A node that is overloaded gets no new runs: see [`backlog`].
 //! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
 
+mod backlog;
 mod confinement;
 mod due;
 mod each;
 mod entry_size;
 mod failed_starts;
+mod orders;
 mod pauses;
 mod place;
 mod room;
@@ -30,34 +33,31 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
+pub(crate) use self::backlog::UNSTARTED_MAX;
+use self::backlog::{Backlog, Sweep};
 pub(crate) use self::entry_size::in_entries;
+use self::orders::OrderScan;
 use self::room::Room;
 pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
-use super::launch::LaunchSpec;
 use super::message::{Order, Progress, Report};
-use super::run_context;
 use super::timing::Schedules;
 use crate::collections::string_map::StringMap;
 use crate::dispatch::agent::lost;
-use crate::dispatch::trace::TraceId;
-use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
-use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
+use crate::jobs::execution::{Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::node_tags::fits;
 use crate::jobs::node_tags::{has, node_count, split_count};
 use crate::jobs::nodes::NodeLimits;
-use crate::jobs::options::Keeps;
 use crate::jobs::teams::Audience;
-use crate::planted::stress::{Limit, Rare, is_provoked, limit};
+use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Placement};
 use crate::state::level::Level;
 use crate::state::node_slots::too_large;
-use crate::state::node_turns::Turns;
 use crate::time::{Mono, Now, Wall};
 
 /// Maximum number of claims in one log entry.
@@ -66,8 +66,8 @@ pub const CLAIMS_MAX: usize = 512;
 /// Maximum number of orders in one step. The others follow in the next step.
 pub const ORDERS_MAX: usize = 1_024;
 
-/// Maximum number of bytes of the secrets of one execution. Its order has to fit into one frame.
-const SECRETS_LEN_MAX: usize = 4 << 20;
+/// Up to this many jobs or executions are scanned without a pause.
+const SCANNED_ALWAYS: usize = 256;
 
 /// An order is repeated after this time if the start of its execution is not known. The node starts
 /// it only once.
@@ -168,6 +168,11 @@ pub struct Leader {
     unmatched: BTreeMap<JobName, Mono>,
     /// The job at which the next step begins to check late scheduled times.
     late_next: JobName,
+    /// When they are checked next.
+    late_at: Mono,
+    backlog: Backlog,
+    sweep: Sweep,
+    order_scan: OrderScan,
     reporting: BTreeSet<(ExecutionId, bool)>,
     sent: BTreeMap<ExecutionId, (SessionId, Mono)>,
     silent_since: BTreeMap<NodeId, Mono>,
@@ -213,6 +218,10 @@ impl Leader {
             failed_starts: BTreeMap::new(),
             unmatched: BTreeMap::new(),
             late_next: JobName::least(),
+            late_at: since.mono,
+            backlog: Backlog::default(),
+            sweep: Sweep::default(),
+            order_scan: OrderScan::default(),
             reporting: BTreeSet::new(),
             sent: BTreeMap::new(),
             silent_since: BTreeMap::new(),
@@ -292,169 +301,6 @@ impl Leader {
         }
         let able = able(&job.spec.tags, || needs_new_node(&job.spec), nodes);
         Some(self.choose_new(state, job, &able)).filter(|targets| !targets.is_empty())
-    }
-
-    fn order_open(&mut self, now: Now, state: &State, nodes: &[NodeView], step: &mut Step) {
-        let sessions: BTreeMap<NodeId, (SessionId, &NodeView)> =
-            nodes.iter().filter_map(|node| Some((node.id, (node.session?, node)))).collect();
-        self.silent_since.retain(|node, _| !sessions.contains_key(node));
-        self.sent.retain(|id, _| state.open_execution(*id).is_some());
-        self.cancelled.retain(|id, _| state.open_execution(*id).is_some());
-        let mut turns = Turns::default();
-        for execution in state.assigned() {
-            if step.orders.len().max(step.lost.len()) >= limit(Limit::Orders, ORDERS_MAX) {
-                wake_at(step, now.mono);
-                return;
-            }
-            let Some(target) = &execution.node else { continue };
-            if execution.course.cancelled.is_none() && turns.waits(state, execution) {
-                continue;
-            }
-            match sessions.get(&target.id) {
-                // An agent of an older version cannot end an execution. One that may not have
-                // started there is ordered although it was cancelled, because it would stay open
-                // for ever otherwise.
-                Some((_, node))
-                    if node.level >= Level::RULES && execution.course.cancelled.is_some() =>
-                {
-                    self.end_cancelled(now, execution, target, step);
-                }
-                Some(&session) => self.order(now, state, execution, session, step),
-                None => self.consider_lost(now, execution, target, nodes, step),
-            }
-        }
-    }
-
-    fn order(
-        &mut self,
-        now: Now,
-        state: &State,
-        execution: &Execution,
-        (session, node): (SessionId, &NodeView),
-        step: &mut Step,
-    ) {
-        // One whose failure is proposed must not start, even if it has got its slots meanwhile.
-        if execution.outcome != Outcome::Claimed || self.reporting.contains(&(execution.id, true)) {
-            return;
-        }
-        if let Some(&(to, at)) = self.sent.get(&execution.id)
-            && to == session
-            && now.mono < at + ORDER_REPEAT
-            && !is_provoked(Rare::RepeatedOrder)
-        {
-            wake_at(step, at + ORDER_REPEAT);
-            return;
-        }
-        if execution.not_before > now.wall {
-            wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
-            return;
-        }
-        let later = || state.job(&execution.job).filter(|_| is_planted(Fault::RetryOfALaterJob));
-        let Some(job) = state.job_of(execution).or_else(|| later().cloned()) else {
-            self.give_up(execution.id, "its job was deleted before it started", step);
-            return;
-        };
-        // Without that wait it may have started already, so only its node can fail it.
-        if execution.course.awaits_slots {
-            let (name, slots) = (&node.name, execution.slots());
-            let Some(max) = node.limits.max_runs.filter(|max| *max < slots) else {
-                return self.watch_wait(now, state, (&job, execution), step);
-            };
-            let reason = format!("it needs {slots} slots, but {name} has max-runs {max}");
-            return self.fail(execution.id, reason, step);
-        }
-        match self.launch_spec(state, &job, execution, node) {
-            Ok(spec) => {
-                self.sent.insert(execution.id, (session, now.mono));
-                let slots = execution.course.slots;
-                step.orders.push((node.id, Order { term: self.term, spec, slots }));
-            }
-            Err(reason) => self.fail(execution.id, reason, step),
-        }
-    }
-
-    /// Returns what a node needs to run an execution, or why it cannot.
-    fn launch_spec(
-        &mut self,
-        state: &State,
-        job: &Job,
-        execution: &Execution,
-        view: &NodeView,
-    ) -> Result<LaunchSpec, String> {
-        let (node, level) = (&view.name, view.level);
-        if job.spec.is_workflow() {
-            return Err("its job was changed into a workflow before it started".to_owned());
-        }
-        let mut config: BTreeMap<String, String> = (&job.spec.executor_config).into();
-        let with = execution.course.with.iter().flat_map(|settings| settings.iter());
-        config.extend(with.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        // An older version would use the reference to a secret instead of the secret.
-        if level < Level::EXECUTORS && config.values().any(|text| names(text).next().is_some()) {
-            return Err(format!("{node} has an older version, which does not support secrets"));
-        }
-        let workflow = execution.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
-        let times = match workflow {
-            Some(run) => run.times.clone(),
-            None => self.schedules.run_times(state, job, execution.time()),
-        };
-        let run = run_context::of(state, (&job.spec, execution), &times, &config)?;
-        if level < Level::STEPS
-            && (run.is_step || !run.values.is_empty() || job.spec.uses_run_values())
-        {
-            return Err(format!("{node} has an older version, without steps and parameters"));
-        }
-        let processors = job.spec.rules().processors.clone();
-        let also = processors.iter().flat_map(|it| it.config.iter().map(|(_, text)| text));
-        let texts = config.values().map(String::as_str).chain(also);
-        let secrets = state.secrets_for(&execution.job, texts.clone());
-        let confinement = confinement::of(state, (&job.spec, execution), view, &config)?;
-        confinement::check_secrets(state, &execution.job, view, texts, &secrets)?;
-        let keeps = Some(job.spec.rules().keeps).filter(|_| !state.has_used_output(&execution.job));
-        if secrets.values().map(Vec::len).sum::<usize>() > SECRETS_LEN_MAX {
-            return Err(format!(
-                "its secrets have more than {} MiB together",
-                SECRETS_LEN_MAX >> 20
-            ));
-        }
-        let trace = state.cluster().map(|cluster| TraceId::of(cluster, execution.run()));
-        Ok(LaunchSpec {
-            execution: execution.id,
-            job: execution.job.clone(),
-            due: execution.due,
-            attempt: execution.attempt,
-            executor: job.spec.executor.clone(),
-            config,
-            keeps: keeps.unwrap_or(Keeps::Tail),
-            secrets,
-            processors,
-            trace: trace.unwrap_or_default(),
-            time: times.time,
-            run: Box::new(run),
-            confinement,
-        })
-    }
-
-    fn consider_lost(
-        &mut self,
-        now: Now,
-        execution: &Execution,
-        target: &Target,
-        nodes: &[NodeView],
-        step: &mut Step,
-    ) {
-        let reborn = |node: &NodeView| node.name == target.name && node.id != target.id;
-        if nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
-            let reason = "its node returned with an empty disk";
-            return self.give_up(execution.id, reason, step);
-        }
-        let since = *self.silent_since.entry(target.id).or_insert(now.mono);
-        let end = since + self.patience.lost_after;
-        if now.mono < end {
-            wake_at(step, end);
-            return;
-        }
-        let secs = self.patience.lost_after.as_secs();
-        self.give_up(execution.id, &format!("its node did not answer for {secs} s"), step);
     }
 
     fn give_up(&mut self, execution: ExecutionId, reason: &str, step: &mut Step) {
@@ -556,6 +402,15 @@ fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
 /// been set since, so what it really showed then can be different.
 fn shown_at(now: Now, at: Mono) -> Wall {
     now.wall - now.mono.saturating_since(at)
+}
+
+/// Returns the pause after a scan of this many jobs or executions, so that scans take only a small
+/// part of the time. Few are scanned in every step.
+fn pause_after_scan(looks: usize) -> Duration {
+    if looks <= limit(Limit::Looks, SCANNED_ALWAYS) {
+        return Duration::ZERO;
+    }
+    Duration::from_micros(20).saturating_mul(u32::try_from(looks).unwrap_or(u32::MAX))
 }
 
 fn wake_at(step: &mut Step, at: Mono) {

@@ -57,6 +57,8 @@ crate::faults! {
         ReportedBytes = "reported-bytes",
         /// Parsed schedules in a leader's cache.
         Schedules = "schedules",
+        /// Executions that a node has not started, from which on it is overloaded.
+        Unstarted = "unstarted",
         /// Writes of one server that are remembered, to recognise repeated ones.
         Writes = "writes",
     }

@@ -281,6 +281,15 @@ impl State {
         self.due.iter().map(|(due, name)| (*due, name)).take_while(move |(due, _)| *due <= at)
     }
 
+    /// Returns the jobs that have a `next`, earliest first: all, or those behind `after`.
+    pub(crate) fn due_after(
+        &self,
+        after: Option<(Wall, JobName)>,
+    ) -> impl Iterator<Item = &(Wall, JobName)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.due.range::<_, (Wall, JobName)>((from, Bound::Unbounded))
+    }
+
     /// Returns the jobs with [late scheduled times](crate::jobs::late_times), sorted by name: first
     /// those from `from` on, then those before it.
     pub fn late_from<'a>(&'a self, from: &'a JobName) -> impl Iterator<Item = &'a Arc<Job>> {
@@ -324,6 +333,12 @@ impl State {
     /// Returns the open executions that have a node, in the order of their ids.
     pub fn assigned(&self) -> impl Iterator<Item = &Arc<Execution>> {
         self.assigned.iter().filter_map(|id| self.open.get(id))
+    }
+
+    /// Returns those of the [assigned](Self::assigned) executions that were created after `id`.
+    pub(crate) fn assigned_after(&self, id: ExecutionId) -> impl Iterator<Item = &Arc<Execution>> {
+        let later = self.assigned.range::<_, ExecutionId>((Bound::Excluded(id), Bound::Unbounded));
+        later.filter_map(|id| self.open.get(id))
     }
 
     /// Returns the number of open executions.

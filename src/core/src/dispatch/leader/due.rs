@@ -13,9 +13,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::backlog::{Gate, Sweep, Urgency};
 use super::entry_size::EntrySize;
 use super::place::waited;
-use super::{CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, shown_at, wake_at};
+use super::{
+    CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, pause_after_scan, shown_at, wake_at,
+};
 use crate::id::JobName;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
@@ -29,15 +32,52 @@ use crate::state::level::Level;
 use crate::state::pauses::Pause;
 use crate::time::{Now, TICK, Wall};
 
-/// Maximum number of jobs with more than one due time to handle in one step, because counting these
-/// times takes time for each holiday. The others follow in the next step.
+/// Maximum number of jobs with calendars, or with due times of more than [`LONG_SPAN`], to handle in
+/// one step, because counting these times takes time for each day. The others follow in the next
+/// step.
 const CATCH_UPS_MAX: usize = 32;
+
+const LONG_SPAN: Duration = Duration::from_secs(86_400);
 
 /// Maximum number of jobs with late scheduled times to check in one step.
 const LATE_LOOKS_MAX: usize = 4_096;
 
 /// Pause before the others are checked.
 const LATE_LOOKS_EVERY: Duration = Duration::from_millis(50);
+
+/// Pause between two steps that pass jobs of overloaded nodes, in which the node does other work.
+const SWEEP_PAUSE: Duration = Duration::from_millis(1);
+
+/// The claims of one step.
+struct Batch<'a> {
+    nodes: &'a [NodeView],
+    claims: Vec<Claim>,
+    size: EntrySize,
+    /// The number of jobs with several due times, and of those that were costly to count.
+    catch_ups: usize,
+    costly: usize,
+}
+
+impl<'a> Batch<'a> {
+    fn new(nodes: &'a [NodeView]) -> Self {
+        Self { nodes, claims: Vec::new(), size: EntrySize::default(), catch_ups: 0, costly: 0 }
+    }
+
+    /// Returns whether no more due jobs may be added.
+    fn is_full(&mut self) -> bool {
+        self.size.is_full(&self.claims)
+            || self.costly >= CATCH_UPS_MAX
+            || self.catch_ups >= limit(Limit::CatchUps, CLAIMS_MAX)
+    }
+
+    /// Counts a job whose due times in `span` were handled.
+    fn count(&mut self, job: &Job, span: Option<Span>) {
+        let Some(span) = span.filter(|span| span.count > 1) else { return };
+        let is_long = span.last.saturating_since(span.first) > LONG_SPAN;
+        self.catch_ups += 1;
+        self.costly += usize::from(is_long || !job.spec.rules().calendars.is_empty());
+    }
+}
 
 impl Leader {
     pub(super) fn claim_due(
@@ -59,24 +99,33 @@ impl Leader {
         if state.pauses().of_cluster().is_some() {
             return;
         }
-        let knows_late = state.level() >= Level::LATE;
-        let (mut claims, mut size, mut catch_ups) = (Vec::new(), EntrySize::default(), 0);
-        // At the first level, a job that waits for a node gets no claim.
-        let most = if knows_late { CLAIMS_MAX } else { usize::MAX };
-        for name in state.due_in_turns(now.wall, most) {
-            if size.is_full(&claims) || catch_ups >= limit(Limit::CatchUps, CATCH_UPS_MAX) {
-                break;
-            }
-            if let Some(job) = state.job(name) {
-                if !knows_late {
-                    self.claim_each(now, state, job, nodes, &mut claims, step);
-                    continue;
+        let mut batch = Batch::new(nodes);
+        if state.level() < Level::LATE {
+            // At the first level, a job that waits for a node gets no claim.
+            for job in
+                state.due_in_turns(now.wall, usize::MAX).iter().filter_map(|it| state.job(it))
+            {
+                if batch.is_full() {
+                    break;
                 }
-                let span = self.claim_newest(now, state, job, nodes, &mut claims);
-                catch_ups += usize::from(span.is_some_and(|span| span.count > 1));
+                self.claim_each(now, state, job, nodes, &mut batch.claims, step);
+            }
+        } else if self.backlog.is_any_full() {
+            self.claim_past_overload(now, state, &mut batch, step);
+        } else {
+            self.sweep = Sweep::default();
+            for job in
+                state.due_in_turns(now.wall, CLAIMS_MAX).iter().filter_map(|it| state.job(it))
+            {
+                if batch.is_full() {
+                    break;
+                }
+                let span = self.claim_newest(now, state, job, nodes, &mut batch.claims, true);
+                batch.count(job, span);
             }
         }
-        self.claim_late(now, state, nodes, (&mut claims, &mut size), step);
+        self.claim_late(now, state, &mut batch, step);
+        let claims = batch.claims;
         for claim in &claims {
             let begun = (claim.revision, claim.due);
             let (_, last) = self.claiming.entry(claim.job.clone()).or_insert(begun);
@@ -87,6 +136,33 @@ impl Leader {
             && !is_planted(Fault::WakeForgotten)
         {
             wake_at(step, now.mono + due.saturating_since(now.wall));
+        }
+    }
+
+    /// Claims the due runs whose nodes are not overloaded. The others stay due until they are too
+    /// late: then they become late runs, which are recorded as missed.
+    fn claim_past_overload(
+        &mut self,
+        now: Now,
+        state: &State,
+        batch: &mut Batch<'_>,
+        step: &mut Step,
+    ) {
+        let mut gate = Gate::new(state, batch.nodes);
+        for job in self.sweep.next(now, state, step) {
+            if batch.is_full() {
+                break;
+            }
+            self.sweep.pass(job);
+            // The next step continues, also if this one claims nothing.
+            wake_at(step, now.mono + SWEEP_PAUSE);
+            let may_run = !gate.holds(&self.backlog, &job.spec, Urgency::Due);
+            if may_run || job.next.is_some_and(|next| next + self.rule(state, job).grace < now.wall)
+            {
+                let span =
+                    self.claim_newest(now, state, job, batch.nodes, &mut batch.claims, may_run);
+                batch.count(job, span);
+            }
         }
     }
 
@@ -128,18 +204,18 @@ impl Leader {
         let mut job = job.clone();
         if job.next.is_some_and(|next| next <= job.cursor) {
             // Its next time is not calculated yet, and during a pause no step would do that.
-            self.claim_newest(now, state, &job, nodes, &mut claims);
+            self.claim_newest(now, state, &job, nodes, &mut claims, true);
             job.next = claims.last().and_then(|claim| claim.next);
         }
-        while let Some(span) = self.claim_newest(now, state, &job, nodes, &mut claims) {
+        while let Some(span) = self.claim_newest(now, state, &job, nodes, &mut claims, true) {
             let next = claims.last().and_then(|claim| claim.next);
             (job.cursor, job.next) = (span.last, next);
         }
         Some(claims).filter(|claims| !claims.is_empty())
     }
 
-    /// Decides about the newest due time of `job`, and lets the earlier ones wait. Returns the due
-    /// times that were handled.
+    /// Decides about the newest due time of `job`, and lets the earlier ones wait. Unless it
+    /// `may_run`, the newest one waits too. Returns the due times that were handled.
     fn claim_newest(
         &mut self,
         now: Now,
@@ -147,6 +223,7 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
         claims: &mut Vec<Claim>,
+        may_run: bool,
     ) -> Option<Span> {
         let mut first = job.next.filter(|due| *due <= now.wall)?;
         let begun = shown_at(now, self.since);
@@ -183,7 +260,8 @@ impl Leader {
         }
         // The times after this span may have run already (if the clock was set back), or be
         // skipped because of a pause. Then the newest due time follows in the next step.
-        if next.is_some_and(|next| next <= now.wall)
+        if !may_run
+            || next.is_some_and(|next| next <= now.wall)
             || self.awaits_nodes(now, state, (&job.spec, span.last + rule.grace), nodes).is_some()
         {
             claims.push(claim(job, first, next, put_off(job, span, String::new())));
@@ -206,37 +284,37 @@ impl Leader {
         Some(span)
     }
 
-    fn claim_late(
-        &mut self,
-        now: Now,
-        state: &State,
-        nodes: &[NodeView],
-        (claims, size): (&mut Vec<Claim>, &mut EntrySize),
-        step: &mut Step,
-    ) {
+    fn claim_late(&mut self, now: Now, state: &State, batch: &mut Batch<'_>, step: &mut Step) {
+        if now.mono < self.late_at {
+            return wake_at(step, self.late_at);
+        }
         let is_late =
             |name: &JobName| state.job(name).is_some_and(|job| !job.late.spans.is_empty());
         self.unmatched.retain(|name, _| is_late(name));
-        let newer: BTreeSet<JobName> = claims.iter().map(|claim| claim.job.clone()).collect();
+        let newer: BTreeSet<JobName> = batch.claims.iter().map(|claim| claim.job.clone()).collect();
         let from = std::mem::replace(&mut self.late_next, JobName::least());
+        let (mut gate, mut in_vain) = (Gate::new(state, batch.nodes), 0);
         for (looks, job) in state.late_from(&from).enumerate() {
-            if size.is_full(claims) || looks >= limit(Limit::Looks, LATE_LOOKS_MAX) {
+            if batch.size.is_full(&batch.claims) || looks >= limit(Limit::Looks, LATE_LOOKS_MAX) {
                 self.late_next = job.spec.name.clone();
                 wake_at(step, now.mono + LATE_LOOKS_EVERY);
-                return;
+                break;
             }
-            claims.extend(self.claim_oldest(now, state, job, nodes, &newer, step));
+            let claim = self.claim_oldest(now, state, job, (batch.nodes, &mut gate), &newer, step);
+            in_vain += usize::from(claim.is_none());
+            batch.claims.extend(claim);
         }
+        self.late_at = now.mono + pause_after_scan(in_vain);
     }
 
     /// Decides about the oldest late times of `job`, if it is time for that. `newer` contains the
     /// jobs whose newest due times were decided in this step.
-    fn claim_oldest(
+    fn claim_oldest<'a>(
         &mut self,
         now: Now,
         state: &State,
-        job: &Job,
-        nodes: &[NodeView],
+        job: &'a Job,
+        (nodes, gate): (&[NodeView], &mut Gate<'a>),
         newer: &BTreeSet<JobName>,
         step: &mut Step,
     ) -> Option<Claim> {
@@ -289,6 +367,10 @@ impl Leader {
             wake_at(step, now.mono + too_late.saturating_since(now.wall));
         }
         if state.runs_late(job) {
+            return None;
+        }
+        if gate.holds(&self.backlog, &job.spec, Urgency::Late) {
+            wake_at(step, now.mono + LATE_LOOKS_EVERY);
             return None;
         }
         if let Some(until) = self.awaits_nodes(now, state, (&job.spec, too_late), nodes) {

@@ -498,6 +498,7 @@ impl Leader {
     /// The proposed placements are applied, or the log did not accept them.
     pub fn on_placed(&mut self) {
         self.is_placing = false;
+        self.order_scan.on_placed();
     }
 
     /// The proposed marks are applied, or the log did not accept them.

@@ -123,6 +123,7 @@ impl Leader {
         let (mut found, count) = matching(&job.spec, nodes);
         if let Some(count) = count {
             keep_usable(&mut found, job.spec.slots(), count);
+            self.backlog.keep_free(state, &job.spec, (&mut found, count));
             found.shuffle(&mut self.rng);
             if state.level() >= Level::FLEET {
                 room.sort(state, job, &mut found);

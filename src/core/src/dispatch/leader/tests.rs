@@ -1,6 +1,8 @@
 mod away;
 mod clock;
 mod orders;
+#[cfg(feature = "planted-faults")]
+mod overload;
 mod pauses;
 mod rules;
 mod sizes;

@@ -11,6 +11,7 @@
 //! - No remedy gives up data unless this server knows that the data exists elsewhere.
 
 mod limits;
+mod overload;
 mod teams;
 
 use std::fmt::{self, Write as _};
@@ -24,7 +25,7 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 30] = [
+pub const NAMES: [&str; 31] = [
     "certificate_ends",
     "clock_off",
     "disk_full",
@@ -41,6 +42,7 @@ pub const NAMES: [&str; 30] = [
     "not_founded",
     "notifications_dropped",
     "notifications_fail",
+    "overloaded",
     "paused",
     "quorum_lost",
     "runs_late",
@@ -455,7 +457,8 @@ impl Found {
         // the next one.
         let mut due = state.due_until(now);
         let due = due.find(|(at, name)| state.job(name).is_some_and(|job| *at > job.cursor));
-        if let Some((at, name)) = due.filter(|(at, _)| is_late(*at)) {
+        let is_overloaded = self.in_overload(known, state);
+        if let Some((at, name)) = due.filter(|(at, _)| is_late(*at) && !is_overloaded) {
             self.add(
                 ("schedule_late", Severity::Critical),
                 format!(

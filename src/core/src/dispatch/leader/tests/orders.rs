@@ -76,12 +76,12 @@ fn after_a_rest_a_step_looks_at_some_jobs_and_the_next_ones_at_the_others() {
         let name = JobName::new(&format!("job-{number}")).unwrap();
         bench.put_with("@every 10s", |spec| JobSpec { name, ..spec });
     }
-    bench.pass(SECOND * 30);
+    bench.pass(SECOND * 172_800);
     let mut newest = 0;
     let mut jobs = Vec::new();
     for _ in 0..2 {
         let claims = bench.claim();
-        let runs = claims.iter().filter(|claim| told(claim) == ("run", 1, 1_030)).count();
+        let runs = claims.iter().filter(|claim| told(claim) == ("run", 1, 173_800)).count();
         newest += runs;
         jobs.push(runs);
     }

@@ -231,6 +231,27 @@ fn what_is_due_and_not_started_is_seen_by_the_clock_of_the_others() {
 }
 
 #[test]
+fn late_runs_of_a_node_with_a_backlog_are_an_overload_and_need_no_other_leader() {
+    let (job, name) = (JobName::new("backup").unwrap(), NodeName::new("a1").unwrap());
+    let plan = Plan::Run(vec![Target { id: NodeId(9), name }; 600]);
+    let (revision, trigger) = (Revision(2), Trigger::Manual);
+    let claim = Claim { job, revision, trigger, due: NOW, next: None, plan };
+    let state = state(vec![(0, Command::Claim(vec![claim]))]);
+    let look = |member: Member, now: Wall| {
+        let (status, upkeep) = (&status(&["s1"]), &Upkeep::default());
+        find(&Known { status, members: &[member], state: Some(&state), upkeep, now })
+    };
+    let (well, late) =
+        (member("a1", MemberStatus::Alive, RaftRole::None), NOW + LATE_AFTER * 3 / 4);
+    let found = look(well.clone(), late);
+    assert_eq!(names_of(&found), ["overloaded"]);
+    assert!(found[0].text.ends_with("than a1 can start, and the oldest is 65 s late"), "{found:?}");
+    assert_eq!(look(well.clone(), NOW - Duration::from_secs(15)), [], "a short peak");
+    let full = look(Member { disk_full: true, ..well }, late);
+    assert_eq!(names_of(&full), ["disk_full", "schedule_late"]);
+}
+
+#[test]
 fn what_runs_out_is_said_before_it_has() {
     let day = Duration::from_secs(86_400);
     let status = status(&["s1"]);

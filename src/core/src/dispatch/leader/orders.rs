@@ -1,0 +1,275 @@
+//! Sends the orders for executions that have a node, and gives up those whose node is silent.
+//!
+//! A step looks at the executions that have got their node since the last one. It looks at all of
+//! them only as often as their number allows, so a step costs no more with a long backlog.
+
+use std::collections::BTreeMap;
+
+use super::backlog::Backlog;
+use super::{
+    Leader, NodeView, ORDER_REPEAT, ORDERS_MAX, Step, confinement, pause_after_scan, wake_at,
+};
+use crate::dispatch::launch::LaunchSpec;
+use crate::dispatch::message::Order;
+use crate::dispatch::run_context;
+use crate::dispatch::trace::TraceId;
+use crate::executors::secret_refs::names;
+use crate::id::{ExecutionId, NodeId, SessionId};
+use crate::jobs::execution::{Execution, Outcome, Target};
+use crate::jobs::job::Job;
+use crate::jobs::options::Keeps;
+use crate::planted::stress::{Limit, Rare, is_provoked, limit};
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::level::Level;
+use crate::state::node_turns::Turns;
+use crate::time::{Mono, Now};
+
+/// Maximum number of bytes of the secrets of one execution. Its order has to fit into one frame.
+const SECRETS_LEN_MAX: usize = 4 << 20;
+
+/// The executions that the next step has to look at.
+#[derive(Debug, Default)]
+pub(super) struct OrderScan {
+    /// From this time on it looks at all.
+    all_at: Mono,
+    /// The newest execution that a step has looked at.
+    newest: ExecutionId,
+    /// Executions whose placements are proposed.
+    placing: Vec<ExecutionId>,
+    /// Executions whose placements were applied since the last step.
+    placed: Vec<ExecutionId>,
+}
+
+impl OrderScan {
+    /// The proposed placements are applied, or the log did not accept them.
+    pub(super) fn on_placed(&mut self) {
+        self.placed.append(&mut self.placing);
+    }
+}
+
+/// The nodes as one step sees them.
+struct Pass<'a> {
+    nodes: &'a [NodeView],
+    sessions: BTreeMap<NodeId, (SessionId, &'a NodeView)>,
+    turns: Turns,
+}
+
+impl Leader {
+    pub(super) fn order_open(
+        &mut self,
+        now: Now,
+        state: &State,
+        nodes: &[NodeView],
+        step: &mut Step,
+    ) {
+        let sessions = nodes.iter().filter_map(|node| Some((node.id, (node.session?, node))));
+        let pass = &mut Pass { nodes, sessions: sessions.collect(), turns: Turns::default() };
+        self.silent_since.retain(|node, _| !pass.sessions.contains_key(node));
+        self.order_scan.placing.extend(step.placements.iter().map(|it| it.execution));
+        let placed = std::mem::take(&mut self.order_scan.placed);
+        if now.mono >= self.order_scan.all_at {
+            return self.order_all(now, state, pass, step);
+        }
+        wake_at(step, self.order_scan.all_at);
+        let placed = placed.iter().filter_map(|id| state.open_execution(*id));
+        let placed = placed.filter(|execution| execution.outcome == Outcome::Claimed);
+        for execution in placed {
+            self.look_at(now, state, execution, pass, step);
+        }
+        for execution in state.assigned_after(self.order_scan.newest) {
+            if is_full(step) {
+                return wake_at(step, now.mono);
+            }
+            self.order_scan.newest = execution.id;
+            self.look_at(now, state, execution, pass, step);
+        }
+    }
+
+    /// Looks at all executions with a node, and counts anew those that have not started.
+    fn order_all(&mut self, now: Now, state: &State, pass: &mut Pass<'_>, step: &mut Step) {
+        let is_claimed = |id: &ExecutionId| {
+            state.open_execution(*id).is_some_and(|it| it.outcome == Outcome::Claimed)
+        };
+        self.sent.retain(|id, _| is_claimed(id));
+        self.cancelled.retain(|id, _| state.open_execution(*id).is_some());
+        let (mut looks, mut backlog) = (0, Backlog::default());
+        for execution in state.assigned() {
+            if is_full(step) {
+                return wake_at(step, now.mono);
+            }
+            looks += 1;
+            self.order_scan.newest = execution.id;
+            self.look_at(now, state, execution, pass, step);
+            if execution.outcome == Outcome::Claimed && self.sent.contains_key(&execution.id) {
+                backlog.add(state, execution);
+            }
+        }
+        self.order_scan.all_at = now.mono + pause_after_scan(looks);
+        self.recount(now, backlog, step);
+    }
+
+    fn look_at(
+        &mut self,
+        now: Now,
+        state: &State,
+        execution: &Execution,
+        pass: &mut Pass<'_>,
+        step: &mut Step,
+    ) {
+        let Some(target) = &execution.node else { return };
+        if execution.course.cancelled.is_none() && pass.turns.waits(state, execution) {
+            return;
+        }
+        match pass.sessions.get(&target.id) {
+            // An agent of an older version cannot end an execution. One that may not have started
+            // there is ordered although it was cancelled, because it would stay open for ever
+            // otherwise.
+            Some((_, node))
+                if node.level >= Level::RULES && execution.course.cancelled.is_some() =>
+            {
+                self.end_cancelled(now, execution, target, step);
+            }
+            Some(&session) => self.order(now, state, execution, session, step),
+            None => self.consider_lost(now, execution, target, pass.nodes, step),
+        }
+    }
+
+    fn order(
+        &mut self,
+        now: Now,
+        state: &State,
+        execution: &Execution,
+        (session, node): (SessionId, &NodeView),
+        step: &mut Step,
+    ) {
+        // One whose failure is proposed must not start, even if it has got its slots meanwhile.
+        if execution.outcome != Outcome::Claimed || self.reporting.contains(&(execution.id, true)) {
+            return;
+        }
+        if let Some(&(to, at)) = self.sent.get(&execution.id)
+            && to == session
+            && now.mono < at + ORDER_REPEAT
+            && !is_provoked(Rare::RepeatedOrder)
+        {
+            wake_at(step, at + ORDER_REPEAT);
+            return;
+        }
+        if execution.not_before > now.wall {
+            wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
+            return;
+        }
+        let later = || state.job(&execution.job).filter(|_| is_planted(Fault::RetryOfALaterJob));
+        let Some(job) = state.job_of(execution).or_else(|| later().cloned()) else {
+            self.give_up(execution.id, "its job was deleted before it started", step);
+            return;
+        };
+        // Without that wait it may have started already, so only its node can fail it.
+        if execution.course.awaits_slots {
+            let (name, slots) = (&node.name, execution.slots());
+            let Some(max) = node.limits.max_runs.filter(|max| *max < slots) else {
+                return self.watch_wait(now, state, (&job, execution), step);
+            };
+            let reason = format!("it needs {slots} slots, but {name} has max-runs {max}");
+            return self.fail(execution.id, reason, step);
+        }
+        match self.launch_spec(state, &job, execution, node) {
+            Ok(spec) => {
+                if self.sent.insert(execution.id, (session, now.mono)).is_none() {
+                    self.backlog.add(state, execution);
+                }
+                let slots = execution.course.slots;
+                step.orders.push((node.id, Order { term: self.term, spec, slots }));
+            }
+            Err(reason) => self.fail(execution.id, reason, step),
+        }
+    }
+
+    /// Returns what a node needs to run an execution, or why it cannot.
+    fn launch_spec(
+        &mut self,
+        state: &State,
+        job: &Job,
+        execution: &Execution,
+        view: &NodeView,
+    ) -> Result<LaunchSpec, String> {
+        let (node, level) = (&view.name, view.level);
+        if job.spec.is_workflow() {
+            return Err("its job was changed into a workflow before it started".to_owned());
+        }
+        let mut config: BTreeMap<String, String> = (&job.spec.executor_config).into();
+        let with = execution.course.with.iter().flat_map(|settings| settings.iter());
+        config.extend(with.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        // An older version would use the reference to a secret instead of the secret.
+        if level < Level::EXECUTORS && config.values().any(|text| names(text).next().is_some()) {
+            return Err(format!("{node} has an older version, which does not support secrets"));
+        }
+        let workflow = execution.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
+        let times = match workflow {
+            Some(run) => run.times.clone(),
+            None => self.schedules.run_times(state, job, execution.time()),
+        };
+        let run = run_context::of(state, (&job.spec, execution), &times, &config)?;
+        if level < Level::STEPS
+            && (run.is_step || !run.values.is_empty() || job.spec.uses_run_values())
+        {
+            return Err(format!("{node} has an older version, without steps and parameters"));
+        }
+        let processors = job.spec.rules().processors.clone();
+        let also = processors.iter().flat_map(|it| it.config.iter().map(|(_, text)| text));
+        let texts = config.values().map(String::as_str).chain(also);
+        let secrets = state.secrets_for(&execution.job, texts.clone());
+        let confinement = confinement::of(state, (&job.spec, execution), view, &config)?;
+        confinement::check_secrets(state, &execution.job, view, texts, &secrets)?;
+        let keeps = Some(job.spec.rules().keeps).filter(|_| !state.has_used_output(&execution.job));
+        if secrets.values().map(Vec::len).sum::<usize>() > SECRETS_LEN_MAX {
+            return Err(format!(
+                "its secrets have more than {} MiB together",
+                SECRETS_LEN_MAX >> 20
+            ));
+        }
+        let trace = state.cluster().map(|cluster| TraceId::of(cluster, execution.run()));
+        Ok(LaunchSpec {
+            execution: execution.id,
+            job: execution.job.clone(),
+            due: execution.due,
+            attempt: execution.attempt,
+            executor: job.spec.executor.clone(),
+            config,
+            keeps: keeps.unwrap_or(Keeps::Tail),
+            secrets,
+            processors,
+            trace: trace.unwrap_or_default(),
+            time: times.time,
+            run: Box::new(run),
+            confinement,
+        })
+    }
+
+    pub(super) fn consider_lost(
+        &mut self,
+        now: Now,
+        execution: &Execution,
+        target: &Target,
+        nodes: &[NodeView],
+        step: &mut Step,
+    ) {
+        let reborn = |node: &NodeView| node.name == target.name && node.id != target.id;
+        if nodes.iter().any(|node| node.session.is_some() && reborn(node)) {
+            let reason = "its node returned with an empty disk";
+            return self.give_up(execution.id, reason, step);
+        }
+        let since = *self.silent_since.entry(target.id).or_insert(now.mono);
+        let end = since + self.patience.lost_after;
+        if now.mono < end {
+            wake_at(step, end);
+            return;
+        }
+        let secs = self.patience.lost_after.as_secs();
+        self.give_up(execution.id, &format!("its node did not answer for {secs} s"), step);
+    }
+}
+
+fn is_full(step: &Step) -> bool {
+    step.orders.len().max(step.lost.len()) >= limit(Limit::Orders, ORDERS_MAX)
+}

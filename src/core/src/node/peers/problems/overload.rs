@@ -1,0 +1,73 @@
+//! The problem that more runs are due than the cluster can start.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Found, Known, Severity, names};
+use crate::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
+use crate::id::NodeName;
+use crate::jobs::execution::Outcome;
+use crate::node::request::MemberStatus;
+use crate::state::State;
+
+/// How late a run has to be. A shorter peak is no problem.
+const LAG_MIN: Duration = Duration::from_secs(10);
+
+/// A leader that has claimed a run within this time is at work.
+const CLAIMED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Number of executions that a node has not started, from which on it is named. It is less than the
+/// number at which the node gets no more late runs.
+const UNSTARTED_MIN: usize = UNSTARTED_MAX / 8;
+
+/// Maximum number of late jobs to check.
+const LOOKS_MAX: usize = 4_096;
+
+impl Found {
+    /// Adds the overload, if runs are late while nodes or the leader have more than they can do.
+    /// Returns whether that is so.
+    pub(super) fn in_overload(&mut self, known: &Known<'_>, state: &State) -> bool {
+        let now = known.right_time();
+        let mut unstarted: BTreeMap<&NodeName, usize> = BTreeMap::new();
+        let mut is_at_work = false;
+        for record in state.assigned() {
+            is_at_work |= now.saturating_since(record.claimed_at) <= CLAIMED_WITHIN;
+            let is_ordered = record.outcome == Outcome::Claimed
+                && record.course.in_turn.is_none()
+                && !record.course.awaits_slots
+                && record.not_before <= now;
+            if let Some(node) = record.node.as_ref().filter(|_| is_ordered) {
+                *unstarted.entry(&node.name).or_default() += 1;
+            }
+        }
+        // A node that is gone or has a full disk has a problem of its own.
+        let well =
+            known.members.iter().filter(|it| it.status == MemberStatus::Alive && !it.disk_full);
+        let nodes = well.map(|member| &member.name);
+        let nodes: Vec<_> = nodes.filter(|it| unstarted.get(it) >= Some(&UNSTARTED_MIN)).collect();
+        let is_leader_behind =
+            is_at_work && state.due_until(now - LAG_MIN).nth(CLAIMS_MAX).is_some();
+        if nodes.is_empty() && !is_leader_behind {
+            return false;
+        }
+        let lag = state.late_since(now, LOOKS_MAX).map(|since| now.saturating_since(since));
+        let Some(lag) = lag.filter(|lag| *lag >= LAG_MIN) else { return false };
+        let (who, more) = match nodes.is_empty() {
+            true => ("the servers".to_owned(), "give the servers faster machines"),
+            false => (names(&nodes), "add nodes with the same tags"),
+        };
+        self.add(
+            ("overloaded", Severity::Warning),
+            format!(
+                "the cluster is overloaded: more runs are due than {who} can start, and the oldest \
+                 is {} s late",
+                lag.as_secs()
+            ),
+            format!(
+                "{more}, or run jobs less often. To drop late runs instead of making up for them: \
+                 cronclave misfire latest"
+            ),
+        );
+        true
+    }
+}
