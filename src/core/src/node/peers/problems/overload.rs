@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use super::{Found, Known, Severity, names};
 use crate::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
-use crate::id::NodeName;
+use crate::id::{JobName, NodeName};
 use crate::jobs::execution::Outcome;
+use crate::jobs::late_times::Span;
 use crate::node::request::MemberStatus;
 use crate::state::State;
+use crate::time::Wall;
 
 /// How late a run has to be. A shorter peak is no problem.
 const LAG_MIN: Duration = Duration::from_secs(10);
@@ -19,6 +21,12 @@ const CLAIMED_WITHIN: Duration = Duration::from_secs(5);
 /// Number of executions that a node has not started, from which on it is named. It is less than the
 /// number at which the node gets no more late runs.
 const UNSTARTED_MIN: usize = UNSTARTED_MAX / 8;
+
+/// Number of jobs that have got a new late time within [`SLIPPED_WITHIN`], from which on the cluster
+/// is overloaded.
+const SLIPPING_MIN: usize = 100;
+
+const SLIPPED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Maximum number of late jobs to check.
 const LOOKS_MAX: usize = 4_096;
@@ -45,15 +53,16 @@ impl Found {
             known.members.iter().filter(|it| it.status == MemberStatus::Alive && !it.disk_full);
         let nodes = well.map(|member| &member.name);
         let nodes: Vec<_> = nodes.filter(|it| unstarted.get(it) >= Some(&UNSTARTED_MIN)).collect();
-        let is_leader_behind =
-            is_at_work && state.due_until(now - LAG_MIN).nth(CLAIMS_MAX).is_some();
-        if nodes.is_empty() && !is_leader_behind {
+        let is_leader_behind = state.due_until(now - LAG_MIN).nth(CLAIMS_MAX).is_some();
+        let slipping = slipping_since(state, now).filter(|_| is_at_work);
+        if nodes.is_empty() && !(is_leader_behind && is_at_work) && slipping.is_none() {
             return false;
         }
-        let lag = state.late_since(now, LOOKS_MAX).map(|since| now.saturating_since(since));
+        let since = state.late_since(now, LOOKS_MAX).into_iter().chain(slipping).min();
+        let lag = since.map(|since| now.saturating_since(since));
         let Some(lag) = lag.filter(|lag| *lag >= LAG_MIN) else { return false };
         let (who, more) = match nodes.is_empty() {
-            true => ("the servers".to_owned(), "give the servers faster machines"),
+            true => ("it".to_owned(), "add agents or give the servers faster machines"),
             false => (names(&nodes), "add nodes with the same tags"),
         };
         self.add(
@@ -70,4 +79,18 @@ impl Found {
         );
         true
     }
+}
+
+/// Returns the oldest late time, if many jobs fall behind again and again although they have nodes.
+/// A frequent job is never due for long: it runs for its newest time, and the others become late.
+/// An outage leaves each job only one range of late times.
+fn slipping_since(state: &State, now: Wall) -> Option<Wall> {
+    let least = JobName::least();
+    let late = state.late_from(&least).take(LOOKS_MAX).map(|job| &job.late);
+    let slipping = late.filter(|late| {
+        let is_recent = |span: &Span| now.saturating_since(span.last) <= SLIPPED_WITHIN;
+        late.reason.is_empty() && late.spans.len() > 1 && late.spans.last().is_some_and(is_recent)
+    });
+    let firsts: Vec<Wall> = slipping.filter_map(|late| late.first()).collect();
+    firsts.iter().min().copied().filter(|_| firsts.len() >= SLIPPING_MIN)
 }

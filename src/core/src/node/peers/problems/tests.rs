@@ -252,6 +252,37 @@ fn late_runs_of_a_node_with_a_backlog_are_an_overload_and_need_no_other_leader()
 }
 
 #[test]
+fn jobs_that_fall_behind_again_and_again_are_an_overload_and_one_outage_is_none() {
+    let spec = Arc::clone(&state(Vec::new()).jobs().next().unwrap().spec);
+    let at = |ago: i64| Wall::from_secs(NOW.as_secs() - ago);
+    let look = |plans: &[(i64, bool)]| {
+        let (mut commands, mut claims) = (Vec::new(), Vec::new());
+        for number in 0..100 {
+            let mut spec = (*spec).clone();
+            spec.name = JobName::new(&format!("job-{number}")).unwrap();
+            for (place, &(ago, runs)) in plans.iter().enumerate() {
+                let node = Target { id: NodeId(9), name: NodeName::new("a1").unwrap() };
+                let wait = Plan::Wait { last: at(ago), count: 1, reason: String::new() };
+                claims.push(Claim {
+                    job: spec.name.clone(),
+                    revision: Revision(3 + number),
+                    trigger: Trigger::Schedule,
+                    due: at(ago),
+                    next: Some(at(plans.get(place + 1).map_or(-1, |next| next.0))),
+                    plan: if runs { Plan::Run(vec![node]) } else { wait },
+                });
+            }
+            let timing = Timing { anchor: Wall::EPOCH, next: Some(at(plans[0].0)) };
+            commands.push((99, Command::PutJob { spec: Arc::new(spec), timing }));
+        }
+        commands.push((0, Command::Claim(claims)));
+        names_of(&found(&status(&["s1"]), &[], &state(commands)))
+    };
+    assert_eq!(look(&[(30, false), (20, true), (10, false), (1, true)]), ["overloaded"]);
+    assert_eq!(look(&[(30, false), (20, false), (10, false), (1, true)]), [""; 0]);
+}
+
+#[test]
 fn what_runs_out_is_said_before_it_has() {
     let day = Duration::from_secs(86_400);
     let status = status(&["s1"]);
