@@ -21,7 +21,8 @@ export const LENGTH = 600;
 export const planOf = (options, steps = {}) => [
   "plan 1",
   ...Object.entries({ ...OPTIONS, ...options }).map(([name, value]) => `${name} ${value}`),
-  ...Object.entries(steps).flatMap(([at, actions]) => actions.map((action) => `t=${at} ${action}`)),
+  // An object lists whole numbers before its other keys.
+  ...Object.entries(steps).sort(([one], [other]) => one - other).flatMap(([at, all]) => all.map((action) => `t=${at} ${action}`)),
   `t=${LENGTH} end`,
 ].join("\n");
 
