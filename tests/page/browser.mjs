@@ -48,9 +48,18 @@ export const button = (within, name) => within.getByRole("button", { name, exact
 /** Presses a button of the dialog that asks before a change. */
 export const confirm = (page, name) => button(page.locator("#ask"), name).click();
 
-/** Checks that a screen fits its window, and stores its picture in the folder SHOTS. */
+/** Stores the picture of a screen in the folder SHOTS, and in `other` below it with the other colour scheme. */
+const store = async (page, name) => {
+  const isDark = await page.evaluate(() => matchMedia("(prefers-color-scheme: dark)").matches);
+  await page.screenshot({ path: `${process.env.SHOTS}/${name}.png` });
+  await page.emulateMedia({ colorScheme: isDark ? "light" : "dark" });
+  await page.screenshot({ path: `${process.env.SHOTS}/other/${name}.png`, animations: "disabled" });
+  await page.emulateMedia({ colorScheme: isDark ? "dark" : "light" });
+};
+
+/** Checks that a screen fits its window, and stores its picture if SHOTS is set. */
 export const picture = async (page, name) => {
-  if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${name}.png` });
+  if (process.env.SHOTS) await store(page, name);
   const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
   assert.ok(wide <= 0, `${name} is ${wide} px too wide`);
 };
