@@ -42,7 +42,7 @@ fn claims_and_placements_for_many_nodes_are_split_into_entries_that_fit_into_a_f
 
 #[test]
 fn execution_whose_secrets_do_not_fit_into_an_order_fails() {
-    for (len, is_ordered) in [(SECRETS_LEN_MAX, true), (SECRETS_LEN_MAX + 1, false)] {
+    for (len, is_ordered) in [(4 << 20, true), ((4 << 20) + 1, false)] {
         let mut bench = Bench::new(&[("alpha", &[])]);
         let secret = Some(Arc::new(Secret {
             sealed: vec![0; len],

@@ -7,12 +7,14 @@ mod runs;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::dispatch::launch::LaunchSpec;
 use crate::dispatch::run_times::meant_by;
 use crate::dispatch::timing::first_after;
 use crate::history::memory_backend::MemoryBackend;
 use crate::history::query::{Page, Query, Select};
 use crate::history::retention::Limits;
 use crate::history::store::Store;
+use crate::jobs::execution::Execution;
 use crate::jobs::json::parse_job;
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::run_details::RunRequest;
