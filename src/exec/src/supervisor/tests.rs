@@ -135,6 +135,11 @@ fn messages_keep_their_bytes() {
         encode(&orders),
         encode(&reports),
     ];
-    let expected = ["", "", "", ""];
+    let expected = [
+        "82000301016b",
+        "82001601010207010c01016101020300010a02040001020701",
+        "8200020207010172030502070106010207010708016c090a",
+        "820000020701010a01020701090301720106016f000003016c040205",
+    ];
     assert_eq!(all.map(|bytes| format!("{bytes:x}")), expected);
 }

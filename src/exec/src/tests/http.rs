@@ -57,7 +57,8 @@ async fn a_request_is_sent_as_the_job_says_and_its_answer_is_the_output() {
     let right = "status 200 OK, but the response does not match expectBody POST";
     assert_eq!(result.reason, right);
     let result = ask(&[("url", &url), ("debug", "true")]).await;
-    assert!(result.output.starts_with(&format!("> GET {url}\n< 200 OK\n")), "{result:?}");
+    let sent = format!("> GET {url}\n> x-cronclave-execution: 7-1\n> x-cronclave-attempt: 2\n");
+    assert!(result.output.starts_with(&format!("{sent}< 200 OK\n")), "{result:?}");
 }
 
 #[tokio::test]

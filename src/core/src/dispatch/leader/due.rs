@@ -32,8 +32,8 @@ use crate::state::level::Level;
 use crate::state::pauses::Pause;
 use crate::time::{Now, TICK, Wall};
 
-/// Maximum number of jobs with calendars, or with due times of more than [`LONG_SPAN`], to handle in
-/// one step, because counting these times takes time for each day. The others follow in the next
+/// Maximum number of jobs with calendars, or with due times of more than [`LONG_SPAN`], to handle
+/// in one step, because counting these times takes time for each day. The others follow in the next
 /// step.
 const CATCH_UPS_MAX: usize = 32;
 

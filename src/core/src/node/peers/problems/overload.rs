@@ -22,8 +22,8 @@ const CLAIMED_WITHIN: Duration = Duration::from_secs(5);
 /// number at which the node gets no more late runs.
 const UNSTARTED_MIN: usize = UNSTARTED_MAX / 8;
 
-/// Number of jobs that have got a new late time within [`SLIPPED_WITHIN`], from which on the cluster
-/// is overloaded.
+/// Number of jobs that have got a new late time within [`SLIPPED_WITHIN`], from which on the
+/// cluster is overloaded.
 const SLIPPING_MIN: usize = 100;
 
 const SLIPPED_WITHIN: Duration = Duration::from_secs(60);
