@@ -131,6 +131,9 @@ impl From<Fault> for Detection {
                 by(&["service"]).plan("corpus/cancelled-while-its-agent-is-away").seen_in(CRONCLAVE)
             }
             Fault::OverloadNeverEnds => by(&["service"]).plan("scenarios/overload_that_passes"),
+            Fault::ResultOfAnEarlierTerm => {
+                by(&["notices"]).plan("corpus/result-from-an-earlier-term").seen_in(CRONCLAVE)
+            }
             Fault::ResultReleasedEarly => {
                 by(&["run ledger"]).plan("scenarios/runs_outlive_their_agent")
             }

@@ -69,6 +69,8 @@ faults! {
         CancelForgottenWhenLost = "cancel-forgotten-when-lost",
         /// A node that was overloaded once never gets a run again.
         OverloadNeverEnds = "overload-never-ends",
+        /// The slow result of a notification from an earlier term counts for a new one.
+        ResultOfAnEarlierTerm = "result-of-an-earlier-term",
         /// A drained node gets new runs.
         DrainIgnored = "drain-ignored",
         /// A drain with an end lasts for ever.

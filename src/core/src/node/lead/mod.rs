@@ -9,6 +9,7 @@
 //! | [`pending_changes`] | changes that are in the log and not yet applied |
 //! | [`proposals`] | open proposals, and the nodes that wait for their results |
 //! | [`runs`] | due runs, orders and results |
+//! | [`unanswered`] | notifications without a result, also of earlier terms |
 //! | [`voter_changes`], [`removals`] | changes of the Raft configuration |
 //! | [`handover`] | transfer of leadership |
 //! | [`idle_time`] | time that a simulation skips |
@@ -34,6 +35,7 @@ mod removals;
 mod runs;
 #[cfg(test)]
 mod tests;
+mod unanswered;
 mod voter_changes;
 mod writes;
 mod zone;
@@ -53,6 +55,7 @@ use self::introduction::Introduced;
 use self::pending_changes::PendingChanges;
 use self::proposals::Proposals;
 use self::runs::Nodes;
+use self::unanswered::Unanswered;
 use self::voter_changes::VoterChanges;
 use super::clients::Ready;
 use super::config::NodeConfig;
@@ -149,6 +152,7 @@ pub(super) struct Lead {
     reads: BTreeMap<u64, (NodeId, u64)>,
     read_last: u64,
     nodes: Nodes,
+    unanswered: Unanswered,
     /// Whether the configured time zone was compared with the cluster's.
     zone_is_checked: bool,
     effects: VecDeque<LeadEffect>,
@@ -217,6 +221,7 @@ impl Lead {
             reads: BTreeMap::new(),
             read_last: 0,
             nodes: Nodes::default(),
+            unanswered: Unanswered::default(),
             zone_is_checked: false,
             effects: VecDeque::new(),
         }

@@ -147,6 +147,7 @@ impl Lead {
                 self.propose_own(wall, told, Own::Told);
             }
         }
+        step.tellings.iter().for_each(|message| self.unanswered.on_sent(now.mono, message));
         let tellings = step.tellings.into_iter().map(|telling| Output::Tell(Box::new(telling)));
         self.effects.extend(tellings.map(LeadEffect::Output));
     }
@@ -158,7 +159,9 @@ impl Lead {
     /// A notification was delivered, or not. The result goes into the log as soon as the leader can
     /// write, because later leaders learn it only from there.
     pub(in crate::node) fn on_delivery(&mut self, result: DeliveryResult) {
-        if let Some(leading) = &mut self.leading {
+        if let Some(result) = self.unanswered.on_result(result)
+            && let Some(leading) = &mut self.leading
+        {
             leading.told.push(result);
             leading.look = leading.look.max(Look::Jobs);
         }
