@@ -119,8 +119,9 @@ fn steady(setup: &Setup, rate: usize, seconds: i64) -> String {
     let each = |of: &dyn Fn(&Used) -> f64| servers.iter().map(of).sum::<f64>() / runs;
     let parts = [Part::Engine, Part::Disk, Part::Other, Part::Http];
     let [node, log, history, http] = parts.map(|part| each(&|it| it.cpu_micros(part)));
-    // Idle threads of that part end, and take their counts with them.
-    let executor = http.max(0.0) + supervisors.iter().map(Used::cpu_micros_all).sum::<f64>() / runs;
+    // Idle threads end, and take their counts with them. A supervisor works on its first one.
+    let of_supervisors = supervisors.iter().map(|it| it.cpu_micros(Part::Engine));
+    let executor = http.max(0.0) + of_supervisors.sum::<f64>() / runs;
     let names = ["log.entries", "log.syncs", "log.bytes"];
     let [entries, syncs, bytes] = names.map(|name| each(&|it| it.counted(name) as f64));
     let wakes = used.iter().flat_map(|it| parts.map(|part| it.waits(part))).sum::<u64>() as f64;
