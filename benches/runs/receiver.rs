@@ -13,7 +13,7 @@ const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 /// Connections that can wait to be accepted. A thousand are opened at once.
 const BACKLOG: u32 = 4_096;
 
-/// What has arrived.
+/// The calls and connections that have arrived.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
     /// The number of the job and the time in microseconds, in the order of arrival.

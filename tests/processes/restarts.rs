@@ -19,7 +19,7 @@ struct Run {
     /// The path of its execution in the API.
     path: String,
     process: Process,
-    /// It goes on when this file exists.
+    /// The run goes on when this file exists.
     gate: PathBuf,
 }
 

@@ -1,4 +1,4 @@
-//! What became of the runs that were due: [`Score`].
+//! Counts the outcomes of the runs that were due: [`Score`].
 //!
 //! Scheduled times come from the reference model, and starts from the simulated machines. What the
 //! cluster has recorded only explains why a run did not start.

@@ -168,7 +168,7 @@ pub struct Leader {
     unmatched: BTreeMap<JobName, Mono>,
     /// The job at which the next step begins to check late scheduled times.
     late_next: JobName,
-    /// When they are checked next.
+    /// The time of the next check of late scheduled times.
     late_at: Mono,
     backlog: Backlog,
     sweep: Sweep,

@@ -65,7 +65,7 @@ pub(super) enum Kept {
     Saved(Folder),
 }
 
-/// Where a result is kept until it is released.
+/// The place where a result is kept until it is released.
 #[derive(Debug)]
 enum Home {
     Supervisor(Arc<Link>),

@@ -57,7 +57,7 @@ const EVENTS_MAX: usize = 1_024;
 /// A connection to an agent, with the task that writes to it.
 pub(super) type Connection = (Inbox, Outbox, JoinHandle<()>);
 
-/// What a supervisor gets from its process.
+/// The socket, the log and the signals of a supervisor's process.
 pub(super) struct Surroundings {
     /// The socket for later agents.
     pub(super) listener: UnixListener,

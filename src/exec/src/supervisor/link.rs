@@ -32,10 +32,10 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Number of pings in that time. They are counted, so a pause of the whole machine is only one.
 const PINGS: u32 = 6;
 
-/// What a supervisor reports about an execution.
+/// A supervisor's report about an execution.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// It has started, a command with this process group.
+    /// The execution has started, a command with this process group.
     Started(Option<i32>),
     Finished(RunResult),
 }

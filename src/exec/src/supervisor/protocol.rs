@@ -49,7 +49,7 @@ const BATCH_MAX: usize = 64;
 pub(super) struct Setup {
     /// Name of its files in the folder.
     pub(super) name: String,
-    /// What later agents have to show.
+    /// The key that later agents have to show.
     pub(super) key: String,
     pub(super) folder: OsString,
     /// The executions that other processes supervise.
@@ -88,7 +88,7 @@ pub(super) struct Greeting {
     pub(super) ended: Vec<ExecutionId>,
 }
 
-/// What an agent has to know about a running execution.
+/// The description of a running execution, for its agent.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Active {
     pub(super) job: Option<JobName>,

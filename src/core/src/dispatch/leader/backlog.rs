@@ -134,7 +134,7 @@ pub(super) struct Sweep {
     /// The last job that it has passed.
     after: Option<(Wall, JobName)>,
     looks: usize,
-    /// When it begins again, once it has reached the end.
+    /// The time at which the sweep begins again, once it has reached the end.
     again_at: Option<Mono>,
     /// Whether a node has got room since it began.
     is_outdated: bool,
