@@ -37,7 +37,8 @@ async fn adopt(
     let (sender, events) = mpsc::channel(16);
     let outputs = (dir.join("outputs"), KeepLimits { bytes: 0, age: Duration::ZERO });
     let allowed = crate::Allowed { executors: ["shell".to_owned()].into(), ..Default::default() };
-    let terms = Terms { allowed, ..Terms::default() };
+    // With the default name, its clean-up would kill the processes of other tests.
+    let terms = Terms { allowed, agent: dir.display().to_string(), ..Terms::default() };
     let start = Executor::supervised(sender, Handle::current(), terms, outputs, supervision);
     let (executor, agent) = tokio::join!(start, greet);
     executor.take_over(RUN);
