@@ -10,6 +10,7 @@
 //! | `order_secrets` | gives the secrets in orders the current key, while the key changes |
 //! | `run_event_batches` | queue of started and ended executions, before the node gets them |
 
+mod call_batches;
 pub mod node_io;
 mod order_secrets;
 mod released;

@@ -24,6 +24,7 @@ use cronclave_notify::Notifier;
 use cronclave_providers::discovery::Finder;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::call_batches::{Busy, CallBatches};
 use crate::order_secrets;
 use crate::run_event_batches::RunEventBatches;
 
@@ -94,6 +95,7 @@ pub struct TokioWorld {
     replies: BTreeMap<RequestId, oneshot::Sender<Reply>>,
     request_last: u64,
     run_events: RunEventBatches<Input>,
+    calls: CallBatches<Call>,
     counters: Arc<Counters>,
     feed: Feed,
     auth: Arc<HttpAuth>,
@@ -128,6 +130,7 @@ impl TokioWorld {
             replies: BTreeMap::new(),
             request_last: 0,
             run_events: RunEventBatches::new(Instant::now().into()),
+            calls: CallBatches::new(Arc::default()),
             counters,
             feed: Feed::default(),
             auth: Arc::default(),
@@ -138,6 +141,11 @@ impl TokioWorld {
             has_had_turn: false,
             end: None,
         }
+    }
+
+    /// Lets calls wait for each other while the threads that bring them are `busy`.
+    pub(super) fn with_workers(self, busy: Arc<Busy>) -> Self {
+        Self { calls: CallBatches::new(busy), ..self }
     }
 
     /// Publishes the node's events to `feed` from now on.
@@ -223,7 +231,7 @@ impl TokioWorld {
                 return !self.ready.is_empty();
             }
             Some(input) = inputs.control.recv() => Some(input),
-            Some(call) = inputs.calls.recv() => Some(self.take_call(call)),
+            () = self.calls.ready(&mut inputs.calls) => return true,
             () = tokio::time::sleep_until(opens.map_or(until, |at| at.min(until))) => None,
         };
         let is_over = input.is_some() || tokio::time::Instant::now() >= until;
@@ -334,7 +342,7 @@ impl TokioWorld {
         if let Ok(input) = self.inputs.control.try_recv() {
             return Some(input);
         }
-        let call = self.inputs.calls.try_recv().ok()?;
+        let call = self.calls.pop(&mut self.inputs.calls)?;
         Some(self.take_call(call))
     }
 }

@@ -57,6 +57,7 @@ use tokio::task::JoinSet;
 use self::disk_space::{FULL_PAUSE, StepError, keep_filled, with_space};
 use self::signals::{Signals, Stop, patience};
 use self::sockets::{HttpServers, Sockets};
+use crate::call_batches::Busy;
 use crate::node_io::{End, InputChannels, ServerStorage, TokioWorld};
 
 /// Number of threads that answer HTTP and watch processes, beside the thread that owns the node.
@@ -81,19 +82,17 @@ const RENEW_EVERY: Duration = Duration::from_secs(12 * 3_600);
 pub fn run(config: AgentConfig) -> Result<(), ExitError> {
     inherited_state::unblock_signals();
     let no_threads = |error| ExitError::Environment(format!("cannot start threads: {error}"));
-    let workers = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(WORKER_THREADS)
-        .thread_name("cronclave-http")
-        .enable_all()
-        .build()
-        .map_err(no_threads)?;
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.thread_name("cronclave-http").enable_all();
+    let busy = Busy::watch(&mut builder, WORKER_THREADS);
+    let workers = builder.build().map_err(no_threads)?;
     // The sessions with the peers are on the node's own thread: handing a frame over to another
     // thread would cost more than reading it.
     let node = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    node.map_err(no_threads)?.block_on(serve(config, workers.handle()))
+    node.map_err(no_threads)?.block_on(serve(config, workers.handle(), &busy))
 }
 
-async fn serve(config: AgentConfig, workers: &Handle) -> Result<(), ExitError> {
+async fn serve(config: AgentConfig, workers: &Handle, busy: &Arc<Busy>) -> Result<(), ExitError> {
     unused_signals::catch();
     inherited_state::reset();
     confinement::hide_arguments();
@@ -103,7 +102,7 @@ async fn serve(config: AgentConfig, workers: &Handle) -> Result<(), ExitError> {
     let mut signals = Signals::new()?;
     let mut known = Vec::new();
     loop {
-        match live(&config, workers, signals, &known, &limits).await? {
+        match live(&config, (workers, busy), signals, &known, &limits).await? {
             Life::Over => return Ok(()),
             Life::Again(next, join) => (signals, known) = (next, join),
         }
@@ -124,7 +123,7 @@ enum Life {
 /// limits that jobs start with.
 async fn live(
     config: &AgentConfig,
-    workers: &Handle,
+    (workers, busy): (&Handle, &Arc<Busy>),
     mut signals: Signals,
     known: &[String],
     limits: &Inherited,
@@ -160,6 +159,7 @@ async fn live(
     let auth = Arc::new(with_space(&reserve, &mut signals, || http_auth(config, &data)).await?);
     let notifier = notifier(config, vault.clone(), node.clone(), control_in.clone(), workers)?;
     let mut world = world
+        .with_workers(Arc::clone(busy))
         .with_feed(feed.clone())
         .with_auth(Arc::clone(&auth))
         .with_notifier(notifier.clone())
