@@ -62,12 +62,15 @@ WASM := wasm32-unknown-unknown
 ci:
 	.ci/all
 
-.PHONY: soak lint-scripts test-both-worlds test-containers test-stress test-long test-package test-plans
+.PHONY: soak lint-go lint-scripts test-both-worlds test-containers test-stress test-long test-package test-plans
 soak:
 	.ci/soak $(PARTS)
 
 check:
 	.ci/check
+
+lint-go:
+	.ci/lint-go
 
 lint-scripts:
 	.ci/lint-scripts
@@ -333,16 +336,12 @@ bench-fleet-sim:
 	$(CARGO) run --locked --release -q -p cronclave-sim --features cost --bin fleet-cost -- $(or $(AGENTS),1000) \
 	  $(if $(filter gossip,$(KIND)),--gossip)
 
-# The same for etcd in the same run. Installs it from Debian if it is not there.
+# The same beside etcd, with minimal clients and with those of Go. Needs Go, which builds etcd too.
 bench-peers:
-	@command -v etcd >/dev/null || { \
-	  as_root=; [ "$$(id -u)" = 0 ] || as_root=sudo; \
-	  { [ -z "$$as_root" ] || command -v sudo >/dev/null; } && command -v apt-get >/dev/null \
-	    && $$as_root apt-get update -q \
-	    && $$as_root apt-get install -q -y --no-install-recommends etcd-server; } \
-	  || { echo "bench-peers: etcd is not here, and Debian's package etcd-server cannot be" \
-	    "installed: that takes apt-get, and root or sudo"; exit 1; }
-	$(CARGO) bench --locked -p cronclave --bench writes -- --only load --peers
+	cd benches/peers && go build -buildvcs=false -o ../../target/peers/peers . \
+	  && go build -buildvcs=false -o ../../target/peers/etcd go.etcd.io/etcd/server/v3
+	PATH=$(CURDIR)/target/peers:$$PATH $(CARGO) bench --locked -p cronclave --bench writes -- \
+	  --peers --go $(CURDIR)/target/peers/peers
 
 # How long no write is taken after a leader was killed.
 bench-failover:

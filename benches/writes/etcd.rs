@@ -17,8 +17,7 @@ use h2::client::SendRequest;
 use serde_json::Value;
 
 use super::cluster::wait;
-use super::load::{self, BODY_LEN, Client, Seen};
-use super::sample::{Sample, Used};
+use super::load::{self, BODY_LEN, Client};
 
 /// The members of the cluster.
 const MEMBERS: usize = 3;
@@ -27,53 +26,28 @@ const CLIENTS_PER_CONNECTION: usize = 16;
 /// Where etcd listens for clients and for the other members.
 const PORTS: [u16; 2] = [2379, 2380];
 
-/// What one number of clients showed.
-pub(crate) struct Step {
-    pub(crate) seen: Seen,
-    /// Microseconds of CPU of all members.
-    pub(crate) cpu_micros: f64,
-}
-
 /// etcd's version, or why there is none to run.
 pub(crate) fn version() -> Result<String, String> {
     let output = Command::new("etcd").arg("--version").output();
     let output = output.map_err(|error| {
-        format!("etcd cannot be started ({error}); `make bench-peers` installs it")
+        format!("etcd cannot be started ({error}); `make bench-peers` builds it")
     })?;
     let text = String::from_utf8_lossy(&output.stdout);
     let version = text.lines().next().and_then(|line| line.strip_prefix("etcd Version: "));
     version.map(str::to_owned).ok_or_else(|| format!("etcd does not say its version: {text}"))
 }
 
-/// Has each number of clients write for `length` to the leader.
-pub(crate) fn measure(clients: &[usize], length: Duration) -> Vec<Step> {
-    let members = Members::start();
-    let mut number = 0;
-    let step = |&clients: &usize| {
-        // A connection ends with the runtime of its step.
-        OPEN.set(None);
-        let leader = members.leader();
-        let addr = members.addr(leader, PORTS[0]);
-        let sample = || -> Vec<Sample> {
-            members.children.iter().map(|child| Sample::take(child.id(), None)).collect()
-        };
-        let (seen, before, after) =
-            load::run::<Grpc, _>(addr, clients, length, &mut number, sample);
-        let used = before.into_iter().zip(after).map(|(a, b)| Used::between(a, b));
-        Step { seen, cpu_micros: used.map(|used| used.cpu_micros_all()).sum() }
-    };
-    clients.iter().map(step).collect()
-}
-
 /// The processes, and their directory; both end with this value.
-struct Members {
+pub(crate) struct Members {
     children: Vec<Child>,
     net: [u8; 2],
     _dir: tempfile::TempDir,
 }
 
 impl Members {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
+        // A connection ends with the runtime of its clients.
+        OPEN.set(None);
         let dir = tempfile::tempdir().expect("there is room for a directory");
         let net = super::cluster::free_net();
         let mut members = Self { children: Vec::new(), net, _dir: dir };
@@ -109,8 +83,13 @@ impl Members {
         SocketAddr::from((Ipv4Addr::new(127, self.net[0], self.net[1], host), port))
     }
 
-    fn leader(&self) -> usize {
-        wait("etcd's leader", || self.find_leader())
+    /// The address of the leader, for clients.
+    pub(crate) fn leader(&self) -> SocketAddr {
+        self.addr(wait("etcd's leader", || self.find_leader()), PORTS[0])
+    }
+
+    pub(crate) fn pids(&self) -> Vec<u32> {
+        self.children.iter().map(Child::id).collect()
     }
 
     fn find_leader(&self) -> Option<usize> {

@@ -4,7 +4,8 @@
 //! - `cargo bench --bench writes` measures 1, 16 and 256 clients, at the leader and at a follower,
 //!   then what applying an entry costs, how fast the disk syncs, and how long a server takes to
 //!   start on a log of 1 GiB.
-//! - `-- --peers` measures etcd with the same load as well: three members, puts of 256 bytes.
+//! - `-- --peers` compares with etcd, in turns: three members, puts of 256 bytes. With
+//!   `--go PROGRAM`, also with the clients of `benches/peers`.
 //! - `-- --beside PROGRAM` compares with another build of `cronclave`, in turns.
 //! - `-- --only load` (or `disk`, `recovery`) does one part; `-- --clients 256` and
 //!   `-- --at leader` do one step of the load, and `-- --seconds 60` makes each step that long.
@@ -20,10 +21,12 @@ mod cluster;
 mod disk;
 mod etcd;
 mod load;
+mod peers;
 mod recovery;
 mod sample;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use cluster::Cluster;
@@ -56,12 +59,12 @@ fn main() {
     if let Some(other) = value("--beside") {
         return beside::compare(other.as_ref(), &clients, length);
     }
+    if args.iter().any(|arg| arg == "--peers") {
+        return peers::compare(value("--go").as_ref().map(Path::new), &clients, length);
+    }
     if wants("load") {
         let apply = apply::micros_per_entry();
-        let steps = cronclave(&paths, &clients, length, apply);
-        if args.iter().any(|arg| arg == "--peers") {
-            peers(&steps, length);
-        }
+        cronclave(&paths, &clients, length, apply);
     }
     if wants("disk") {
         disk::measure();
@@ -79,7 +82,7 @@ struct Step {
     used: Vec<Used>,
 }
 
-fn cronclave(paths: &[String], clients: &[usize], length: Duration, apply: f64) -> Vec<Step> {
+fn cronclave(paths: &[String], clients: &[usize], length: Duration, apply: f64) {
     let cluster = Cluster::start(SERVERS, 0);
     let mut number = 0;
     let mut steps = Vec::new();
@@ -94,42 +97,6 @@ fn cronclave(paths: &[String], clients: &[usize], length: Duration, apply: f64) 
     print_cpu(&steps, apply);
     println!("\nthe log");
     print_log(&steps);
-    steps
-}
-
-/// etcd beside what the leader showed.
-fn peers(steps: &[Step], length: Duration) {
-    let version = etcd::version().unwrap_or_else(|reason| panic!("{reason}"));
-    let ours: Vec<&Step> = steps.iter().filter(|step| step.path == PATHS[0]).collect();
-    let clients: Vec<usize> = ours.iter().map(|step| step.seen.clients).collect();
-    let theirs = etcd::measure(&clients, length);
-    println!("\netcd {version}, puts of {BODY_LEN} bytes over gRPC to the leader of 3 members");
-    println!(
-        "{:>7} {:>9} {:>8} {:>8} {:>8} {:>14} {:>10} {:>18}",
-        "clients",
-        "puts/s",
-        "refused",
-        "p50 ms",
-        "p99 ms",
-        "CPU us per put",
-        "generator",
-        "Cronclave to etcd"
-    );
-    for (ours, theirs) in ours.into_iter().zip(theirs) {
-        let etcd::Step { seen, cpu_micros } = theirs;
-        let writes = seen.writes() as f64;
-        println!(
-            "{:>7} {:>9.0} {:>8} {:>8.2} {:>8.2} {:>14.1} {:>10.1} {:>17.2}x",
-            seen.clients,
-            seen.rate(),
-            seen.refused,
-            seen.quantile(0.50),
-            seen.quantile(0.99),
-            cpu_micros / writes,
-            seen.cpu_micros / writes,
-            ours.seen.rate() / seen.rate(),
-        );
-    }
 }
 
 fn step(cluster: &Cluster, path: &str, clients: usize, length: Duration, number: &mut u64) -> Step {

@@ -1,0 +1,112 @@
+//! Compares with etcd, with minimal clients and with those of Go. They take turns on new clusters,
+//! so that a machine whose speed varies treats both alike.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::SERVERS;
+use crate::cluster::Cluster;
+use crate::etcd::{self, Grpc, Members};
+use crate::load::{self, BODY_LEN, Client, Http, Seen, WARM_UP};
+use crate::sample::{Sample, Used};
+
+/// How often each is measured. Odd, so that there is a median.
+const ROUNDS: usize = 3;
+
+/// What some clients saw, and the microseconds of CPU that all servers used meanwhile.
+type Measured = (Seen, f64);
+
+/// How clients write.
+#[derive(Clone, Copy)]
+struct Load<'a> {
+    /// The program of `benches/peers`; `None` for the minimal clients.
+    go: Option<&'a Path>,
+    clients: usize,
+    length: Duration,
+}
+
+/// Prints the rates of writes at the leaders and their cost. `go` is the program of `benches/peers`.
+pub(crate) fn compare(go: Option<&Path>, clients: &[usize], length: Duration) {
+    let version = etcd::version().unwrap_or_else(|reason| panic!("{reason}"));
+    println!(
+        "\nwrites of {BODY_LEN} bytes, beside etcd {version}: medians of {ROUNDS} rounds of {length:?}"
+    );
+    println!(
+        "{:<12} {:<10} {:>9} {:>8} {:>8} {:>15} {:>15}",
+        "clients", "servers", "writes/s", "refused", "p99 ms", "CPU us, servers", "CPU us, clients"
+    );
+    for go in [None].into_iter().chain(go.map(Some)) {
+        for &clients in clients {
+            let (load, mut all) = (Load { go, clients, length }, [Vec::new(), Vec::new()]);
+            for round in 0..ROUNDS {
+                for peer in [round % 2, 1 - round % 2] {
+                    all[peer].push(if peer == 0 { ours(load) } else { theirs(load) });
+                }
+            }
+            let kind = format!("{clients} {}", if go.is_some() { "Go" } else { "minimal" });
+            for (peer, mut rounds) in ["Cronclave", "etcd"].into_iter().zip(all) {
+                rounds.sort_by_key(|(seen, _)| seen.writes());
+                let (seen, cpu) = &rounds[ROUNDS / 2];
+                let (rate, refused, late) = (seen.rate(), seen.refused, seen.quantile(0.99));
+                let [servers, own] = [*cpu, seen.cpu_micros].map(|it| it / seen.writes() as f64);
+                println!(
+                    "{kind:<12} {peer:<10} {rate:>9.0} {refused:>8} {late:>8.1} {servers:>15.0} {own:>15.0}"
+                );
+            }
+        }
+    }
+}
+
+fn ours(load: Load<'_>) -> Measured {
+    let cluster = Cluster::start(SERVERS, 0);
+    let addr = SocketAddr::from((cluster.addr_of(cluster.leader()), 8080));
+    let pids: Vec<u32> = (0..SERVERS).map(|node| cluster.pid(node)).collect();
+    measure::<Http>("cronclave", addr, &pids, load)
+}
+
+fn theirs(load: Load<'_>) -> Measured {
+    let members = Members::start();
+    measure::<Grpc>("etcd", members.leader(), &members.pids(), load)
+}
+
+fn measure<C: Client>(peer: &str, addr: SocketAddr, pids: &[u32], load: Load<'_>) -> Measured {
+    let sample = || -> Vec<Sample> { pids.iter().map(|pid| Sample::take(*pid, None)).collect() };
+    let (seen, before, after) = match load.go {
+        None => load::run::<C, _>(addr, load.clients, load.length, &mut 0, sample),
+        Some(program) => {
+            let mut command = Command::new(program);
+            command.args(["-peer", peer, "-addr", &addr.to_string()]);
+            command.args(["-clients", &load.clients.to_string()]);
+            command.args([
+                "-warm-up",
+                &format!("{WARM_UP:?}"),
+                "-length",
+                &format!("{:?}", load.length),
+            ]);
+            let child = command.stdout(Stdio::piped()).spawn().expect("the clients start");
+            std::thread::sleep(WARM_UP);
+            let before = sample();
+            let output = child.wait_with_output().expect("the clients end");
+            (seen_by_go(&output.stdout, load), before, sample())
+        }
+    };
+    let used = before.into_iter().zip(after).map(|(a, b)| Used::between(a, b).cpu_micros_all());
+    (seen, used.sum())
+}
+
+fn seen_by_go(output: &[u8], load: Load<'_>) -> Seen {
+    let seen: Value = serde_json::from_slice(output).expect("the clients print JSON");
+    let mut micros: Vec<u32> = serde_json::from_value(seen["micros"].clone()).expect("some write");
+    micros.sort_unstable();
+    Seen {
+        clients: load.clients,
+        seconds: load.length.as_secs_f64(),
+        refused: seen["refused"].as_u64().expect("it is a number"),
+        micros,
+        cpu_micros: seen["cpu_micros"].as_f64().expect("it is a number"),
+    }
+}
