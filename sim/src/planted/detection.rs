@@ -131,6 +131,15 @@ impl From<Fault> for Detection {
                 by(&["service"]).plan("corpus/cancelled-while-its-agent-is-away").seen_in(CRONCLAVE)
             }
             Fault::OverloadNeverEnds => by(&["service"]).plan("scenarios/overload_that_passes"),
+            Fault::BacklogScannedInEachStep => {
+                by(&["expectations"]).plan("scenarios/backlog_without_collapse")
+            }
+            Fault::AllJobsInOneStep => by(&["expectations"]).plan("scenarios/changes_of_many_jobs"),
+            Fault::FormerTimeBeforeThePass => {
+                by(&["equal states"]).plan("scenarios/changes_in_steps")
+            }
+            Fault::PauseWaitsForItsPass => by(&["equal states"]).plan("scenarios/changes_in_steps"),
+            Fault::PassStandsStill => by(&["service"]).plan("scenarios/changes_in_steps"),
             Fault::ResultOfAnEarlierTerm => {
                 by(&["notices"]).plan("corpus/result-from-an-earlier-term").seen_in(CRONCLAVE)
             }

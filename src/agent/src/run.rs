@@ -8,6 +8,7 @@ mod sockets;
 mod supervision;
 mod zone_rules;
 
+use std::io::Read;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -173,8 +174,8 @@ async fn live(
     tell_start(config, &node_config, &data);
     let (now, policy) = (cronclave_core::driver::World::now(&mut world), policy(config));
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
-    let mut machine = boot(node_config, &recovered, history, policy, now)?;
-    drop(recovered);
+    let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
+    let mut machine = boot(node_config, (recovered, state), history, policy, now)?;
     let tls = resources.https.clone().map(tls::acceptor);
     sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
@@ -216,7 +217,8 @@ async fn open_data(
         })
     };
     let data = with_space(reserve, signals, open).await?.with_log_limits(config.log_limits);
-    let (recovered, files) = with_space(reserve, signals, || Ok(data.recover()?)).await?;
+    let (recovered, files) =
+        with_space(reserve, signals, || Ok(data.recover_without_state()?)).await?;
     Ok((data, recovered, files))
 }
 
@@ -556,12 +558,13 @@ fn recover_if_told(config: &AgentConfig) -> Result<(), ExitError> {
 /// execution history contains.
 fn boot(
     config: NodeConfig,
-    recovered: &Recovered,
+    (recovered, mut state): (Recovered, Box<dyn Read>),
     history: Option<LogIndex>,
     policy: Policy,
     now: Now,
 ) -> Result<Node, ExitError> {
-    let node = Node::boot_beside(config, rand::rng().random(), recovered, history, now);
+    let seed = rand::rng().random();
+    let node = Node::boot_reading(config, seed, (&recovered, &mut state), history, now);
     let mut node = node.map_err(|error| match error {
         BootError::Local(_) | BootError::Consensus(_) => ExitError::Damaged(error.to_string()),
     })?;

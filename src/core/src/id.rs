@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use arcstr::ArcStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 macro_rules! number_id {
@@ -203,7 +204,7 @@ impl From<NodeName> for String {
 /// A job's name: 1 to 255 characters of `[\p{Ll}0-9_-]`. This is Dkron's rule with a limit on the
 /// length.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct JobName(Arc<str>);
+pub struct JobName(ArcStr);
 
 /// The most characters that a [`JobName`] may have.
 pub const JOB_NAME_LEN_MAX: usize = 255;
@@ -276,7 +277,7 @@ impl TryFrom<String> for JobName {
 
 impl From<JobName> for String {
     fn from(name: JobName) -> Self {
-        name.0.as_ref().to_owned()
+        name.as_str().to_owned()
     }
 }
 

@@ -69,6 +69,16 @@ faults! {
         CancelForgottenWhenLost = "cancel-forgotten-when-lost",
         /// A node that was overloaded once never gets a run again.
         OverloadNeverEnds = "overload-never-ends",
+        /// A leader looks at all executions with a node in each step, however many there are.
+        BacklogScannedInEachStep = "backlog-scanned-in-each-step",
+        /// One entry takes a changed setting to all jobs, however many there are.
+        AllJobsInOneStep = "all-jobs-in-one-step",
+        /// A job runs at a former time, because a changed setting has not reached it yet.
+        FormerTimeBeforeThePass = "former-time-before-the-pass",
+        /// A job counts as due in its pause, until that has reached it.
+        PauseWaitsForItsPass = "pause-waits-for-its-pass",
+        /// A leader takes a changed setting only to the first jobs.
+        PassStandsStill = "pass-stands-still",
         /// The slow result of a notification from an earlier term counts for a new one.
         ResultOfAnEarlierTerm = "result-of-an-earlier-term",
         /// A drained node gets new runs.

@@ -10,10 +10,11 @@
 //!   time that a node reports for an execution, which that stamp limits.
 
 use std::fmt;
+use std::num::NonZeroU64;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The smallest step of a clock.
 pub const TICK: Duration = Duration::from_micros(1);
@@ -67,49 +68,78 @@ impl fmt::Display for Mono {
 }
 
 /// A point in civil time (UTC): microseconds since 1970-01-01T00:00:00 UTC, without leap seconds.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-pub struct Wall(i64);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Wall(
+    /// Microseconds since `i64::MIN`. That time itself counts as the one after it, so an
+    /// `Option<Wall>` takes no more memory than a `Wall`. Each job has five.
+    NonZeroU64,
+);
 
 impl Wall {
     /// 1970-01-01T00:00:00 UTC.
-    pub const EPOCH: Self = Self(0);
+    pub const EPOCH: Self = Self::from_micros(0);
 
     /// Returns the time `micros` microseconds after the Unix epoch.
     pub const fn from_micros(micros: i64) -> Self {
-        Self(micros)
+        match NonZeroU64::new(micros.abs_diff(i64::MIN)) {
+            Some(since) => Self(since),
+            None => Self(NonZeroU64::MIN),
+        }
     }
 
     /// Returns the time `secs` seconds after the Unix epoch; saturates.
     pub const fn from_secs(secs: i64) -> Self {
-        Self(secs.saturating_mul(1_000_000))
+        Self::from_micros(secs.saturating_mul(1_000_000))
     }
 
     /// Returns the microseconds since the Unix epoch.
     pub const fn as_micros(self) -> i64 {
-        self.0
+        i64::MIN.wrapping_add_unsigned(self.0.get())
     }
 
     /// Returns the whole seconds since the Unix epoch, rounded down.
     pub const fn as_secs(self) -> i64 {
-        self.0.div_euclid(1_000_000)
+        self.as_micros().div_euclid(1_000_000)
     }
 
     /// Returns the time from `earlier` to this point, or zero if `earlier` is later.
     pub fn saturating_since(self, earlier: Self) -> Duration {
-        let micros = self.0.saturating_sub(earlier.0);
+        let micros = self.as_micros().saturating_sub(earlier.as_micros());
         Duration::from_micros(u64::try_from(micros).unwrap_or(0))
     }
 
     /// Converts to a `chrono` value; `None` outside chrono's range of years.
     pub fn to_utc(self) -> Option<chrono::DateTime<chrono::Utc>> {
-        chrono::DateTime::from_timestamp_micros(self.0)
+        chrono::DateTime::from_timestamp_micros(self.as_micros())
     }
 
     /// Converts from a `chrono` value, cut to microseconds.
     pub fn from_utc<Tz: chrono::TimeZone>(time: &chrono::DateTime<Tz>) -> Self {
-        Self(time.timestamp_micros())
+        Self::from_micros(time.timestamp_micros())
+    }
+}
+
+impl Default for Wall {
+    fn default() -> Self {
+        Self::EPOCH
+    }
+}
+
+impl Serialize for Wall {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_i64(self.as_micros())
+    }
+}
+
+impl<'de> Deserialize<'de> for Wall {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        i64::deserialize(deserializer).map(Self::from_micros)
+    }
+}
+
+impl fmt::Debug for Wall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Wall").field(&self.as_micros()).finish()
     }
 }
 
@@ -118,7 +148,7 @@ impl Add<Duration> for Wall {
 
     fn add(self, duration: Duration) -> Self {
         let micros = i64::try_from(micros(duration)).unwrap_or(i64::MAX);
-        Self(self.0.saturating_add(micros))
+        Self::from_micros(self.as_micros().saturating_add(micros))
     }
 }
 
@@ -127,7 +157,7 @@ impl Sub<Duration> for Wall {
 
     fn sub(self, duration: Duration) -> Self {
         let micros = i64::try_from(micros(duration)).unwrap_or(i64::MAX);
-        Self(self.0.saturating_sub(micros))
+        Self::from_micros(self.as_micros().saturating_sub(micros))
     }
 }
 
@@ -139,7 +169,7 @@ impl fmt::Display for Wall {
             Some(utc) => {
                 write!(f, "{}", utc.to_rfc3339_opts(chrono::SecondsFormat::AutoSi, true))
             }
-            None => write!(f, "{}us", self.0),
+            None => write!(f, "{}us", self.as_micros()),
         }
     }
 }
@@ -166,6 +196,15 @@ mod tests {
         assert_eq!(Wall::from_secs(0).to_string(), "1970-01-01T00:00:00Z");
         assert_eq!(Wall::from_micros(1_500_000).to_string(), "1970-01-01T00:00:01.500Z");
         assert_eq!(Wall::from_micros(i64::MAX).to_string(), "9223372036854775807us");
+    }
+
+    #[test]
+    fn wall_keeps_its_value_and_its_order_and_leaves_room_for_none() {
+        let micros = [i64::MIN + 1, -1, 0, 1, i64::MAX];
+        let walls = micros.map(Wall::from_micros);
+        assert!(walls.is_sorted() && walls.map(Wall::as_micros) == micros);
+        assert_eq!(Wall::from_micros(i64::MIN), walls[0]);
+        assert_eq!(size_of::<Option<Wall>>(), size_of::<i64>());
     }
 
     #[test]

@@ -24,7 +24,7 @@ use super::names::{
     HISTORY_DIR, LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR,
 };
 use super::node_file::{NodeFacts, new_facts, new_node, read_node, write_facts, write_node};
-use super::snapshot_files::{self, Blocks, Damaged, SnapshotFiles};
+use super::snapshot_files::{self, Blocks, Damaged, Keep, SnapshotFiles};
 use super::{format_check, replaced_data};
 
 /// Number of bytes that are written to check whether the disk is writable: more than a start needs.
@@ -101,9 +101,33 @@ impl DataDir {
     /// If the log is damaged or has a newer format, and then nothing in the directory was changed;
     /// or if it cannot be read or repaired.
     pub fn recover(&self) -> Result<(Recovered, LogFiles), DataDirError> {
+        self.recover_keeping(Keep::State)
+    }
+
+    /// Like [`DataDir::recover`], but the state of the snapshot stays on the disk: see
+    /// [`DataDir::state_of`].
+    ///
+    /// # Errors
+    /// As [`DataDir::recover`].
+    pub fn recover_without_state(&self) -> Result<(Recovered, LogFiles), DataDirError> {
+        self.recover_keeping(Keep::NoState)
+    }
+
+    /// Returns a reader of the state in the recovered snapshot. It is empty if there is none.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn state_of(&self, recovered: &Recovered) -> Result<Box<dyn Read>, DataDirError> {
+        let Some(snapshot) = &recovered.snapshot else { return Ok(Box::new(io::empty())) };
+        let dir = self.path.join(SNAPSHOT_DIR);
+        let path = files::file_path(&dir, snapshot.index().0, snapshot_files::SNAPSHOT);
+        Ok(Box::new(snapshot_files::state(&path).map_err(DataDirError::Io)?))
+    }
+
+    fn recover_keeping(&self, keep: Keep) -> Result<(Recovered, LogFiles), DataDirError> {
         let (log_dir, snapshot_dir) = (self.path.join(LOG_DIR), self.path.join(SNAPSHOT_DIR));
         let segments = log_files::segment_numbers(&log_dir).map_err(DataDirError::Io)?;
-        let snapshot = self.newest_snapshot(&snapshot_dir)?;
+        let snapshot = self.newest_snapshot(&snapshot_dir, keep)?;
         let owner = Owner { node: self.node.id, cluster: self.node.cluster };
         // The page cache may show data that a failed sync has dropped. Only what the disk has
         // counts.
@@ -153,8 +177,8 @@ impl DataDir {
         snapshot_files::history(&self.path.join(SNAPSHOT_DIR), file).map_err(DataDirError::Io)
     }
 
-    fn newest_snapshot(&self, dir: &Path) -> Result<Option<Snapshot>, DataDirError> {
-        let found = snapshot_files::newest(dir).map_err(DataDirError::Io)?;
+    fn newest_snapshot(&self, dir: &Path, keep: Keep) -> Result<Option<Snapshot>, DataDirError> {
+        let found = snapshot_files::newest(dir, keep).map_err(DataDirError::Io)?;
         let (snapshot, damaged) = found;
         for Damaged { path, damage } in damaged {
             match damage {

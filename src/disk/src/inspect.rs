@@ -24,7 +24,7 @@ use super::history::{ArchiveError, Depth, HISTORY_FILE, HistorySummary, inspect}
 use super::log_files::SPARE;
 use super::names::{HISTORY_DIR, LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
-use super::snapshot_files::{self, SNAPSHOT};
+use super::snapshot_files::{self, Keep, SNAPSHOT};
 use super::{atomic_renames, files, format_check, log_files, offline};
 
 /// Content of a data directory. The names of the fields are those of the JSON that `cronclave log
@@ -528,7 +528,7 @@ fn read_spares(dir: &Path) -> Result<Vec<FileView>, DataDirError> {
 fn read_snapshots(dir: &Path) -> Result<Vec<SnapshotView>, DataDirError> {
     let mut views = Vec::new();
     for path in list(dir, SNAPSHOT).map_err(DataDirError::Io)?.into_values() {
-        let read = snapshot_files::read(&path).map_err(DataDirError::Io)?;
+        let read = snapshot_files::read(&path, Keep::NoState).map_err(DataDirError::Io)?;
         let FileView { file, len } = view_of_file(&path).map_err(DataDirError::Io)?;
         views.push(SnapshotView {
             file,

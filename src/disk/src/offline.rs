@@ -225,7 +225,7 @@ pub(super) fn recover_in(path: &Path, owner: Owner) -> io::Result<Result<Recover
         false => Vec::new(),
     };
     let newest = match snapshots.is_dir() {
-        true => snapshot_files::newest(&snapshots)?.0,
+        true => snapshot_files::newest(&snapshots, snapshot_files::Keep::State)?.0,
         false => None,
     };
     let load = |segment| log_files::read_segment(&log, segment);

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Take, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,6 +33,9 @@ const PIECE_LEN: usize = 256 << 10;
 
 /// Size of the write buffer.
 const BUFFER_LEN: usize = 1 << 20;
+
+/// A file is synced after this many bytes. The syncs of the log would wait for a sync of gigabytes.
+const UNSYNCED_LEN_MAX: u64 = 8 << 20;
 
 /// Receives blocks of history, in order.
 pub type PutBlock<'a> = &'a mut dyn FnMut(Bytes) -> io::Result<()>;
@@ -61,8 +64,37 @@ pub(super) struct Place {
 #[derive(Debug)]
 struct Incoming {
     file: SnapshotFile,
+    out: Paced,
+}
+
+/// A file that is synced while it is written.
+#[derive(Debug)]
+struct Paced {
     handle: File,
     len: u64,
+}
+
+impl Write for Paced {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.handle.write(bytes)?;
+        let before = self.len;
+        self.len += written as u64;
+        if before / UNSYNCED_LEN_MAX < self.len / UNSYNCED_LEN_MAX {
+            self.handle.sync_data()?;
+        }
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Whether the state of a snapshot is kept in memory when its file is checked.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Keep {
+    State,
+    NoState,
 }
 
 impl SnapshotFiles {
@@ -111,7 +143,7 @@ impl SnapshotFiles {
         self.open.remove(&file);
     }
 
-    /// Writes a part of a snapshot that is being received, without a sync. Offset 0 starts a new
+    /// Writes a part of a snapshot that is being received. Offset 0 starts a new
     /// one and drops the previous one. After an error, the received parts are dropped, and later
     /// parts are rejected with [`ErrorKind::InvalidInput`].
     pub(super) fn receive(
@@ -123,33 +155,35 @@ impl SnapshotFiles {
         let path = self.place.incoming();
         if offset == 0 {
             let handle = create_file(&path)?;
-            self.incoming = Some(Incoming { file, handle, len: 0 });
+            self.incoming = Some(Incoming { file, out: Paced { handle, len: 0 } });
         }
         let incoming = self.incoming.as_mut().filter(|known| known.file == file);
-        let Some(incoming) = incoming.filter(|known| known.len == offset) else {
+        let Some(incoming) = incoming.filter(|known| known.out.len == offset) else {
             let reason = format!("the part before byte {offset} is missing");
             return Err(at(&path, io::Error::new(ErrorKind::InvalidInput, reason)));
         };
-        let written = incoming.handle.write_all(data).map_err(|error| at(&path, error));
-        incoming.len += data.len() as u64;
+        let written = incoming.out.write_all(data).map_err(|error| at(&path, error));
         if written.is_err() {
             self.discard(file)?;
         }
         written
     }
 
-    /// Reads the received snapshot, and checks that it is complete and is `file`.
+    /// Reads the received snapshot, and checks that it is complete and is `file`. Returns the
+    /// description of what it covers, and a reader of its state.
     ///
     /// # Errors
     /// If it is damaged, is another snapshot, or cannot be read.
-    pub(super) fn verify(&self, file: SnapshotFile) -> Result<Snapshot, String> {
+    pub(super) fn verify(&self, file: SnapshotFile) -> Result<(Bytes, impl Read), String> {
         let path = self.place.incoming();
         let incoming = self.incoming.as_ref().filter(|known| known.file == file);
         incoming.ok_or_else(|| "it was not received".to_owned())?;
         let handle = File::open(&path).map_err(|error| at(&path, error).to_string())?;
-        let read = read_whole(handle).map_err(|error| at(&path, error).to_string())?;
-        match read {
-            Ok(snapshot) if snapshot.file == file => Ok(snapshot),
+        let read = read_whole(handle, Keep::NoState);
+        match read.map_err(|error| at(&path, error).to_string())? {
+            Ok(snapshot) if snapshot.file == file => {
+                Ok((snapshot.meta, state(&path).map_err(|error| error.to_string())?))
+            }
             Ok(_) => Err("it is not the announced snapshot".to_owned()),
             Err(damage) => Err(damage.to_string()),
         }
@@ -161,7 +195,7 @@ impl SnapshotFiles {
         let incoming = self.incoming.take_if(|known| known.file == file);
         let missing = || io::Error::other("the snapshot to install was not received");
         let incoming = incoming.ok_or_else(|| at(&path, missing()))?;
-        incoming.handle.sync_all().map_err(|error| at(&path, error))?;
+        incoming.out.handle.sync_all().map_err(|error| at(&path, error))?;
         self.place.name(&path, file)
     }
 
@@ -176,15 +210,16 @@ impl SnapshotFiles {
 
 impl Place {
     /// Writes and syncs a snapshot, with the history from `export`. Then removes older ones. `task`
-    /// distinguishes snapshots that are being built at the same time.
+    /// distinguishes snapshots that are being built at the same time. An error of `go_on` ends the work.
     pub(super) fn build(
         &self,
         task: u64,
         source: &SnapshotSource,
         export: Export<'_>,
+        go_on: &dyn Fn() -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
         let path = self.dir.join(format!("build-{task}.{TEMPORARY}"));
-        let built = self.write(&path, source, export);
+        let built = self.write(&path, source, export, go_on);
         match built {
             Ok(file) => self.name(&path, file).map(|()| file),
             Err(error) => {
@@ -199,22 +234,28 @@ impl Place {
         path: &Path,
         source: &SnapshotSource,
         export: Export<'_>,
+        go_on: &dyn Fn() -> io::Result<()>,
     ) -> io::Result<SnapshotFile> {
         let named = |error| at(path, error);
-        let state = source.encode();
-        let mut encoder = Encoder::new(source.index, &source.meta, &state);
-        let mut out = BufWriter::with_capacity(BUFFER_LEN, create_file(path)?);
+        let mut encoder = Encoder::new(source.index, &source.meta, &[]);
+        let mut out =
+            BufWriter::with_capacity(BUFFER_LEN, Paced { handle: create_file(path)?, len: 0 });
         // The header is known only after everything else is written.
-        for part in [&[0; HEADER_LEN][..], &source.meta, &state] {
+        for part in [&[0; HEADER_LEN][..], &source.meta] {
             out.write_all(part).map_err(named)?;
         }
-        drop(state);
+        source.write(&mut |piece| {
+            go_on()?;
+            encoder.state(piece);
+            out.write_all(piece).map_err(named)
+        })?;
         let history_upto = export(&mut |block| {
+            go_on()?;
             let prefix = encoder.block(&block);
             out.write_all(&prefix).and_then(|()| out.write_all(&block)).map_err(named)
         })?;
         let header = encoder.finish(self.origin, history_upto);
-        let mut handle = out.into_inner().map_err(|error| named(error.into_error()))?;
+        let mut handle = out.into_inner().map_err(|error| named(error.into_error()))?.handle;
         let written = handle.seek(SeekFrom::Start(0));
         written.and_then(|_| handle.write_all(&header.encode())).map_err(named)?;
         handle.sync_all().map_err(named)?;
@@ -263,6 +304,14 @@ pub(super) fn history(dir: &Path, file: SnapshotFile) -> io::Result<Blocks> {
     let reader = BufReader::with_capacity(BUFFER_LEN, handle);
     let (upto, left) = (header.history_upto, header.history_len);
     Ok(Blocks { path, reader, upto, left })
+}
+
+/// Returns a reader of the state in the snapshot at `path`, which was verified before.
+pub(super) fn state(path: &Path) -> io::Result<Take<File>> {
+    let (mut handle, header) = open(path)?;
+    let start = SeekFrom::Start(HEADER_LEN as u64 + header.meta_len);
+    handle.seek(start).map_err(|error| at(path, error))?;
+    Ok(handle.take(header.state_len))
 }
 
 fn open(path: &Path) -> io::Result<(File, Header)> {
@@ -337,10 +386,10 @@ pub(super) struct Damaged {
 
 /// Returns the newest undamaged snapshot in `dir`, and all newer ones, which are damaged or have a
 /// newer format.
-pub(super) fn newest(dir: &Path) -> io::Result<(Option<Snapshot>, Vec<Damaged>)> {
+pub(super) fn newest(dir: &Path, keep: Keep) -> io::Result<(Option<Snapshot>, Vec<Damaged>)> {
     let mut damaged = Vec::new();
     for path in list(dir, SNAPSHOT)?.into_values().rev() {
-        match read(&path)? {
+        match read(&path, keep)? {
             Ok(snapshot) => return Ok((Some(snapshot), damaged)),
             Err(damage) => damaged.push(Damaged { path, damage }),
         }
@@ -349,13 +398,13 @@ pub(super) fn newest(dir: &Path) -> io::Result<(Option<Snapshot>, Vec<Damaged>)>
 }
 
 /// Reads the file `path` to its end. The inner error says why it is not a valid snapshot.
-pub(super) fn read(path: &Path) -> io::Result<Result<Snapshot, SnapshotDamage>> {
+pub(super) fn read(path: &Path, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
     let file = OpenOptions::new().read(true).open(path).map_err(|error| at(path, error))?;
-    read_whole(file).map_err(|error| at(path, error))
+    read_whole(file, keep).map_err(|error| at(path, error))
 }
 
-/// Reads a file to its end, and returns what it covers and its state.
-fn read_whole(mut file: File) -> io::Result<Result<Snapshot, SnapshotDamage>> {
+/// Reads a file to its end, and returns what it covers.
+fn read_whole(mut file: File, keep: Keep) -> io::Result<Result<Snapshot, SnapshotDamage>> {
     let mut piece = vec![0; PIECE_LEN];
     let mut head = [0; HEADER_LEN];
     match file.read_exact(&mut head) {
@@ -369,7 +418,10 @@ fn read_whole(mut file: File) -> io::Result<Result<Snapshot, SnapshotDamage>> {
         Ok(header) => header,
         Err(damage) => return Ok(Err(damage)),
     };
-    let mut decoder = Decoder::new(header);
+    let mut decoder = match keep {
+        Keep::State => Decoder::new(header),
+        Keep::NoState => Decoder::without_state(header),
+    };
     loop {
         let len = file.read(&mut piece)?;
         if len == 0 {

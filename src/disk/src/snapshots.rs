@@ -226,8 +226,8 @@ impl Worker {
             }
             SnapshotTask::Verify { file, meta, restore } => {
                 let verified = match self.files.verify(file) {
-                    Ok(read) if read.meta == meta => {
-                        restore.decode(&read.data).map_err(|error| error.to_string())
+                    Ok((covers, mut state)) if covers == meta => {
+                        restore.read(&mut state).map_err(|error| error.to_string())
                     }
                     Ok(_) => Err("it is not the announced snapshot".to_owned()),
                     Err(reason) => Err(reason),
@@ -323,14 +323,8 @@ impl Build {
 
     fn attempt(&self) -> io::Result<SnapshotFile> {
         let Self { id, place, source, history, .. } = self;
-        place.build(id.0, source, &mut |put| {
-            history.export(source.index, &mut |block| {
-                if self.is_stopped() {
-                    return Err(io::Error::from(ErrorKind::Interrupted));
-                }
-                put(block)
-            })
-        })
+        let go_on = || if self.is_stopped() { Err(ErrorKind::Interrupted.into()) } else { Ok(()) };
+        place.build(id.0, source, &mut |put| history.export(source.index, put), &go_on)
     }
 
     fn is_stopped(&self) -> bool {

@@ -70,6 +70,7 @@ mod query;
 mod report;
 mod restore;
 mod restricted_calls;
+mod role_views;
 mod routing;
 mod rules;
 mod run_calls;
@@ -252,6 +253,7 @@ fn all_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         writes,
         needs,
         reads,
+        role_views: role_views::RoleViews::default(),
         open,
         runs,
         reports: Semaphore::new(report::REPORTS_MAX),
@@ -287,6 +289,7 @@ fn gauge_routes(backend: AnyBackend, config: HttpConfig) -> Router {
         writes: Arc::new(Semaphore::new(0)),
         needs: Arc::default(),
         reads: reads(),
+        role_views: role_views::RoleViews::default(),
         open: Arc::new(OpenCalls::new(0)),
         runs: Arc::new(OpenCalls::new(0)),
         reports: Semaphore::new(0),
@@ -333,6 +336,7 @@ struct Common {
     needs: Arc<Needs>,
     /// Shared reads: linearizable ones, and stale ones.
     reads: [Arc<Reads>; 2],
+    role_views: role_views::RoleViews,
     /// The open event streams, followed outputs, and reads that wait for a change.
     open: Arc<OpenCalls>,
     /// The callers that wait for the end of a run.

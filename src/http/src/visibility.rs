@@ -50,7 +50,9 @@ impl Api {
         };
         let mut reply = self.backend.request(request).await;
         match &mut reply {
-            Reply::View(view) => view.state = view.state.seen_by(role),
+            Reply::View(view) => {
+                view.state = self.role_views.of(role, std::mem::take(&mut view.state)).await
+            }
             // The reason is about a job, which may be outside of the role.
             Reply::Members(members) if !is_of_teams => {
                 let avoided = members.iter_mut().filter_map(|it| it.work.avoided.as_mut());

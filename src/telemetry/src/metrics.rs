@@ -296,6 +296,8 @@ impl Metrics {
         let least = JobName::least();
         let help = "Jobs with late runs";
         self.all("cronclave.late_jobs", help, state.late_from(&least).take(LOOKED_AT_MAX).count());
+        let help = "Whether a pause, a calendar or the time zone is still on its way to the jobs";
+        self.all("cronclave.change_under_way", help, usize::from(state.has_pass()));
         let lag = state.late_since(now, LOOKED_AT_MAX);
         let lag = lag.map_or(Duration::ZERO, |since| now.saturating_since(since));
         self.all(

@@ -11,6 +11,7 @@ use cronclave_core::id::{Boot, LogIndex, NodeId, RequestId, Term};
 use cronclave_core::node::Node;
 use cronclave_core::node::io::{Event as Told, Identity, Input, Output};
 use cronclave_core::node::level::TOO_OLD;
+use cronclave_core::planted::stress::take_spent;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now};
 
@@ -326,10 +327,13 @@ impl Sim {
         let Some(host) = &mut self.machines[index].host else { return };
         let Some(mut node) = host.node.take() else { return };
         self.turns += 1;
-        let mut port = Port { sim: self, index, acted: false };
+        let mut port = Port { sim: self, index, acted: false, work: 0 };
+        // The checkers apply entries too.
+        take_spent();
         let next = turn(&mut node, &mut port);
-        let acted = port.acted;
-        let works = self.draws.turn.span(self.options.turn);
+        let (acted, work) = (port.acted, port.work + take_spent());
+        let work = work as u64 * u64::from(self.options.work);
+        let works = self.draws.turn.span(self.options.turn) + Duration::from_micros(work);
         let now = self.now;
         let machine = &mut self.machines[index];
         let clock = &machine.clock;
@@ -655,6 +659,8 @@ struct Port<'a> {
     index: usize,
     /// Whether there was an input or an output.
     acted: bool,
+    /// The work of the node up to its last output, without that of the checkers.
+    work: usize,
 }
 
 impl World for Port<'_> {
@@ -672,6 +678,8 @@ impl World for Port<'_> {
     fn perform(&mut self, output: Output) {
         self.acted = true;
         self.sim.trace(self.index, &output);
+        self.work += take_spent();
         self.sim.perform(self.index, output);
+        take_spent();
     }
 }

@@ -75,6 +75,9 @@ pub struct Options {
     pub sync: Range,
     /// Duration of a node's turn. Inputs wait meanwhile.
     pub turn: Range,
+    /// Microseconds that a turn takes longer for each entry that it applies, and for each job or
+    /// execution that it looks at.
+    pub work: u32,
     /// The greatest error of wall clocks at the start, in milliseconds.
     pub skew: u32,
     /// Number of clients. Each sends one request at a time.
@@ -177,6 +180,7 @@ impl Default for Options {
             echo: 0,
             sync: Range::micros(1_000, 5_000),
             turn: Range::micros(0, 0),
+            work: 0,
             skew: 5,
             clients: 2,
             rest: Range::micros(100_000, 400_000),

@@ -67,6 +67,7 @@ impl Options {
             ("deferrals", self.deferrals.to_string()),
             ("alerts", self.alerts.to_string()),
             ("slow-receivers", self.slow_receivers.to_string()),
+            ("work", self.work.to_string()),
             ("echo", self.echo.to_string()),
         ];
         let pairs = pairs.chain(history).chain(counts.into_iter().filter(|(_, it)| it != "0"));
@@ -99,6 +100,7 @@ impl Options {
             "tail" => self.tail = number(value).map_err(told)?,
             "sync" => self.sync = value.parse().map_err(told)?,
             "turn" => self.turn = value.parse().map_err(told)?,
+            "work" => self.work = number(value).map_err(told)?,
             "skew" => self.skew = number(value).map_err(told)?,
             "clients" => self.clients = number(value).map_err(told)?,
             "rest" => self.rest = value.parse().map_err(told)?,

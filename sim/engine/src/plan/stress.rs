@@ -20,7 +20,7 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
         Limit::JoinRuns | Limit::LazyRecords | Limit::Orders | Limit::Reads => 1..=3,
         Limit::Claims | Limit::EndedPauses | Limit::MessageNotices => 2..=3,
         Limit::CheckpointEvery | Limit::Looks | Limit::OpenPerJob | Limit::Schedules => 2..=12,
-        Limit::QueuedNotices => 4..=8,
+        Limit::PassJobs | Limit::QueuedNotices => 4..=8,
         Limit::Unstarted => 1..=4,
         Limit::Writes => 8..=30,
     }
@@ -35,7 +35,8 @@ fn suits(options: &Options, limit: Limit, has_script: bool) -> bool {
     // An older cluster forgets ended pauses beyond its limit.
     let is_new = options.level >= Level::NO_SILENT_LIMITS.0;
     // Only stored plans have overloads: the checkers expect all runs on a node that is well.
-    limit != Limit::Unstarted
+    // The limit of passes is drawn last, so that older seeds keep their other options.
+    !matches!(limit, Limit::Unstarted | Limit::PassJobs)
         && (is_new || limit != Limit::EndedPauses)
         && !(needs_speed && throttles.contains(&limit))
 }
@@ -69,6 +70,9 @@ impl Options {
             stress.limits.extend(notices.map(|limit| (limit, rng.random_range(small(limit)))));
         }
         stress.rare.extend(Rare::ALL.iter().filter(|_| rng.random_ratio(1, 6)));
+        if share > 0 && !has_script && self.sync.to <= 20_000 && self.regions == 1 {
+            stress.limits.insert(Limit::PassJobs, rng.random_range(small(Limit::PassJobs)));
+        }
         self.stress = stress;
     }
 }

@@ -9,8 +9,8 @@
 //! [`Decoder`] processes a file as it is read.
 //!
 //! **Invariants**
-//! - Only the description and the state are ever held in memory as a whole. A block has at most
-//!   [`BLOCK_LEN_MAX`] bytes.
+//! - Only the description has to be in memory as a whole. A block has at most [`BLOCK_LEN_MAX`]
+//!   bytes.
 //! - Decoding accepts any bytes: the result is a snapshot or a [`SnapshotDamage`].
 //!
 //! **Left out on purpose**
@@ -199,6 +199,12 @@ impl Encoder {
         Self { index, meta_len, state_len, history_len: 0, check }
     }
 
+    /// Adds the next piece of the state, before any block.
+    pub fn state(&mut self, piece: &[u8]) {
+        self.check = crc32c::crc32c_append(self.check, piece);
+        self.state_len += piece.len() as u64;
+    }
+
     /// Adds the next history block. Returns the prefix to write before it.
     ///
     /// # Panics
@@ -230,6 +236,8 @@ pub struct Decoder {
     seen: u64,
     /// The description of what the snapshot covers, then the state.
     kept: Vec<u8>,
+    /// The most bytes that `kept` gets.
+    kept_len: u64,
     /// The part of a block's prefix that has been read.
     prefix: Vec<u8>,
     /// Number of bytes of the current block that are still missing.
@@ -240,7 +248,13 @@ impl Decoder {
     /// Returns the decoder for the rest of a file with this header.
     pub fn new(header: Header) -> Self {
         let check = crc32c::crc32c(&[]);
-        Self { header, check, seen: 0, kept: Vec::new(), prefix: Vec::new(), block_left: 0 }
+        let (kept, kept_len) = (Vec::new(), header.meta_len + header.state_len);
+        Self { header, check, seen: 0, kept, kept_len, prefix: Vec::new(), block_left: 0 }
+    }
+
+    /// Returns a decoder that checks the state too, but leaves [`Snapshot::data`] empty.
+    pub fn without_state(header: Header) -> Self {
+        Self { kept_len: header.meta_len, ..Self::new(header) }
     }
 
     /// Processes the next bytes.
@@ -253,12 +267,13 @@ impl Decoder {
             return Err(SnapshotDamage::Checksum);
         }
         self.check = crc32c::crc32c_append(self.check, bytes);
-        let wanted = (self.header.meta_len + self.header.state_len).saturating_sub(self.seen);
+        let seen = self.seen;
         self.seen += bytes.len() as u64;
-        let of_kept = usize::try_from(wanted).unwrap_or(usize::MAX).min(bytes.len());
-        let (kept, history) = bytes.split_at(of_kept);
-        self.kept.extend_from_slice(kept);
-        self.follow_blocks(history)
+        let before = |end: u64| {
+            usize::try_from(end.saturating_sub(seen)).unwrap_or(usize::MAX).min(bytes.len())
+        };
+        self.kept.extend_from_slice(&bytes[..before(self.kept_len)]);
+        self.follow_blocks(&bytes[before(self.header.meta_len + self.header.state_len)..])
     }
 
     /// Returns the snapshot after the whole file was read.
@@ -493,7 +508,14 @@ mod tests {
             }
             let read = decoder.finish().unwrap();
             prop_assert_eq!((&read.meta[..], &read.data[..]), (&meta[..], &state[..]));
-            prop_assert_eq!(history(&file).unwrap(), rows);
+            prop_assert_eq!(&history(&file).unwrap(), &rows);
+            let mut decoder = Decoder::without_state(Header::decode(&file).unwrap());
+            let mut encoder = Encoder::new(LogIndex(3), &meta, &[]);
+            file[HEADER_LEN..].chunks(piece).for_each(|bytes| decoder.push(bytes).unwrap());
+            state.chunks(piece).for_each(|bytes| encoder.state(bytes));
+            rows.blocks.iter().for_each(|block| _ = encoder.block(block));
+            prop_assert_eq!(encoder.finish(ORIGIN, None).file(), read.file);
+            prop_assert_eq!(decoder.finish(), Ok(Snapshot { data: Bytes::new(), ..read }));
         }
 
         #[test]

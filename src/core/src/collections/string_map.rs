@@ -1,24 +1,26 @@
 //! A compact map of strings, for the tags, metadata and executor settings of jobs: [`StringMap`].
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::ops::Index;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use arcstr::ArcStr;
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, Visitor};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 /// A small map from string to string, sorted by key.
 ///
-/// Most jobs have one tag, one label and one setting, and a cluster may have a million jobs. So all
-/// keys and values of a map share one allocation, and an empty map has none; a `BTreeMap` takes 540
-/// bytes for its first entry. A lookup takes time proportional to the number of entries.
+/// Most jobs have one tag, one label and one setting, and a cluster may have millions of jobs. So
+/// all keys and values of a map are in one allocation, which its clones share, and an empty map has
+/// none; a `BTreeMap` takes 540 bytes for its first entry. A lookup takes time proportional to the
+/// number of entries.
 ///
 /// Its serialized form is that of a `BTreeMap<String, String>`.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StringMap {
     /// The key and the value of each entry in turn, each with its length in bytes before it, as
     /// `3:abc`.
-    all: Box<str>,
+    all: ArcStr,
 }
 
 impl StringMap {
@@ -55,19 +57,26 @@ impl StringMap {
         before
     }
 
+    /// Returns the number of bytes that the entries take in memory.
+    pub(crate) fn size(&self) -> usize {
+        self.all.len()
+    }
+
     /// Creates the map from entries that are sorted by key and have no duplicates.
-    fn of_sorted<'a>(entries: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Self {
-        let texts = entries.flat_map(|(key, value)| [key, value]);
-        let digits = |text: &str| text.len().checked_ilog10().unwrap_or(0) as usize + 1;
-        let len = texts.clone().map(|text| digits(text) + 1 + text.len()).sum();
-        let mut all = String::with_capacity(len);
-        for text in texts {
-            all.push_str(&text.len().to_string());
-            all.push(':');
-            all.push_str(text);
-        }
+    fn of_sorted<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let mut all = String::with_capacity(ROOM_AT_FIRST);
+        entries.flat_map(|(key, value)| [key, value]).for_each(|text| push(&mut all, text));
         Self { all: all.into() }
     }
+}
+
+/// Initial size of the buffer in which a map is put together. It is enough for most.
+const ROOM_AT_FIRST: usize = 256;
+
+/// Appends a key or a value.
+fn push(all: &mut String, text: &str) {
+    write!(all, "{}:", text.len()).expect("a string takes any text");
+    all.push_str(text);
 }
 
 /// Iterator over the entries of [`StringMap`].
@@ -175,8 +184,43 @@ impl<'de> Visitor<'de> for StringMapVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<StringMap, A::Error> {
+        if map.size_hint() == Some(0) {
+            return Ok(StringMap::default());
+        }
         // The map is read to its end without trust in the length that the input claims.
-        std::iter::from_fn(|| map.next_entry::<String, String>().transpose()).collect()
+        let mut all = String::with_capacity(ROOM_AT_FIRST);
+        while map.next_key_seed(Append(&mut all))?.is_some() {
+            map.next_value_seed(Append(&mut all))?;
+        }
+        let entries = Iter { rest: &all };
+        if entries.clone().is_sorted_by(|(one, _), (two, _)| one < two) {
+            return Ok(StringMap { all: all.into() });
+        }
+        Ok(entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+}
+
+/// Reads a key or a value into the text of a map.
+struct Append<'a>(&'a mut String);
+
+impl<'de> DeserializeSeed<'de> for Append<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_string(self)
+    }
+}
+
+impl Visitor<'_> for Append<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<(), E> {
+        push(self.0, text);
+        Ok(())
     }
 }
 
@@ -229,5 +273,7 @@ mod tests {
         assert_eq!(texts.iter().collect::<Vec<_>>(), [("a", "2:"), ("b", "")]);
         assert_eq!((texts.get("c"), texts.contains_key("b")), (None, true));
         assert_eq!(format!("{texts:?}"), r#"{"a": "2:", "b": ""}"#);
+        let read = serde_json::from_str::<StringMap>(r#"{"b":"1","a":"2:","b":""}"#);
+        assert_eq!(read.unwrap(), texts);
     }
 }

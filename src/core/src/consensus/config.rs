@@ -9,6 +9,9 @@ use crate::id::NodeId;
 /// Greatest factor for the times of Raft. With it a leader sends one heartbeat a second.
 pub const MULTIPLIER_MAX: u32 = 10;
 
+/// Largest snapshot that a server accepts: twice the greatest history.
+const SNAPSHOT_LEN_MAX: u64 = 2 << 40;
+
 /// Settings of an engine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineConfig {
@@ -68,7 +71,7 @@ impl EngineConfig {
             election_max: Duration::from_millis(250),
             log: LogBounds::default(),
             batch_bytes: 1 << 20,
-            snapshot_bytes_max: 4 << 30,
+            snapshot_bytes_max: SNAPSHOT_LEN_MAX,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::io::Read;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use super::network::{Limits, Net};
 use super::peer_log_state::Doubts;
 use super::reading::Reading;
 use super::runtime::{Host, Ran};
-use super::snapshots::TaskIds;
+use super::snapshots::{TaskIds, unreadable};
 use super::state_machine::{Phase, StateMachine};
 use super::status::{Role, Status};
 use super::store::{LogStore, StoreLimits, Sync};
@@ -176,6 +177,18 @@ impl<M: Machine> Engine<M> {
         told: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, BootError> {
+        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
+        Self::boot_reading(config, seed, (recovered, &mut state), told, now)
+    }
+
+    /// Like [`Engine::boot_silent`], but the state of the snapshot is read from `state`.
+    pub(crate) fn boot_reading(
+        config: EngineConfig,
+        seed: u64,
+        (recovered, state): (&Recovered, &mut dyn Read),
+        told: Option<LogIndex>,
+        now: Mono,
+    ) -> Result<Self, BootError> {
         let raft_config = Arc::new(config.raft()?);
         let host = Host::with_seed(seed);
         host.set_now(now);
@@ -186,7 +199,7 @@ impl<M: Machine> Engine<M> {
         };
         let store = LogStore::recover(recovered, limits, Sync::OnCompletion)
             .map_err(|error| BootError::Log(error.to_string()))?;
-        let found = recover_snapshot::<M>(recovered, &store)?;
+        let found = recover_snapshot::<M>(recovered, state, &store)?;
         let effects = Effects::default();
         let (snapshot, decoded) = found.unzip();
         let tasks = TaskIds::default();
@@ -610,6 +623,7 @@ type Decoded<M> = (Snapshot, (SnapshotMeta, M));
 
 fn recover_snapshot<M: Machine>(
     recovered: &Recovered,
+    state: &mut dyn Read,
     store: &LogStore,
 ) -> Result<Option<Decoded<M>>, BootError> {
     let Some(found) = &recovered.snapshot else {
@@ -620,7 +634,7 @@ fn recover_snapshot<M: Machine>(
     };
     let damaged = |error: DecodeError| BootError::Snapshot(error.to_string());
     let meta: SnapshotMeta = decode("snapshot meta", &found.meta).map_err(damaged)?;
-    let state = M::restore(&found.data).map_err(damaged)?;
+    let state = M::read_snapshot(state).map_err(unreadable).map_err(damaged)?;
     let snapshot = Snapshot { meta: meta.clone(), snapshot: found.file };
     Ok(Some((snapshot, (meta, state))))
 }

@@ -1,5 +1,7 @@
 //! The replicated state machine, as the engine sees it: [`Machine`].
 
+use std::io::{self, ErrorKind, Read};
+
 use bytes::Bytes;
 
 use crate::codec::DecodeError;
@@ -27,4 +29,22 @@ pub trait Machine: Clone + Default + Send + Sync + 'static {
     /// # Errors
     /// If the bytes are not a valid snapshot.
     fn restore(data: &[u8]) -> Result<Self, DecodeError>;
+
+    /// Passes the bytes of [`Machine::snapshot`] to `put`, in pieces of any size.
+    ///
+    /// # Errors
+    /// The error of `put`.
+    fn write_snapshot(&self, put: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        put(&self.snapshot())
+    }
+
+    /// Like [`Machine::restore`], for the bytes up to the end of `source`.
+    ///
+    /// # Errors
+    /// The error of `source`, or [`ErrorKind::InvalidData`] if the bytes are not a valid snapshot.
+    fn read_snapshot(source: &mut dyn Read) -> io::Result<Self> {
+        let mut data = Vec::new();
+        source.read_to_end(&mut data)?;
+        Self::restore(&data).map_err(|error| io::Error::new(ErrorKind::InvalidData, error.reason))
+    }
 }

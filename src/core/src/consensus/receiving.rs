@@ -199,7 +199,7 @@ impl<M: Machine> Engine<M> {
 
     fn verify_incoming(&mut self) {
         let Some(incoming) = &mut self.incoming else { return };
-        let (restore, state) = Restore::new(M::restore);
+        let (restore, state) = Restore::of::<M>();
         let task = self.tasks.draw();
         incoming.stage = Stage::Verifying { task, state };
         incoming.ack(&self.net, incoming.file.len);

@@ -11,14 +11,17 @@
 //! - Every task except [`SnapshotTask::Close`] and [`SnapshotTask::Discard`] is answered once.
 
 use std::fmt;
+use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 
 use super::channels::lock;
+use super::machine::Machine;
 use crate::codec::DecodeError;
 use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::snapshot::{History, SnapshotFile};
+use crate::codec::value::pieces::Put;
 use crate::id::LogIndex;
 
 /// Number of a task with snapshot files.
@@ -32,18 +35,35 @@ pub struct SnapshotSource {
     pub meta: Bytes,
     /// The last entry that the snapshot covers.
     pub index: LogIndex,
-    encode: Box<dyn Fn() -> Bytes + Send>,
+    write: Box<Write>,
 }
+
+type Write = dyn Fn(Put<'_>) -> io::Result<()> + Send;
 
 impl SnapshotSource {
     /// Returns the source of a snapshot up to `index`, whose state `encode` returns.
     pub fn new(meta: Bytes, index: LogIndex, encode: impl Fn() -> Bytes + Send + 'static) -> Self {
-        Self { meta, index, encode: Box::new(encode) }
+        Self { meta, index, write: Box::new(move |put| put(&encode())) }
+    }
+
+    pub(crate) fn of<M: Machine>(meta: Bytes, index: LogIndex, state: M) -> Self {
+        Self { meta, index, write: Box::new(move |put| state.write_snapshot(put)) }
     }
 
     /// Returns the state as bytes, the same each time. This may take long.
     pub fn encode(&self) -> Bytes {
-        (self.encode)()
+        let mut all = Vec::new();
+        let written = self.write(&mut |piece| io::Write::write_all(&mut all, piece));
+        written.expect("a state can always be encoded");
+        all.into()
+    }
+
+    /// Passes the same bytes to `put`, in pieces.
+    ///
+    /// # Errors
+    /// The error of `put`.
+    pub fn write(&self, put: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        (self.write)(put)
     }
 }
 
@@ -58,17 +78,31 @@ pub struct Restore {
     decode: Box<Decode>,
 }
 
-type Decode = dyn FnOnce(&[u8]) -> Result<(), DecodeError> + Send;
+type Decode = dyn FnOnce(&mut dyn Read) -> Result<(), DecodeError> + Send;
 
 impl Restore {
     /// Returns a decoder that uses `decode`, and the slot that receives its result.
     pub fn new<M: Send + 'static>(
         decode: impl FnOnce(&[u8]) -> Result<M, DecodeError> + Send + 'static,
     ) -> (Self, Slot<M>) {
+        Self::reading(|source| {
+            let mut data = Vec::new();
+            source.read_to_end(&mut data).map_err(unreadable)?;
+            decode(&data)
+        })
+    }
+
+    pub(crate) fn of<M: Machine>() -> (Self, Slot<M>) {
+        Self::reading(|source| M::read_snapshot(source).map_err(unreadable))
+    }
+
+    fn reading<M: Send + 'static>(
+        decode: impl FnOnce(&mut dyn Read) -> Result<M, DecodeError> + Send + 'static,
+    ) -> (Self, Slot<M>) {
         let slot = Slot { state: Arc::new(Mutex::new(None)) };
         let filled = slot.clone();
-        let decode = move |data: &[u8]| {
-            *lock(&filled.state) = Some(decode(data)?);
+        let decode = move |source: &mut dyn Read| {
+            *lock(&filled.state) = Some(decode(source)?);
             Ok(())
         };
         (Self { decode: Box::new(decode) }, slot)
@@ -78,9 +112,22 @@ impl Restore {
     ///
     /// # Errors
     /// If the bytes are not a valid state.
-    pub fn decode(self, data: &[u8]) -> Result<(), DecodeError> {
-        (self.decode)(data)
+    pub fn decode(self, mut data: &[u8]) -> Result<(), DecodeError> {
+        self.read(&mut data)
     }
+
+    /// Like [`Restore::decode`], for the bytes up to the end of `source`.
+    ///
+    /// # Errors
+    /// If the bytes cannot be read, or are not a valid state.
+    pub fn read(self, source: &mut dyn Read) -> Result<(), DecodeError> {
+        (self.decode)(source)
+    }
+}
+
+/// Returns the error for a state that cannot be read.
+pub(crate) fn unreadable(error: io::Error) -> DecodeError {
+    DecodeError { what: "snapshot of the state", reason: error.to_string() }
 }
 
 impl fmt::Debug for Restore {
@@ -135,7 +182,7 @@ pub enum SnapshotTask {
         /// The file to close.
         file: SnapshotFile,
     },
-    /// Write a part of a snapshot that is being received, without a sync. The part at offset 0
+    /// Write a part of a snapshot that is being received; it needs no sync. The part at offset 0
     /// starts the file, and any other unfinished one is dropped. Answered by
     /// [`SnapshotDone::Received`].
     Receive {

@@ -247,7 +247,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for StateMachine<M> {
             SnapshotMeta { last_log_id: inner.applied, last_membership: inner.membership.clone() };
         inner.building.insert(task, (meta.clone(), tx));
         let index = meta.last_log_id.as_ref().map_or(LogIndex(0), index_of);
-        let source = SnapshotSource::new(encode(&meta), index, move || state.snapshot());
+        let source = SnapshotSource::of(encode(&meta), index, state);
         #[cfg(test)]
         if inner.phase == Phase::Suite {
             drop(inner);

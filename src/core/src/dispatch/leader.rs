@@ -20,6 +20,7 @@ mod each;
 mod entry_size;
 mod failed_starts;
 mod orders;
+mod pass;
 mod pauses;
 mod place;
 mod room;
@@ -181,6 +182,8 @@ pub struct Leader {
     is_marking: bool,
     /// Whether the end of pauses is proposed but not applied.
     is_ending_pauses: bool,
+    /// The same for a step of a pass.
+    is_passing: bool,
     /// The waiting execution at which the next step begins to look for nodes.
     place_next: ExecutionId,
     /// When to look next for runs that have waited too long.
@@ -228,6 +231,7 @@ impl Leader {
             is_placing: false,
             is_marking: false,
             is_ending_pauses: false,
+            is_passing: false,
             place_next: ExecutionId::default(),
             late_look_at: since.mono,
             mark_look_at: since.mono,

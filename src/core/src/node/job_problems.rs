@@ -25,10 +25,8 @@ pub fn find(state: &State, members: &[Member], now: Wall) -> Vec<JobProblem> {
     let mut names: BTreeSet<&JobName> = state.jobs_with_problems().collect();
     let open = state.open().filter(|record| alive.problems_of(record).next().is_some());
     names.extend(open.map(|record| &record.job));
-    let jobs = state.jobs().filter(|job| {
-        !job.late.spans.is_empty() || by_counters(job).iter().any(|(_, at)| at.is_some())
-    });
-    names.extend(jobs.map(|job| &job.spec.name));
+    let least = JobName::least();
+    names.extend(state.late_from(&least).chain(state.failing_jobs()).map(|job| &job.spec.name));
     let jobs = names.into_iter().filter_map(|name| state.job(name));
     sorted(jobs.flat_map(|job| collect(state, job, &alive, now)).collect())
 }

@@ -42,6 +42,7 @@ mod tests;
 mod turn;
 
 use std::collections::VecDeque;
+use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,11 +154,27 @@ impl Node {
         history: Option<LogIndex>,
         now: Now,
     ) -> Result<Self, BootError> {
+        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
+        Self::boot_reading(config, seed, (recovered, &mut state), history, now)
+    }
+
+    /// Like [`Node::boot_beside`], but the state of the recovered snapshot is read from `state`, so
+    /// that its bytes need not be in memory.
+    ///
+    /// # Errors
+    /// As [`Node::boot`].
+    pub fn boot_reading(
+        config: NodeConfig,
+        seed: u64,
+        (recovered, state): (&Recovered, &mut dyn Read),
+        history: Option<LogIndex>,
+        now: Now,
+    ) -> Result<Self, BootError> {
         let mut rng = StdRng::seed_from_u64(seed);
         let config = Arc::new(config);
         let (storage, mut agent) = Storage::recover(recovered)?;
         agent.start(now.mono);
-        let replica = Replica::boot(&config, &mut rng, recovered, history, now.mono)?;
+        let replica = Replica::boot(&config, &mut rng, (recovered, state), history, now.mono)?;
         let is_virgin = recovered.vote.is_none()
             && recovered.entries.is_empty()
             && recovered.snapshot.is_none()

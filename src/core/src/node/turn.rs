@@ -524,7 +524,7 @@ impl Node {
 
     /// Asks the leader's part of this node for something. It sees the other parts as they are now.
     pub(super) fn ask_lead<T>(&mut self, ask: impl FnOnce(&mut Lead, &Context<'_>) -> T) -> T {
-        let state = self.replica.state().unwrap_or_default();
+        let state = self.replica.shared_state().unwrap_or_default();
         let context = Context {
             now: self.now,
             state: &state,

@@ -49,6 +49,8 @@ crate::faults! {
         OpenPerJob = "open-per-job",
         /// Orders of one step.
         Orders = "orders",
+        /// Jobs that a changed setting reaches in one step.
+        PassJobs = "pass-jobs",
         /// Unsent notifications of a rule.
         QueuedNotices = "queued-notices",
         /// Reads that the history store has at a time.
@@ -96,6 +98,8 @@ thread_local! {
         const { [const { Cell::new(0) }; Limit::ALL.len()] };
     /// A bit for each provoked branch, and the state of a random generator.
     static RARE: Cell<(u32, u64)> = const { Cell::new((0, 0)) };
+    /// The work since the last call of [`take_spent`].
+    static SPENT: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Applies `stress` to all nodes that run in this thread, until the next call.
@@ -145,6 +149,24 @@ pub fn is_provoked(rare: Rare) -> bool {
 #[inline(always)]
 pub const fn is_provoked(_rare: Rare) -> bool {
     false
+}
+
+/// Counts work whose amount depends on the state: entries that are applied, and jobs or executions
+/// that are looked at. A simulation can give it a duration.
+#[inline(always)]
+#[cfg_attr(not(feature = "planted-faults"), expect(unused_variables, reason = "nothing counts"))]
+pub(crate) fn spend(work: usize) {
+    #[cfg(feature = "planted-faults")]
+    SPENT.set(SPENT.get().wrapping_add(work));
+}
+
+/// Returns the work of the nodes in this thread since the last call: always 0 without the feature
+/// `planted-faults`.
+pub fn take_spent() -> usize {
+    #[cfg(feature = "planted-faults")]
+    return SPENT.take();
+    #[cfg(not(feature = "planted-faults"))]
+    0
 }
 
 #[cfg(all(test, feature = "planted-faults"))]

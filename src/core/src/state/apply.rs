@@ -10,7 +10,9 @@ use crate::id::{LogIndex, NodeName};
 use crate::jobs::access::{Rank, Role};
 use crate::jobs::execution::Outcome;
 use crate::jobs::job::Job;
+use crate::planted::stress::spend;
 use crate::planted::{Fault, is_planted};
+use crate::state::cluster_state::is_failing;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -31,6 +33,7 @@ impl State {
         if self.applied.is_some_and(|last| index <= last) {
             return (Applied::Rejected(Reject::AlreadyApplied(index)), Vec::new());
         }
+        spend(1);
         self.applied = Some(index);
         self.last_stamp = self.last_stamp.max(entry.stamp);
         let mut turn = Turn::new(index, self.last_stamp, self.level);
@@ -79,6 +82,12 @@ impl State {
                         totals.missed_at = record.finished_at.unwrap_or(record.claimed_at);
                     }
                 });
+                if record.outcome == Outcome::Missed {
+                    match is_failing(job) {
+                        true => self.failing.insert(record.job.clone()),
+                        false => self.failing.remove(&record.job),
+                    };
+                }
             }
         }
     }
@@ -106,6 +115,7 @@ impl State {
     }
 
     pub(super) fn carry_out(&mut self, turn: &mut Turn, command: &Command) -> Applied {
+        self.update_times_for(command);
         let done = match command {
             Command::Found { cluster } => match *self.cluster.get_or_insert(*cluster) {
                 known if known == *cluster => Ok(Applied::Founded(known)),
@@ -162,6 +172,10 @@ impl State {
             Command::Nodes(news) => Ok(self.learn_of_nodes(turn.stamp, news)),
             Command::Node(name, change) => self.change_node(turn.stamp, name, change),
             Command::Acknowledge(it) => self.acknowledge(turn, it),
+            Command::Pass => {
+                self.continue_pass();
+                Ok(Applied::SettingsChanged)
+            }
         };
         self.staged.drop_outdated_by(command);
         if let Some(setting) = command.changed_setting() {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use crate::jobs::calendars::{CALENDARS_MAX, Calendar};
-use crate::jobs::job::Job;
+use crate::jobs::job::JobSpec;
 use crate::state::State;
 use crate::state::command_result::Reject;
+use crate::state::job_pass::Times;
 use crate::state::turn::Turn;
 
 impl State {
@@ -25,11 +26,7 @@ impl State {
         name: &str,
         days: Option<&Arc<Calendar>>,
     ) -> Result<(), Reject> {
-        let names = |job: &&Arc<Job>| job.spec.rules().calendars.iter().any(|own| own == name);
-        // No job uses a calendar that does not exist.
-        let is_known = self.calendars.contains_key(name);
-        let jobs = self.jobs.values().filter(|job| is_known && names(job));
-        let jobs: Vec<Arc<Job>> = jobs.cloned().collect();
+        let is_used = self.calendar_users.contains_key(name);
         match days {
             Some(_) if self.calendars.get(name) == days => return Ok(()),
             Some(days) => {
@@ -38,14 +35,25 @@ impl State {
                 }
                 self.calendars.insert(name.to_owned(), Arc::clone(days));
             }
-            None if !jobs.is_empty() => return Err(Reject::CalendarInUse),
+            None if is_used => return Err(Reject::CalendarInUse),
             None => {
                 self.calendars.remove(name).ok_or(Reject::RuleNotFound)?;
             }
         }
-        for job in jobs {
-            self.ask_anew(turn, &job);
+        if is_used {
+            self.begin_retiming(turn, Times::Calendar(name.to_owned()));
         }
         Ok(())
+    }
+
+    /// Counts the users of calendars, after a job was saved or deleted.
+    pub(super) fn count_calendar_users(&mut self, old: Option<&JobSpec>, new: Option<&JobSpec>) {
+        for name in new.into_iter().flat_map(|spec| &spec.rules().calendars) {
+            *self.calendar_users.entry(name.clone()).or_default() += 1;
+        }
+        for name in old.into_iter().flat_map(|spec| &spec.rules().calendars) {
+            let count = self.calendar_users.remove(name).filter(|count| *count > 1);
+            self.calendar_users.extend(count.map(|count| (name.clone(), count - 1)));
+        }
     }
 }

@@ -253,7 +253,11 @@ impl State {
             let cause = Cause { after: Some(row.id), lineage, request: None };
             for name in self.parents_first(std::iter::once(&row.job)).iter().skip(1) {
                 if let Some(job) = self.jobs.get(name) {
-                    turn.pass_child(job, cause.clone(), &reason);
+                    turn.pass_child(
+                        self.retimed(job).as_ref().unwrap_or(job),
+                        cause.clone(),
+                        &reason,
+                    );
                 }
             }
         }
@@ -262,6 +266,7 @@ impl State {
 
     /// Starts or skips a child.
     fn carry_out_decision(&mut self, turn: &mut Turn, child: &JobName, decision: Decision) {
+        self.update_times(child);
         let Some(job) = self.jobs.get(child).cloned() else { return };
         let Decision { refusal, after, lineage, if_skipped } = decision;
         let inherited = Some(Arc::clone(&lineage)).filter(|_| !is_planted(Fault::TimeNotInherited));

@@ -12,9 +12,10 @@
 use std::sync::Arc;
 
 use super::command_result::Applied;
+use super::job_pass::Times;
 use super::level::Level;
 use super::turn::Turn;
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, Revision};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::served_times::Served;
 use crate::planted::{Fault, is_planted};
@@ -85,18 +86,17 @@ impl State {
         if self.level < Level::CLOCK {
             return Applied::SettingsChanged;
         }
-        let follows = |job: &&Arc<Job>| {
-            let has_zone = match self.level >= Level::ZONE_RULES {
-                true => Self::uses_default_zone(&job.spec),
-                false => is_default_zone(&job.spec.timezone),
-            };
-            has_zone && self.has_local_times(&job.spec)
-        };
-        let jobs: Vec<Arc<Job>> = self.jobs.values().filter(follows).cloned().collect();
-        for job in jobs {
-            self.ask_anew(turn, &job);
-        }
+        self.begin_retiming(turn, Times::DefaultZone);
         Applied::SettingsChanged
+    }
+
+    /// Returns whether a change of the default time zone changes the scheduled times of a job.
+    pub(super) fn follows_default_zone(&self, spec: &JobSpec) -> bool {
+        let has_zone = match self.level >= Level::ZONE_RULES {
+            true => Self::uses_default_zone(spec),
+            false => is_default_zone(&spec.timezone),
+        };
+        has_zone && self.has_local_times(spec)
     }
 
     /// Returns whether the scheduled times of a job depend on its time zone. An interval has no
@@ -114,19 +114,23 @@ impl State {
         Schedule::parse_form(&spec.schedule, &spec.name).is_ok_and(|it| it.is_interval())
     }
 
-    /// Recomputes the scheduled times of a job after a change of its time zone or calendars. What
-    /// is due by now stays due.
+    /// Has the scheduled times of a job recomputed: see [`asked_anew`].
     pub(super) fn ask_anew(&mut self, turn: &Turn, job: &Job) {
-        let mut job = job.clone();
-        // Claims in progress were made for the old times. The new revision makes them invalid.
-        job.revision = turn.revision();
-        if job.next.is_none_or(|next| next > turn.stamp) {
-            job.cursor = job.cursor.max(turn.stamp);
-            job.ask_next();
-        }
-        job.served = Served::nothing(job.cursor);
-        self.store_job(Arc::new(job));
+        self.store_job(Arc::new(asked_anew(job, turn.revision(), turn.stamp)));
     }
+}
+
+/// Returns the job after an entry at `stamp` has changed its time zone or calendars. What is due by
+/// then stays due, and the leader recomputes the rest.
+pub(super) fn asked_anew(job: &Job, revision: Revision, stamp: Wall) -> Job {
+    // Claims in progress were made for the old times. The new revision makes them invalid.
+    let mut job = Job { revision, ..job.clone() };
+    if job.next.is_none_or(|next| next > stamp) {
+        job.cursor = job.cursor.max(stamp);
+        job.ask_next();
+    }
+    job.served = Served::nothing(job.cursor);
+    job
 }
 
 /// Returns the job after the clock was set back from `from` to `to`, which is before its cursor.

@@ -1,12 +1,10 @@
 //! Queries and changes of the [cluster-wide settings](ClusterRule): limits, pauses, calendars and
 //! defaults.
 
-use std::sync::Arc;
-
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::definitions::Definition;
 use crate::jobs::execution::Outcome;
-use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::job::JobSpec;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::Scope;
 use crate::state::State;
@@ -113,28 +111,19 @@ impl State {
         Ok(())
     }
 
-    /// Changes the pauses, and updates the index `due`, which does not hold jobs that are paused by
-    /// name or by label. A pause of the whole cluster does not change the index.
+    /// Changes the pauses, and updates the timetable, which does not list jobs that are paused by
+    /// name or by label. A pause of the whole cluster does not change it.
     fn change_pause<T>(&mut self, scope: &Scope, change: impl FnOnce(&mut Pauses) -> T) -> T {
-        let jobs: Vec<Arc<Job>> = match scope {
-            Scope::Cluster => Vec::new(),
-            Scope::Job(name) => self.jobs.get(name).cloned().into_iter().collect(),
-            Scope::Label(_) => {
-                self.jobs.values().filter(|job| scope.covers(&job.spec)).cloned().collect()
-            }
-        };
-        for job in &jobs {
-            if let Some(due) = self.listed_at(job) {
-                self.due.remove(&(due, job.spec.name.clone()));
-            }
-        }
+        let was_paused = self.pauses.get(scope).is_some();
         let changed = change(&mut self.pauses);
         self.trim_pauses();
         self.forget_owner(&Definition::Pause(scope.clone(), None));
-        for job in &jobs {
-            if let Some(due) = self.listed_at(job) {
-                self.due.insert((due, job.spec.name.clone()));
+        match scope {
+            Scope::Job(name) => self.job(name).cloned().into_iter().for_each(|it| self.relist(&it)),
+            Scope::Label(label) if was_paused != self.pauses.get(scope).is_some() => {
+                self.begin_relisting(label);
             }
+            Scope::Label(_) | Scope::Cluster => {}
         }
         changed
     }

@@ -6,10 +6,10 @@
 //!
 //! **Invariants**
 //! - The same entries give the same state, byte for byte, on every machine.
-//! - Indexes are derived from the rest, and rebuilt when a snapshot is loaded: `due` holds
-//!   `(next, name)` of exactly the jobs that have a `next` and are neither disabled nor paused (by
-//!   name or by label); `late` holds the jobs with late scheduled times; `open_by_job` holds
-//!   exactly the open executions, and `assigned` those of them that have a node.
+//! - Indexes are derived from the rest, and rebuilt when a snapshot is loaded: `timetable` has
+//!   the next scheduled times; `late` holds the jobs with late ones, and `failing` those whose last
+//!   run has failed or was missed; `open_by_job` holds exactly the open executions, and `assigned`
+//!   those of them that have a node.
 //! - Each group in `groups` has at least one open execution, and each open execution has a group.
 //! - `lost` holds the newest [`LOST_COUNT_MAX`] executions that ended as lost and whose jobs still
 //!   exist; `lost_by_job` holds exactly these.
@@ -32,15 +32,16 @@ use crate::jobs::definitions::{Definition, Key};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::nodes::KnownNode;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::recent::Acknowledgement;
-use crate::jobs::run_status::Group;
+use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::secrets::Secret;
 use crate::schedule::Zones;
 use crate::state::command::Role;
 use crate::state::executions_by_job::ByJob;
+use crate::state::image::Image;
+use crate::state::job_pass::Pass;
 use crate::state::joins::Join;
 use crate::state::level::Level;
 use crate::state::limits::Limits;
@@ -48,12 +49,14 @@ use crate::state::node_table::KnownNodes;
 use crate::state::outlet::NotificationQueue;
 use crate::state::pauses::Pauses;
 use crate::state::request_ids::RequestIds;
-use crate::state::run_counts::{DailyCounts, Day};
+use crate::state::run_counts::DailyCounts;
 use crate::state::run_problems::JobProblem;
 use crate::state::run_queues::{Queues, Rule};
+use crate::state::shared_values::SharedValues;
 use crate::state::staged_parts::Staged;
-use crate::state::team_accounts::{Accounts, Spent};
-use crate::state::write_dedup::{ClientImage, Seen, WriteDedup};
+use crate::state::team_accounts::Accounts;
+use crate::state::timetable::{Timetable, time_of};
+use crate::state::write_dedup::{Seen, WriteDedup};
 use crate::time::Wall;
 
 /// The most lost executions that are remembered, so that the real result can replace `lost` if it
@@ -77,8 +80,13 @@ pub struct State {
     /// is [`Outcome::Running`] if the node has reported since that the process still runs.
     pub(super) lost: OrdMap<ExecutionId, Arc<Execution>>,
     pub(super) dedup: WriteDedup,
-    pub(super) due: OrdSet<(Wall, JobName)>,
+    pub(super) timetable: Timetable,
     pub(super) late: OrdSet<JobName>,
+    pub(super) failing: OrdSet<JobName>,
+    /// The number of jobs that name each calendar.
+    pub(super) calendar_users: OrdMap<String, u64>,
+    pub(super) shared: SharedValues,
+    pub(super) pass: Pass,
     pub(super) open_by_job: ByJob,
     pub(super) lost_by_job: ByJob,
     pub(super) level: Level,
@@ -135,72 +143,6 @@ pub struct NodeRecord {
     pub boot: Boot,
     /// The node's role: server or agent.
     pub role: Role,
-}
-
-/// The state as it is written to a snapshot. It has plain lists, because the decoders of the
-/// persistent maps trust the length that the input claims.
-#[derive(Serialize, Deserialize)]
-struct Image {
-    applied: Option<LogIndex>,
-    last_stamp: Wall,
-    cluster: Option<ClusterId>,
-    timezone: String,
-    nodes: Vec<(NodeName, NodeRecord)>,
-    jobs: Vec<Arc<Job>>,
-    open: Vec<Arc<Execution>>,
-    groups: Vec<Group>,
-    lost: Vec<Arc<Execution>>,
-    dedup: Vec<ClientImage>,
-    #[serde(default, rename = "level@2")]
-    level: Level,
-    #[serde(default, rename = "raised_by@2")]
-    raised_by: String,
-    #[serde(default, rename = "limits@2")]
-    limits: Limits,
-    #[serde(default, rename = "pauses@2")]
-    pauses: Pauses,
-    #[serde(default, rename = "calendars@2")]
-    calendars: Vec<(String, Arc<Calendar>)>,
-    #[serde(default, rename = "misfire@2")]
-    misfire: Misfire,
-    #[serde(default, rename = "met@2")]
-    met: Vec<(JobName, Vec<(JobName, ExecutionId)>)>,
-    #[serde(default, rename = "tally@2")]
-    tally: Vec<Day>,
-    #[serde(default, rename = "access@2")]
-    access: Arc<Access>,
-    #[serde(default, rename = "secrets@2")]
-    secrets: Vec<(String, Arc<Secret>)>,
-    #[serde(default, rename = "outlets@2")]
-    outlets: Vec<(String, Arc<NotificationQueue>)>,
-    #[serde(default, rename = "totals@2")]
-    totals: Totals,
-    #[serde(default, rename = "problems@2")]
-    problems: Vec<(JobName, Arc<Vec<JobProblem>>)>,
-    #[serde(default, rename = "owners@2")]
-    owners: Vec<(Key, String)>,
-    #[serde(default, rename = "zones@2")]
-    zones: Arc<Zones>,
-    #[serde(default, rename = "joins@2")]
-    joins: Vec<(JobName, Arc<Join>)>,
-    #[serde(default, rename = "newest_runs@2")]
-    newest_runs: Vec<(JobName, (ExecutionId, Wall))>,
-    #[serde(default, rename = "staged@2")]
-    staged: Staged,
-    #[serde(default, rename = "backfills@2")]
-    backfills: Vec<Arc<Backfill>>,
-    #[serde(default, rename = "request_ids@2")]
-    request_ids: RequestIds,
-    #[serde(default, rename = "repeat_ended@2")]
-    repeat_ended: LogIndex,
-    #[serde(default, rename = "deliveries@2")]
-    deliveries: Vec<(JobName, (Wall, u32))>,
-    #[serde(default, rename = "spent@2")]
-    spent: Vec<(String, Spent)>,
-    #[serde(default, rename = "known_nodes@2")]
-    known_nodes: Vec<Arc<KnownNode>>,
-    #[serde(default, rename = "acknowledged@2")]
-    acknowledged: Vec<Arc<Acknowledgement>>,
 }
 
 impl State {
@@ -276,20 +218,6 @@ impl State {
         self.jobs.get(name)
     }
 
-    /// Returns the jobs that are due at or before `at`, earliest first, each with its `next`.
-    pub fn due_until(&self, at: Wall) -> impl Iterator<Item = (Wall, &JobName)> {
-        self.due.iter().map(|(due, name)| (*due, name)).take_while(move |(due, _)| *due <= at)
-    }
-
-    /// Returns the jobs that have a `next`, earliest first: all, or those behind `after`.
-    pub(crate) fn due_after(
-        &self,
-        after: Option<(Wall, JobName)>,
-    ) -> impl Iterator<Item = &(Wall, JobName)> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.due.range::<_, (Wall, JobName)>((from, Bound::Unbounded))
-    }
-
     /// Returns the jobs with [late scheduled times](crate::jobs::late_times), sorted by name: first
     /// those from `from` on, then those before it.
     pub fn late_from<'a>(&'a self, from: &'a JobName) -> impl Iterator<Item = &'a Arc<Job>> {
@@ -298,16 +226,9 @@ impl State {
         names.filter_map(|name| self.jobs.get(name))
     }
 
-    /// Returns the earliest time at which a job is due.
-    pub fn next_due(&self) -> Option<Wall> {
-        self.due.get_min().map(|(due, _)| *due)
-    }
-
-    /// Returns the earliest time after `at` at which a job is due.
-    pub fn next_due_after(&self, at: Wall) -> Option<Wall> {
-        let later = Wall::from_micros(at.as_micros().saturating_add(1));
-        let least = (later, JobName::least());
-        self.due.range(least..).next().map(|(due, _)| *due)
+    /// Returns the jobs whose last run has failed or was missed, sorted by name.
+    pub(crate) fn failing_jobs(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.failing.iter().filter_map(|name| self.jobs.get(name))
     }
 
     /// Returns the time from which `@every` will count if `spec` is saved now: the stored anchor if
@@ -377,139 +298,38 @@ impl State {
     }
 }
 
-impl From<State> for Image {
-    fn from(state: State) -> Self {
-        let nodes = state.nodes.iter().map(|(name, node)| (name.clone(), node.clone()));
-        Self {
-            applied: state.applied,
-            last_stamp: state.last_stamp,
-            cluster: state.cluster,
-            nodes: nodes.collect(),
-            jobs: state.jobs.values().cloned().collect(),
-            open: state.open.values().cloned().collect(),
-            groups: state.groups.values().copied().collect(),
-            dedup: state.dedup.image(),
-            timezone: state.timezone,
-            lost: state.lost.values().cloned().collect(),
-            level: state.level,
-            raised_by: state.raised_by,
-            limits: state.limits,
-            pauses: state.pauses,
-            calendars: state.calendars.into_iter().collect(),
-            misfire: state.misfire,
-            met: state.met.into_iter().collect(),
-            tally: state.tally.into(),
-            totals: state.totals,
-            problems: state.problems.into_iter().collect(),
-            access: state.access,
-            secrets: state.secrets.into_iter().collect(),
-            outlets: state.outlets.into_iter().collect(),
-            owners: state.owners.into_iter().collect(),
-            zones: state.zones,
-            joins: state.joins.into_iter().collect(),
-            newest_runs: state.newest_runs.into_iter().collect(),
-            staged: state.staged,
-            backfills: state.backfills.values().cloned().collect(),
-            request_ids: state.request_ids,
-            repeat_ended: state.repeat_ended,
-            deliveries: state.deliveries.into_iter().collect(),
-            spent: state.accounts.spent.into_iter().collect(),
-            known_nodes: state.known_nodes.by_name.values().cloned().collect(),
-            acknowledged: state.acknowledged,
-        }
-    }
-}
-
-impl From<Image> for State {
-    fn from(image: Image) -> Self {
-        let mut state = Self {
-            applied: image.applied,
-            last_stamp: image.last_stamp,
-            cluster: image.cluster,
-            timezone: image.timezone,
-            nodes: image.nodes.into_iter().collect(),
-            groups: image.groups.into_iter().map(|group| (group.id, group)).collect(),
-            dedup: WriteDedup::restore(image.dedup),
-            level: image.level,
-            raised_by: image.raised_by,
-            limits: image.limits,
-            pauses: image.pauses,
-            calendars: image.calendars.into_iter().collect(),
-            misfire: image.misfire,
-            tally: image.tally.into(),
-            totals: image.totals,
-            problems: image.problems.into_iter().collect(),
-            access: image.access,
-            secrets: image.secrets.into_iter().collect(),
-            outlets: image.outlets.into_iter().collect(),
-            owners: image.owners.into_iter().collect(),
-            zones: image.zones,
-            staged: image.staged,
-            request_ids: image.request_ids,
-            repeat_ended: image.repeat_ended,
-            deliveries: image.deliveries.into_iter().collect(),
-            acknowledged: image.acknowledged,
-            ..Self::default()
-        };
-        for node in image.known_nodes {
-            state.known_nodes.store(Arc::unwrap_or_clone(node));
-        }
-        state.limits.teams = state.teams().clone();
-        state.accounts.spent = image.spent.into_iter().collect();
-        for job in image.jobs {
-            state.store_job(job);
-        }
-        state.update_firsts();
-        state.met = image.met.into_iter().collect();
-        state.joins = image.joins.into_iter().collect();
-        state.newest_runs = image.newest_runs.into_iter().collect();
-        // The queue of a step depends on its run, which has a lower id.
-        for record in image.open {
-            state.store_open(record);
-        }
-        state.backfills = image.backfills.into_iter().map(|it| (it.plan.job.clone(), it)).collect();
-        for record in image.lost {
-            state.store_lost(record);
-        }
-        state
-    }
-}
-
 impl State {
-    /// Returns the time under which a job is in the index `due`, or `None` if it is disabled or
-    /// paused.
-    pub(super) fn listed_at(&self, job: &Job) -> Option<Wall> {
-        let is_off = job.spec.disabled || self.pauses.of_job(&job.spec).is_some();
-        job.next.filter(|_| !is_off)
-    }
-
     /// Saves a job, replaces the one with its name, and updates the indexes.
     pub(super) fn store_job(&mut self, job: Arc<Job>) {
-        let (name, after) = (job.spec.name.clone(), self.listed_at(&job));
-        if job.late.spans.is_empty() {
-            self.late.remove(&name);
-        } else {
-            self.late.insert(name.clone());
-        }
-        self.stir(&name);
-        let (spec, old) = (Arc::clone(&job.spec), self.jobs.insert(name.clone(), job));
-        let before = old.as_ref().and_then(|old| self.listed_at(old));
+        let name = &job.spec.name;
+        self.stir(name);
+        let old = self.jobs.insert(name.clone(), Arc::clone(&job));
+        let old = old.as_deref();
+        let is_late = |job: &Job| !job.late.spans.is_empty();
+        index(&mut self.late, name, old.is_some_and(is_late), is_late(&job));
+        index(&mut self.failing, name, old.is_some_and(is_failing), is_failing(&job));
         if old.is_none() {
-            self.hold_job(&name, 1);
+            self.hold_job(name, 1);
         }
-        if old.as_ref().is_none_or(|old| !Arc::ptr_eq(&old.spec, &spec)) {
-            self.relate(old.as_ref().map(|old| &*old.spec), Some(&spec));
-            self.queues.set_rule(&name, || Rule::new(self.jobs.get(&name), &self.limits));
-            self.sort_apart_of(&name);
+        let is_new = old.is_none_or(|old| !Arc::ptr_eq(&old.spec, &job.spec));
+        if is_new {
+            self.relate(old.map(|old| &*old.spec), Some(&job.spec));
+            self.count_calendar_users(old.map(|old| &*old.spec), Some(&job.spec));
+            self.queues.set_rule(name, || Rule::new(Some(&job), &self.limits));
+            self.sort_apart_of(name);
         }
+        let (before, after) = (old.and_then(time_of), time_of(&job));
         if before == after {
+            if is_new {
+                self.relist(&job);
+            }
             return;
         }
         if let Some(next) = before {
-            self.due.remove(&(next, name.clone()));
+            self.timetable.remove(&(next, name.clone()));
         }
         if let Some(next) = after {
-            self.due.insert((next, name));
+            self.timetable.insert((next, name.clone()), self.pauses.of_job(&job.spec).is_some());
         }
     }
 
@@ -518,9 +338,11 @@ impl State {
         let job = self.jobs.remove(name)?;
         self.hold_job(name, -1);
         self.late.remove(name);
+        self.failing.remove(name);
         if let Some(next) = job.next {
-            self.due.remove(&(next, name.clone()));
+            self.timetable.remove(&(next, name.clone()));
         }
+        self.count_calendar_users(Some(&job.spec), None);
         self.relate(Some(&job.spec), None);
         self.joins.remove(name);
         self.newest_runs.remove(name);
@@ -621,6 +443,19 @@ impl State {
             self.remove_lost(id);
         }
     }
+}
+
+/// Keeps a job in an index for as long as it has a property.
+fn index(names: &mut OrdSet<JobName>, name: &JobName, had: bool, has: bool) {
+    match (had, has) {
+        (false, true) => drop(names.insert(name.clone())),
+        (true, false) => drop(names.remove(name)),
+        (true, true) | (false, false) => {}
+    }
+}
+
+pub(super) fn is_failing(job: &Job) -> bool {
+    matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed) || job.misses_runs()
 }
 
 fn results_len(record: &Execution) -> usize {

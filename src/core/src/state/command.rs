@@ -211,6 +211,8 @@ pub enum Command {
     Node(NodeName, NodeChange),
     /// Acknowledges a problem, or takes that back.
     Acknowledge(Box<Acknowledge>),
+    /// Takes a change of a setting to the next jobs: see [`State::has_pass`](super::State::has_pass).
+    Pass,
 }
 
 impl Command {

@@ -87,6 +87,7 @@ impl Command {
             Self::Run(_) => Level::STEPS,
             Self::Nodes(_) | Self::Node(..) => Level::FLEET,
             Self::Acknowledge(_) => Level::ACKNOWLEDGEMENTS,
+            Self::Pass => Level::PASSES,
             Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
             Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
                 Level::TEAMS
@@ -214,6 +215,7 @@ impl Command {
             | Self::Count { .. }
             | Self::Delivery(_)
             | Self::Nodes(_)
+            | Self::Pass
             | Self::Told { .. } => none,
         }
     }
@@ -343,6 +345,7 @@ impl fmt::Display for Command {
             Self::Nodes(news) => write!(f, "news of nodes: {} described", news.described.len()),
             Self::Node(name, change) => write!(f, "node {name}: {change}"),
             Self::Acknowledge(it) => write!(f, "acknowledge {it}"),
+            Self::Pass => f.write_str("take changed settings to the next jobs"),
             Self::ZoneRules { update, .. } => {
                 write!(f, "use the time zone rules {}", update.rules.version())
             }

@@ -131,6 +131,7 @@ impl State {
         let rejected = results.enumerate().filter_map(|(at, result)| Some((at, result.err()?)));
         let rejected = rejected.collect();
         self.update_firsts();
+        self.finish_pass();
         (turn.edits, rejected)
     }
 

@@ -14,8 +14,8 @@ use crate::state::level::Level;
 use crate::state::pauses::{Pause, scopes_of};
 use crate::time::Wall;
 
-/// The least number of pauses that are added between two searches for obsolete ones. A search can
-/// read all jobs.
+/// The least number of pauses that are added between two searches for obsolete ones. A search reads
+/// all jobs that are paused or late.
 const SWEEP_EVERY: u64 = 256;
 
 impl State {
@@ -26,7 +26,8 @@ impl State {
             return;
         }
         self.pauses.older.push(pause);
-        if self.pauses.older.len > self.pauses.older.sweep_above {
+        // A job that a pass has not reached may get an earlier time.
+        if self.pauses.older.len > self.pauses.older.sweep_above && !self.pass.retimes() {
             let needed = self.needed_pauses();
             let mut older =
                 self.pauses.older.filtered(|it| needed.contains(&(&it.scope, it.until)));
@@ -50,7 +51,8 @@ impl State {
             }
         }
         if let Some(end) = last_shared_end {
-            for job in self.jobs().filter(|job| first_undecided(job).is_some_and(|at| at < end)) {
+            let names = self.timetable.all_before(end).chain(&self.late);
+            for job in names.filter_map(|name| self.job(name)) {
                 let lists = scopes_of(&job.spec).filter_map(|scope| by_scope.get(&scope));
                 needed.extend(lists.flat_map(|pauses| self.needs(job, pauses)));
             }

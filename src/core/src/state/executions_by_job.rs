@@ -9,6 +9,11 @@ use crate::id::{ExecutionId, JobName};
 pub(super) struct ByJob(OrdMap<JobName, OrdSet<ExecutionId>>);
 
 impl ByJob {
+    /// Returns the jobs that have executions.
+    pub(super) fn jobs(&self) -> impl Iterator<Item = &JobName> {
+        self.0.keys()
+    }
+
     pub(super) fn insert(&mut self, job: &JobName, id: ExecutionId) {
         self.0.entry(job.clone()).or_default().insert(id);
     }

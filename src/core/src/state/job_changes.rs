@@ -40,6 +40,9 @@ impl State {
         if spec.rules().calendars.iter().any(|name| !self.calendars.contains_key(name)) {
             return Err(Reject::RuleNotFound);
         }
+        let mut spec = JobSpec::clone(spec);
+        self.shared.share(&mut spec);
+        let spec = &Arc::new(spec);
         let Some(old) = self.jobs.get(&spec.name).cloned() else {
             self.check_job_quota(&spec.name)?;
             let mut job = Job::new(Arc::clone(spec), turn.index, turn.stamp);

@@ -140,6 +140,10 @@ impl Level {
     /// The first level at which problems can be acknowledged, and have the line with the error.
     pub const ACKNOWLEDGEMENTS: Self = Self(9);
 
+    /// The first level at which a pause by label, a calendar and the default time zone reach the
+    /// jobs of a large cluster in steps.
+    pub(crate) const PASSES: Self = Self(9);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(9);
 }

@@ -6,10 +6,12 @@
 //! | `command_properties` | what each command changes, and the level that introduced it |
 //! | [`level`] | the format version that all servers of a cluster can read |
 //! | [`cluster_state`] | the state, its indexes and its queries |
+//! | `timetable`, `job_pass` | which job is due next; changes that reach any number of jobs |
+//! | `image`, `shared_values` | the state in a snapshot; the memory that jobs share |
 //! | `apply`, `turn` | the application of one log entry |
 //! | [`transactions`], `edits`, `renames` | changes of many jobs and settings, all or none |
 //! | [`parts`], `staged_parts` | how a large one goes through the log |
-//! | [`permissions`] | who may read and change what |
+//! | [`permissions`], `role_views`, `role_jobs` | who may read and change what |
 //! | `new_runs`, `waiting_runs`, `node_turns`, [`placement_order`] | how a run gets its nodes |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
@@ -46,7 +48,9 @@ mod execution_results;
 mod executions_by_job;
 mod failing_jobs;
 mod first_jobs;
+mod image;
 mod job_changes;
+mod job_pass;
 mod job_view;
 pub(crate) mod joins;
 mod known_nodes;
@@ -70,6 +74,7 @@ mod renames;
 pub mod request_ids;
 mod restricted_roles;
 mod retries;
+mod role_jobs;
 mod role_views;
 pub mod run_command;
 pub mod run_counts;
@@ -78,12 +83,14 @@ mod run_queues;
 pub mod saved_rules;
 mod schedule_lag;
 pub mod secrets;
+mod shared_values;
 mod staged_parts;
 pub mod step_runs;
 mod team_accounts;
 mod teams;
 #[cfg(test)]
 mod tests;
+mod timetable;
 pub mod transactions;
 mod turn;
 mod waiting_runs;
@@ -93,4 +100,5 @@ mod zone_rules;
 
 pub(crate) use self::apply::NODE_COUNT_MAX;
 pub use self::cluster_state::{LOST_COUNT_MAX, NodeRecord, State};
+pub use self::role_jobs::RoleJobs;
 pub(crate) use self::waiting_runs::begins_workflow;

@@ -92,6 +92,7 @@ impl Command {
             | Self::Told { .. }
             | Self::Delivery(_)
             | Self::Nodes(_)
+            | Self::Pass
             | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
         }
     }

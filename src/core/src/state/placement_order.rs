@@ -177,9 +177,13 @@ impl State {
             return due;
         }
         let mut teams: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-        let (mut due, mut found) = (self.due.range::<_, (Wall, JobName)>(..), Vec::new());
+        let listed = &self.timetable.listed;
+        let (mut due, mut found) = (listed.range::<_, (Wall, JobName)>(..), Vec::new());
         for _ in 0..DUE_LOOKS_MAX {
             let Some((time, name)) = due.next().filter(|(time, _)| *time <= at) else { break };
+            if self.is_listed_in_pause(name) {
+                continue;
+            }
             let owner = self.teams().prefix_of(name.as_str());
             let count = teams.entry(owner.map(|(_, team)| team)).or_default();
             if *count < most {
@@ -192,7 +196,7 @@ impl State {
             let rest = rest.as_deref().or_else(|| self.teams().prefix_after(name.as_str()));
             let next =
                 rest.map_or((*time + TICK, JobName::least()), |it| (*time, JobName::bound(it)));
-            due = self.due.range(next..);
+            due = listed.range(next..);
         }
         found.sort_by_cached_key(|(_, name)| rank(name));
         teams.clear();

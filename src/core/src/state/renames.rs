@@ -37,6 +37,8 @@ impl State {
         from: &JobName,
         to: &JobName,
     ) -> Result<(), Reject> {
+        let changed: Vec<JobName> = self.children_of(from).chain([from]).cloned().collect();
+        changed.iter().for_each(|name| self.update_times(name));
         let old = self.jobs.get(from).cloned().ok_or(Reject::JobNotFound)?;
         if self.jobs.contains_key(to) || self.open_by_job.len_of(to) > 0 {
             return Err(Reject::NameTaken);

@@ -15,7 +15,7 @@ use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Rules;
 use crate::jobs::pause_scope::Scope;
 use crate::planted::{Fault, is_planted};
-use crate::state::State;
+use crate::state::{RoleJobs, State};
 
 impl Role {
     /// Returns whether this role may read settings of a kind. A role in teams reads only some of
@@ -125,18 +125,44 @@ impl State {
     /// not apply to, their executions, and what belongs to other teams.
     #[must_use]
     pub fn seen_by(&self, role: &Role) -> Self {
-        if role.is_of_teams() {
-            return self.seen_by_teams(role);
+        RoleJobs::new(role.clone()).view(self)
+    }
+
+    /// Returns the view of a restricted role. `own` has its jobs.
+    pub(super) fn view_with(&self, role: &Role, own: &Self) -> Self {
+        match role.is_of_teams() {
+            true => self.seen_by_teams(role, own),
+            false => self.seen_by_names(role, own),
         }
+    }
+
+    /// Replaces the jobs and their indexes by those of `own`.
+    fn take_jobs_of(&mut self, own: &Self) {
+        (self.jobs, self.timetable) = (own.jobs.clone(), own.timetable.clone());
+        (self.late, self.failing) = (own.late.clone(), own.failing.clone());
+        (self.children, self.calendar_users) = (own.children.clone(), own.calendar_users.clone());
+        for (team, _) in self.teams().clone().iter() {
+            let count = own.accounts.held.get(team).map_or(0, |held| held.jobs);
+            self.accounts.change_held(team, |held| held.jobs = count);
+        }
+    }
+
+    fn seen_by_names(&self, role: &Role, own: &Self) -> Self {
+        let shows = |job: &JobName| own.jobs.contains_key(job) || !self.jobs.contains_key(job);
         let mut state = self.clone();
-        if !role.is_narrow() {
-            return state;
+        for job in self.open_by_job.jobs().filter(|job| !shows(job)) {
+            self.open_by_job.of(job).for_each(|id| drop(state.remove_open(id)));
         }
-        for job in self.jobs().filter(|job| !role.covers(&job.spec)) {
-            for id in self.open_by_job.of(&job.spec.name) {
-                state.remove_open(id);
-            }
-            state.remove_job(&job.spec.name);
+        state.take_jobs_of(own);
+        (state.met, state.joins) = (only(&self.met, shows), only(&self.joins, shows));
+        state.newest_runs = only(&self.newest_runs, shows);
+        state.problems = only(&self.problems, shows);
+        state.backfills = only(&self.backfills, shows);
+        state.deliveries = only(&self.deliveries, shows);
+        let is_hidden = |scope: &Scope| matches!(scope, Scope::Job(job) if !shows(job));
+        state.pauses = self.pauses.only(|scope| !is_hidden(scope));
+        for pause in self.pauses.open().filter(|pause| is_hidden(&pause.scope)) {
+            state.forget_owner(&Definition::Pause(pause.scope.clone(), None));
         }
         if !self.teams().is_empty() {
             let is_own =
@@ -158,7 +184,7 @@ impl State {
         if !role.is_of_teams() {
             return self.clone();
         }
-        let mut state = self.seen_by_teams(role);
+        let mut state = self.seen_by(role);
         let is_ours = |team: &&String| role.rank_in(team).is_some();
         let parents = self.jobs().filter(|job| !role.covers(&job.spec)).filter_map(|job| {
             let teams: Vec<String> =
@@ -173,7 +199,7 @@ impl State {
         state
     }
 
-    fn seen_by_teams(&self, role: &Role) -> Self {
+    fn seen_by_teams(&self, role: &Role, own: &Self) -> Self {
         let shows = |kind, name: &str| self.shows_setting(role, &Key { kind, name: name.into() });
         let is_own = |job: &JobName| role.rank_for_name(job.as_str()).is_some();
         let is_own_run = |run| self.open.get(&run).is_some_and(|it| is_own(&it.job));
@@ -200,10 +226,12 @@ impl State {
                 Scope::Job(job) => is_own(job),
             }),
             known_nodes: self.nodes_seen_by(role),
+            pass: self.pass.of_view(|name| shows(DefinitionKind::Calendar, name)),
             access,
             limits,
             ..Self::default()
         };
+        state.take_jobs_of(own);
         for membership in &role.teams {
             self.copy_team(&membership.team, &membership.prefixes, &mut state);
         }
@@ -220,19 +248,16 @@ impl State {
         state
     }
 
-    /// Adds the jobs of a team to a view, with their executions and counts.
+    /// Adds the executions and counts of a team to a view, and what the state has about its jobs.
     fn copy_team(&self, team: &str, prefixes: &[String], view: &mut Self) {
-        for job in self.jobs_under(prefixes) {
-            let name = &job.spec.name;
-            view.store_job(Arc::clone(job));
-            copy(&self.firsts, &mut view.firsts, name);
-            copy(&self.joins, &mut view.joins, name);
-            copy(&self.newest_runs, &mut view.newest_runs, name);
-            copy(&self.problems, &mut view.problems, name);
-            copy(&self.backfills, &mut view.backfills, name);
-            for record in self.lost_by_job.of(name).filter_map(|id| self.lost.get(&id)) {
-                view.store_lost(Arc::clone(record));
-            }
+        copy_under(&self.firsts, &mut view.firsts, prefixes);
+        copy_under(&self.joins, &mut view.joins, prefixes);
+        copy_under(&self.newest_runs, &mut view.newest_runs, prefixes);
+        copy_under(&self.problems, &mut view.problems, prefixes);
+        copy_under(&self.backfills, &mut view.backfills, prefixes);
+        let is_under = |job: &JobName| prefixes.iter().any(|it| job.as_str().starts_with(it));
+        for record in self.lost.values().filter(|it| is_under(&it.job)) {
+            view.store_lost(Arc::clone(record));
         }
         let is_its = |job: &JobName| self.teams().owner_of(job.as_str()) == Some(team);
         for record in self.open.values().filter(|record| is_its(&record.job)) {
@@ -291,4 +316,17 @@ fn only<K: Ord + Clone, V: Clone>(all: &OrdMap<K, V>, keeps: impl Fn(&K) -> bool
 
 fn copy<K: Ord + Clone, V: Clone>(from: &OrdMap<K, V>, to: &mut OrdMap<K, V>, key: &K) {
     to.extend(from.get(key).map(|value| (key.clone(), value.clone())));
+}
+
+/// Copies the entries of the jobs whose names begin with one of `prefixes`.
+fn copy_under<V: Clone>(
+    from: &OrdMap<JobName, V>,
+    to: &mut OrdMap<JobName, V>,
+    prefixes: &[String],
+) {
+    for prefix in prefixes {
+        let entries = from.range(JobName::bound(prefix)..);
+        let entries = entries.take_while(|(name, _)| name.as_str().starts_with(prefix));
+        to.extend(entries.map(|(name, value)| (name.clone(), value.clone())));
+    }
 }

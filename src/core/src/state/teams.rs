@@ -163,6 +163,7 @@ impl State {
         why: &str,
     ) {
         for child in children {
+            self.update_times(&child);
             let Some(old) = self.jobs.get(&child).cloned() else { continue };
             let (mut spec, mut rules) = (JobSpec::clone(&old.spec), old.spec.rules().clone());
             rules.parents.retain(|other| other != parent);

@@ -8,8 +8,11 @@ mod joins;
 mod joins_exhaustive;
 mod lag;
 mod late;
+mod many_jobs;
 mod maximums;
 mod notices;
+#[cfg(feature = "planted-faults")]
+mod passes;
 mod problems;
 mod queues;
 mod random;

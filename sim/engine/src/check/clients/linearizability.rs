@@ -149,6 +149,8 @@ impl Linearizability {
 
     /// Compares the answer to a read with the log at its position.
     fn compare(&mut self, judge: &mut Judge, op: OpId, at: LogIndex, state: &State) {
+        // The log gives a job its revision at once, which a pass brings to it later.
+        let state = &state.after_pass();
         let before = self.changes.partition_point(|change| change.index <= at);
         let changes = &self.changes[..before];
         let jobs = changes.last().map_or(0, |change| change.jobs);

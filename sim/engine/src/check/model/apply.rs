@@ -114,6 +114,8 @@ impl Model {
             // Notifications are compared by a checker of their own.
             Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
             Command::Nodes(_) | Command::Node(..) | Command::Acknowledge(_) => true,
+            // In the model, a changed setting reaches all jobs at once.
+            Command::Pass => true,
             Command::Raise { level, .. } => self.raise(*level),
         }
     }
@@ -297,6 +299,7 @@ fn write_of(entry: &Stamped, fate: WriteResult) -> Option<Step> {
         | Command::Nodes(_)
         | Command::Node(..)
         | Command::Acknowledge(_)
+        | Command::Pass
         | Command::ZoneRules { .. }
         | Command::Access(_) => return None,
     };

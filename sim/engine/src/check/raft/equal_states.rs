@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, LogIndex};
@@ -24,6 +25,9 @@ const RECENT_MAX: usize = 256;
 /// The most states that wait for a comparison because they are ahead of the known commit index.
 const WAITING_MAX: usize = 16;
 
+/// During a pass, no job that is due within this time may be paused.
+const AHEAD: Duration = Duration::from_secs(10);
+
 #[derive(Debug)]
 pub(crate) struct EqualStates {
     states: Count,
@@ -31,6 +35,9 @@ pub(crate) struct EqualStates {
     /// The state after each of the last entries, oldest first. It is empty if the log is not known
     /// from its beginning. Then the servers are compared with each other.
     recent: VecDeque<State>,
+    /// The last two of them as they are after their passes, if they have one. The checkers get
+    /// these: what users see must not depend on how far a pass has come.
+    after_pass: [Option<State>; 2],
     is_whole: bool,
     /// Changes of the history by the last entry.
     changes: Vec<Change>,
@@ -44,6 +51,7 @@ impl EqualStates {
             states: Count::new("equal states"),
             histories: Count::new("equal histories"),
             recent: VecDeque::from([State::default()]),
+            after_pass: [None, None],
             is_whole: true,
             changes: Vec::new(),
             waiting: VecDeque::new(),
@@ -55,6 +63,7 @@ impl EqualStates {
     pub(crate) fn give_up_replay(&mut self) {
         self.is_whole = false;
         self.recent.clear();
+        self.after_pass = [None, None];
     }
 
     /// An entry was committed. `model` includes it, and `steps` are its effects.
@@ -65,15 +74,28 @@ impl EqualStates {
         model: &Model,
         steps: &[Step],
     ) {
-        let Some(mut state) = self.recent.back().cloned() else { return };
-        self.changes = state.apply(index, entry).1;
+        let Some(mut applied) = self.recent.back().cloned() else { return };
+        self.changes = applied.apply(index, entry).1;
+        let after_pass = applied.has_pass().then(|| applied.after_pass());
+        let state = after_pass.as_ref().unwrap_or(&applied);
+        if let Some(state) = &after_pass {
+            let due = applied.due_until(state.last_stamp() + AHEAD);
+            let mut due = due.filter_map(|(_, name)| state.job(name)).map(|job| &job.spec);
+            let paused = due.find(|spec| state.pauses().of_job(spec).is_some());
+            self.states.check(judge, paused.is_none(), || {
+                format!(
+                    "after entry {index}, {} is due in its pause",
+                    say(paused.map(|it| &it.name))
+                )
+            });
+        }
         for step in steps {
             match step {
                 Step::Moved { spec, .. } => {
-                    self.compare_job(judge, index, &state, model, &spec.name);
+                    self.compare_job(judge, index, state, model, &spec.name);
                 }
                 Step::Defined { job, .. } | Step::Instant { job, .. } | Step::Waits { job, .. } => {
-                    self.compare_job(judge, index, &state, model, job);
+                    self.compare_job(judge, index, state, model, job);
                 }
                 Step::Opened(_) | Step::Closed { .. } => {
                     let (theirs, ours) = (state.open_count(), model.executions.open_count());
@@ -88,7 +110,8 @@ impl EqualStates {
                 | Step::Decided(_) => {}
             }
         }
-        self.recent.push_back(state);
+        self.recent.push_back(applied);
+        self.after_pass = [self.after_pass[1].take(), after_pass];
         if self.recent.len() > RECENT_MAX {
             self.recent.pop_front();
         }
@@ -102,12 +125,12 @@ impl EqualStates {
     /// Returns the product's state after the last entry, and the changes of the history by that
     /// entry.
     pub(crate) fn newest(&self) -> Option<(&State, &[Change])> {
-        Some((self.recent.back()?, &self.changes))
+        Some((self.after_pass[1].as_ref().or(self.recent.back())?, &self.changes))
     }
 
     /// Returns the product's state before the last entry.
     pub(crate) fn previous(&self) -> Option<&State> {
-        self.recent.iter().nth_back(1)
+        self.after_pass[0].as_ref().or(self.recent.iter().nth_back(1))
     }
 
     fn compare_job(

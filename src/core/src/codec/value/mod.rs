@@ -30,6 +30,7 @@
 //!   the feature level of the cluster ensures that.
 //! - Nothing else in a type changes: no field is removed, moved or given another type.
 
+pub(crate) mod pieces;
 mod read;
 mod write;
 

@@ -17,7 +17,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    fn varint(&mut self, mut number: u64) {
+    pub(super) fn varint(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.out.push(low_bits(number) | 0x80);
             number >>= 7;

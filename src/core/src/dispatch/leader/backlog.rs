@@ -152,7 +152,7 @@ impl Sweep {
         if self.again_at.is_some_and(|at| self.is_outdated || now.mono >= at) {
             *self = Self::default();
         }
-        let due = || state.due_after(self.after.clone()).take_while(move |it| it.0 <= now.wall);
+        let due = || state.due_after(self.after.clone(), now.wall);
         let (jobs, is_at_end) = (due().take(LOOKS_MAX), due().next().is_none());
         if is_at_end {
             let pause = SWEEP_EVERY.max(pause_after_scan(self.looks));

@@ -24,7 +24,7 @@ use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::late_times::{SPANS_MAX, Span};
 use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
-use crate::planted::stress::{Limit, limit};
+use crate::planted::stress::{Limit, limit, spend};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
@@ -225,6 +225,7 @@ impl Leader {
         claims: &mut Vec<Claim>,
         may_run: bool,
     ) -> Option<Span> {
+        spend(1);
         let mut first = job.next.filter(|due| *due <= now.wall)?;
         let begun = shown_at(now, self.since);
         if first < begun && is_planted(Fault::WindowLost) {
@@ -318,6 +319,7 @@ impl Leader {
         newer: &BTreeSet<JobName>,
         step: &mut Step,
     ) -> Option<Claim> {
+        spend(1);
         let oldest = *job.late.spans.first()?;
         if state.pauses().of(&job.spec).is_some() {
             return None;

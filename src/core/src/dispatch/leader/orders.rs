@@ -18,7 +18,7 @@ use crate::id::{ExecutionId, NodeId, SessionId};
 use crate::jobs::execution::{Execution, Outcome, Target};
 use crate::jobs::job::Job;
 use crate::jobs::options::Keeps;
-use crate::planted::stress::{Limit, Rare, is_provoked, limit};
+use crate::planted::stress::{Limit, Rare, is_provoked, limit, spend};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::level::Level;
@@ -68,7 +68,7 @@ impl Leader {
         self.silent_since.retain(|node, _| !pass.sessions.contains_key(node));
         self.order_scan.placing.extend(step.placements.iter().map(|it| it.execution));
         let placed = std::mem::take(&mut self.order_scan.placed);
-        if now.mono >= self.order_scan.all_at {
+        if now.mono >= self.order_scan.all_at || is_planted(Fault::BacklogScannedInEachStep) {
             return self.order_all(now, state, pass, step);
         }
         wake_at(step, self.order_scan.all_at);
@@ -117,6 +117,7 @@ impl Leader {
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) {
+        spend(1);
         let Some(target) = &execution.node else { return };
         if execution.course.cancelled.is_none() && pass.turns.waits(state, execution) {
             return;

@@ -61,7 +61,8 @@ impl Plan {
     /// Returns a plan that changes nothing yet.
     pub fn empty(state: &State, now: Wall) -> Self {
         let (edits, rejected, implied) = (Vec::new(), Vec::new(), Vec::new());
-        let (now, before, after) = (now.max(state.last_stamp()), state.clone(), state.clone());
+        let before = state.after_pass();
+        let (now, after) = (now.max(state.last_stamp()), before.clone());
         Self { now, before, after, edits, rejected, implied }
     }
 

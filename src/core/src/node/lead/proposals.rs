@@ -56,6 +56,7 @@ pub(super) enum Own {
     Place,
     Mark,
     EndPauses,
+    Pass,
     Told,
     Nodes,
 }
@@ -75,6 +76,7 @@ impl Own {
             | Self::Place
             | Self::Mark
             | Self::EndPauses
+            | Self::Pass
             | Self::Nodes
             | Self::Told => 0,
         }
@@ -192,7 +194,8 @@ impl Lead {
         }
         let Some(leading) = &mut self.leading else { return };
         // Runs change no nodes, of which there may be thousands to look at.
-        let is_of_runs = matches!(own, Own::Claim | Own::Report { .. } | Own::Place | Own::Mark);
+        let is_of_runs =
+            matches!(own, Own::Claim | Own::Report { .. } | Own::Place | Own::Mark | Own::Pass);
         leading.look = if is_of_runs { leading.look.max(Look::Jobs) } else { Look::Everything };
         match (own, &mut leading.stage) {
             (Own::Claim, Fresh::Yes(leader)) => leader.on_claimed(),
@@ -200,6 +203,7 @@ impl Lead {
             (Own::Place, Fresh::Yes(leader)) => leader.on_placed(),
             (Own::Mark, Fresh::Yes(leader)) => leader.on_marked(),
             (Own::EndPauses, Fresh::Yes(leader)) => leader.on_pauses_ended(),
+            (Own::Pass, Fresh::Yes(leader)) => leader.on_passed(),
             (Own::Admit(node), _) => leading.introduced.on_admitted(node),
             (Own::Nodes, _) => leading.node_news.on_settled(),
             (Own::Settle, _) => leading.introduced.on_settled(is_taken),
@@ -208,7 +212,12 @@ impl Lead {
             (Own::SetClock { from, to }, _) => self.on_clock_set(is_taken.then_some((from, to))),
             (Own::Overdue | Own::Told, _)
             | (
-                Own::Claim | Own::Report { .. } | Own::Place | Own::Mark | Own::EndPauses,
+                Own::Claim
+                | Own::Report { .. }
+                | Own::Place
+                | Own::Mark
+                | Own::EndPauses
+                | Own::Pass,
                 Fresh::Asking | Fresh::At(_),
             ) => {}
         }

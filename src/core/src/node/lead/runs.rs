@@ -104,6 +104,7 @@ impl Lead {
         let now = Now { mono: context.now.mono + self.skipped, wall };
         let mut step = leader.step(now, state, &nodes);
         let end_pauses = leader.end_pauses(now, state, &mut step);
+        let pass = leader.continue_pass(now, state, &step);
         if !step.placements.is_empty() {
             let row_of = |placement: &Placement| state.open_execution(placement.execution);
             step.placements.retain(|placement| {
@@ -132,6 +133,9 @@ impl Lead {
         }
         if let Some(command) = end_pauses {
             self.propose_own(wall, command, Own::EndPauses);
+        }
+        if let Some(command) = pass {
+            self.propose_own(wall, command, Own::Pass);
         }
         for (to, order) in step.orders {
             self.send_dispatch(to, Dispatch::Order(order));

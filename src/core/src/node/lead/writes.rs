@@ -89,7 +89,10 @@ impl Lead {
         write: &Write,
         by: Option<Arc<Author>>,
     ) -> Result<(), Refusal> {
-        let state = context.state;
+        let jobs = || changed_jobs(context.state, write).into_iter().map(|(name, _)| name);
+        let updated = context.state.after_pass_of(|| jobs().chain(write.runs()));
+        let state = updated.as_ref().unwrap_or(context.state);
+        let context = &Context { state, ..*context };
         // A write that is sent again may have changed the role or begun the pause itself.
         let is_new = || !state.has_carried_out(id);
         if let Some(by) = by.as_ref().filter(|it| it.credential.is_some())

@@ -468,7 +468,7 @@ impl Found {
                  leader",
             );
         }
-        let missed = state.jobs().filter(|job| job.misses_runs());
+        let missed = state.failing_jobs().filter(|job| job.misses_runs());
         let missed: Vec<&JobName> = missed.map(|job| &job.spec.name).collect();
         if let [first, ..] = missed.as_slice() {
             let verb = if missed.len() == 1 { "misses its" } else { "miss their" };

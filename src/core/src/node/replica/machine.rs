@@ -1,5 +1,6 @@
 //! Adapts [`crate::state::State`] to the trait of the Raft engine for replicated state machines.
 
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use crate::state::command_result::Applied;
 
 /// The replicated state, as the engine holds it.
 #[derive(Clone, Debug, Default)]
-pub(in crate::node) struct Replicated(pub(super) State);
+pub(in crate::node) struct Replicated(pub(super) Arc<State>);
 
 /// The result of applying a log entry.
 #[derive(Clone, Debug)]
@@ -101,7 +102,7 @@ impl Machine for Replicated {
         match decode::<Stamped>("log entry", payload) {
             Ok(entry) => {
                 let (starts, saves) = (self.starts(&entry.command), self.saves(&entry.command));
-                let (applied, changes) = self.0.apply(index, &entry);
+                let (applied, changes) = Arc::make_mut(&mut self.0).apply(index, &entry);
                 let started = starts.and_then(|id| self.0.open_execution(id)).cloned();
                 let saved = saves.iter().filter(|_| applied == Applied::Saved(index));
                 let saved = saved.filter_map(|job| self.0.job(job)).cloned().collect();
@@ -127,5 +128,13 @@ impl Machine for Replicated {
 
     fn restore(data: &[u8]) -> Result<Self, DecodeError> {
         decode("snapshot of the state", data).map(Self)
+    }
+
+    fn write_snapshot(&self, put: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        self.0.write_pieces(put)
+    }
+
+    fn read_snapshot(source: &mut dyn Read) -> io::Result<Self> {
+        State::read_pieces(source).map(Arc::new).map(Self)
     }
 }

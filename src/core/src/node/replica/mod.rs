@@ -4,6 +4,7 @@
 
 mod machine;
 
+use std::io::Read;
 use std::sync::Arc;
 
 use rand::RngExt;
@@ -88,7 +89,7 @@ impl Replica {
     pub(super) fn boot(
         config: &NodeConfig,
         rng: &mut StdRng,
-        recovered: &Recovered,
+        disk: (&Recovered, &mut dyn Read),
         history: Option<LogIndex>,
         now: Mono,
     ) -> Result<Self, consensus::BootError> {
@@ -96,7 +97,7 @@ impl Replica {
             return Ok(Self::default());
         }
         let (config, seed) = (engine_config(config), rng.random());
-        let engine = Engine::boot_silent(config, seed, recovered, history, now)?;
+        let engine = Engine::boot_reading(config, seed, disk, history, now)?;
         let raft = Arc::clone(engine.status());
         Ok(Self { engine: Some(engine), replayed: raft.last, raft, access: None })
     }
@@ -131,6 +132,12 @@ impl Replica {
 
     /// Returns the replicated state as this server has applied it; `None` on an agent.
     pub(super) fn state(&self) -> Option<State> {
+        self.read(State::clone)
+    }
+
+    /// Returns the same without a copy. No entry may be applied while it is held, or that has to
+    /// make one.
+    pub(super) fn shared_state(&self) -> Option<Arc<State>> {
         self.engine.as_ref().map(|engine| engine.machine().0)
     }
 

@@ -318,6 +318,7 @@ impl Model {
                 let bytes = codec::encode(&other);
                 let restored: State = codec::decode("snapshot", &bytes).unwrap();
                 assert_eq!(restored, other);
+                assert_eq!(State::read_pieces(&mut &bytes[..]).unwrap(), other);
                 other = restored;
             }
             history.carry_out(other.apply(LogIndex(n as u64 + 1), entry).1);
@@ -364,6 +365,8 @@ proptest! {
         let mut bytes = codec::encode(&model.bench.state).to_vec();
         let at = at % bytes.len();
         bytes[at] = byte;
+        let in_pieces = State::read_pieces(&mut &bytes[..]).ok();
+        prop_assert_eq!(in_pieces, codec::decode::<State>("snapshot", &bytes).ok());
         if let Ok(mut state) = codec::decode::<State>("snapshot", &bytes) {
             for (n, entry) in model.bench.log.iter().enumerate() {
                 state.apply(LogIndex(n as u64 + 1_000), entry);
