@@ -38,6 +38,7 @@
 #   make bench-fleet-sim AGENTS=1000 the same in the simulator
 #   make bench-reads                 how many reads a server answers
 #   make bench-runs N_JOBS=1000000   what jobs at rest cost, and how late jobs start
+#   make bench-many N_JOBS=10000000  snapshots, restarts and changes of settings with that many jobs
 #   make bench-page MINUTES=60       what the page costs in Chromium with 100,000 jobs
 
 CARGO ?= cargo
@@ -355,9 +356,14 @@ bench-reads:
 	$(CARGO) bench --locked -p cronclave --bench reads
 
 # How much memory jobs at rest take, how long none starts when the leader dies, and how late jobs
-# start that are due together: three servers, real processes. A million jobs need 6 GiB of memory.
+# start that are due together: three servers, real processes. A million jobs need 3 GiB of memory.
 bench-runs:
 	$(CARGO) bench --locked -p cronclave --bench runs -- --jobs $(N_JOBS)
+
+# What depends on the number of jobs, and how late other jobs are meanwhile. Ten million need 20 GiB.
+.PHONY: bench-many
+bench-many:
+	$(CARGO) bench --locked -p cronclave --bench runs -- --only jobs --jobs $(N_JOBS)
 
 # How soon the list of jobs is there, how it scrolls, and what a page takes that stays open.
 bench-page:

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use chrono::{DateTime, DurationRound as _, TimeDelta, Utc};
 use serde_json::Value;
 
-use super::cluster::{Cluster, Role, micros, poll};
+use super::cluster::{Cluster, micros, poll};
 use super::{calls, jobs, machine, sample};
 
 /// The servers of the cluster.
@@ -62,21 +62,6 @@ impl Bench {
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let (now, peak) = (mib(sample::memory(pid)), mib(sample::peak_memory(pid)));
         line("  memory of the leader", format!("{now:.0} MiB, at most {peak:.0} MiB"), "");
-    }
-
-    /// Reads the first page of the jobs, and adds a server.
-    pub(crate) fn grow(&mut self) {
-        let (leader, start) = (self.cluster.leader(), Instant::now());
-        let page = self.cluster.get(leader, "/v1/jobs?_end=100");
-        assert_eq!(page.map(|it| it.status), Some(200));
-        line("  the first page of the list", format!("{:.1?}", start.elapsed()), "");
-        let join = self.cluster.addr_of(leader).to_string();
-        let new = self.cluster.add("new", Role::Server);
-        self.cluster.nodes[new].args.extend(["--retry-join".to_owned(), join]);
-        let start = Instant::now();
-        self.cluster.spawn(new);
-        self.wait_for_jobs(new);
-        line("  until a new server has all", format!("{:.1?}", start.elapsed()), "");
     }
 
     /// Waits until a server answers a read that is up to date.
@@ -185,7 +170,7 @@ impl Bench {
 }
 
 /// When a run started, in microseconds, if it was claimed after `death`.
-fn start_after(row: &Value, death: DateTime<Utc>) -> Option<i64> {
+pub(crate) fn start_after(row: &Value, death: DateTime<Utc>) -> Option<i64> {
     let claimed = row["group"].as_i64()? / 1_000;
     let has_started = row["lateness"].is_number() && claimed > death.timestamp_micros();
     has_started.then(|| row["started_at"].as_str().map(micros))?

@@ -8,13 +8,23 @@ use serde_json::{Value, json};
 pub(crate) fn resting(number: usize) -> Value {
     let (minute, hour) = (number % 60, number / 60 % 24);
     json!({
-        "name": format!("backup-{number:07}"),
+        "name": name(number),
         "schedule": format!("0 {minute} {hour} 1 1 *"),
         "tags": { "dc": "dc1:1" },
         "metadata": { "team": format!("team-{}", number % 50) },
         "executor": "shell",
-        "executor_config": { "command": format!("/usr/local/bin/backup --disk {number}") },
+        "executor_config": { "command": command(number) },
     })
+}
+
+/// The name of a job that rests.
+pub(crate) fn name(number: usize) -> String {
+    format!("backup-{number:07}")
+}
+
+/// Its command.
+pub(crate) fn command(number: usize) -> String {
+    format!("/usr/local/bin/backup --disk {number}")
 }
 
 /// A job that runs on one server whenever `schedule` says so.

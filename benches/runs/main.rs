@@ -27,10 +27,12 @@ mod jobs;
 #[allow(dead_code, reason = "the other bench uses what this one does not")]
 mod load;
 mod machine;
+mod many;
 mod receiver;
 #[path = "../writes/sample.rs"]
 #[allow(dead_code, reason = "the other bench uses what this one does not")]
 mod sample;
+mod seed;
 mod state;
 mod steps;
 mod teams;
@@ -71,12 +73,7 @@ fn main() {
         Some("state") => state::measure(count),
         Some("steps") => steps::measure(),
         Some("teams") => teams::measure(),
-        Some("jobs") => {
-            let mut bench = bench::Bench::start();
-            bench.fill(count);
-            bench.takeover();
-            bench.grow();
-        }
+        Some("jobs") => many::measure(count),
         Some("callbacks") => callbacks::measure(&rates, seconds, &programs),
         Some("overload") => callbacks::overload(rates[rates.len() - 1], rates[0], programs[0]),
         Some(other) => panic!("--only does not know {other:?}: see benches/runs/main.rs"),
