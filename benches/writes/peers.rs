@@ -29,11 +29,12 @@ struct Load<'a> {
     length: Duration,
 }
 
-/// Prints the rates of writes at the leaders and their cost. `go` is the program of `benches/peers`.
+/// Prints the rates of writes at the leaders, and their cost. `go` is as in [`Load`].
 pub(crate) fn compare(go: Option<&Path>, clients: &[usize], length: Duration) {
     let version = etcd::version().unwrap_or_else(|reason| panic!("{reason}"));
     println!(
-        "\nwrites of {BODY_LEN} bytes, beside etcd {version}: medians of {ROUNDS} rounds of {length:?}"
+        "\nwrites of {BODY_LEN} bytes, beside etcd {version}: medians of {ROUNDS} rounds of \
+         {length:?}"
     );
     println!(
         "{:<12} {:<10} {:>9} {:>8} {:>8} {:>15} {:>15}",
@@ -54,7 +55,8 @@ pub(crate) fn compare(go: Option<&Path>, clients: &[usize], length: Duration) {
                 let (rate, refused, late) = (seen.rate(), seen.refused, seen.quantile(0.99));
                 let [servers, own] = [*cpu, seen.cpu_micros].map(|it| it / seen.writes() as f64);
                 println!(
-                    "{kind:<12} {peer:<10} {rate:>9.0} {refused:>8} {late:>8.1} {servers:>15.0} {own:>15.0}"
+                    "{kind:<12} {peer:<10} {rate:>9.0} {refused:>8} {late:>8.1} \
+                     {servers:>15.0} {own:>15.0}"
                 );
             }
         }

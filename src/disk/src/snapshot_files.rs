@@ -210,7 +210,7 @@ impl SnapshotFiles {
 
 impl Place {
     /// Writes and syncs a snapshot, with the history from `export`. Then removes older ones. `task`
-    /// distinguishes snapshots that are being built at the same time. An error of `go_on` ends the work.
+    /// distinguishes snapshots that are being built at the same time. An error of `go_on` ends it.
     pub(super) fn build(
         &self,
         task: u64,

@@ -6,7 +6,7 @@ use crate::jobs::calendars::{CALENDARS_MAX, Calendar};
 use crate::jobs::job::JobSpec;
 use crate::state::State;
 use crate::state::command_result::Reject;
-use crate::state::job_pass::Times;
+use crate::state::pass_tasks::Times;
 use crate::state::turn::Turn;
 
 impl State {

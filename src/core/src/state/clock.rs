@@ -12,8 +12,8 @@
 use std::sync::Arc;
 
 use super::command_result::Applied;
-use super::job_pass::Times;
 use super::level::Level;
+use super::pass_tasks::Times;
 use super::turn::Turn;
 use crate::id::{ExecutionId, Revision};
 use crate::jobs::job::{Job, JobSpec};

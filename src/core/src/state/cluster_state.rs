@@ -40,13 +40,12 @@ use crate::jobs::secrets::Secret;
 use crate::schedule::Zones;
 use crate::state::command::Role;
 use crate::state::executions_by_job::ByJob;
-use crate::state::image::Image;
-use crate::state::job_pass::Pass;
 use crate::state::joins::Join;
 use crate::state::level::Level;
 use crate::state::limits::Limits;
 use crate::state::node_table::KnownNodes;
 use crate::state::outlet::NotificationQueue;
+use crate::state::pass_tasks::Pass;
 use crate::state::pauses::Pauses;
 use crate::state::request_ids::RequestIds;
 use crate::state::run_counts::DailyCounts;
@@ -65,8 +64,7 @@ use crate::time::Wall;
 pub const LOST_COUNT_MAX: usize = 16_384;
 
 /// The replicated state of the cluster. A clone is cheap, and does not follow later changes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(from = "Image", into = "Image")]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     pub(super) applied: Option<LogIndex>,
     pub(super) last_stamp: Wall,

@@ -211,7 +211,7 @@ pub enum Command {
     Node(NodeName, NodeChange),
     /// Acknowledges a problem, or takes that back.
     Acknowledge(Box<Acknowledge>),
-    /// Takes a change of a setting to the next jobs: see [`State::has_pass`](super::State::has_pass).
+    /// Takes a change of a setting to the next jobs: see [`has_pass`](super::State::has_pass).
     Pass,
 }
 

@@ -1,15 +1,10 @@
 //! The state as it is written to a snapshot: [`Image`].
-//!
-//! It can be written and read in pieces, so that the encoded jobs are never in memory together. The
-//! bytes are the same as those of the whole value.
 
-use std::io::{self, Read};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::codec::value::pieces::{PieceReader, Put, write_with_list};
 use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeName};
 use crate::jobs::access::Access;
 use crate::jobs::backfill::Backfill;
@@ -24,11 +19,11 @@ use crate::jobs::recent::Acknowledgement;
 use crate::jobs::run_status::Group;
 use crate::jobs::secrets::Secret;
 use crate::schedule::Zones;
-use crate::state::job_pass::Pass;
 use crate::state::joins::Join;
 use crate::state::level::Level;
 use crate::state::limits::Limits;
 use crate::state::outlet::NotificationQueue;
+use crate::state::pass_tasks::Pass;
 use crate::state::pauses::Pauses;
 use crate::state::request_ids::RequestIds;
 use crate::state::run_counts::Day;
@@ -42,12 +37,13 @@ use crate::state::{NodeRecord, State};
 use crate::time::Wall;
 
 /// The fields of an [`Image`] before its jobs.
-type Head = (Option<LogIndex>, Wall, Option<ClusterId>, String, Vec<(NodeName, NodeRecord)>);
+pub(crate) type Head =
+    (Option<LogIndex>, Wall, Option<ClusterId>, String, Vec<(NodeName, NodeRecord)>);
 
 /// The state as it is written to a snapshot. It has plain lists, because the decoders of the
 /// persistent maps trust the length that the input claims.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Image {
+pub(crate) struct Image {
     applied: Option<LogIndex>,
     last_stamp: Wall,
     cluster: Option<ClusterId>,
@@ -215,29 +211,46 @@ impl From<Image> for State {
     }
 }
 
-impl State {
-    /// Passes the encoded state to `put`, in pieces.
-    pub(crate) fn write_pieces(&self, put: Put<'_>) -> io::Result<()> {
-        let image = Image::from(Self { jobs: OrdMap::new(), ..self.clone() });
-        let Image { applied, last_stamp, cluster, timezone, nodes, .. } = &image;
-        write_with_list(
-            &image,
-            &(applied, last_stamp, cluster, timezone, nodes),
-            || self.jobs(),
-            put,
-        )
+impl Serialize for State {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Image::from(self.clone()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for State {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Image::deserialize(deserializer).map(Self::from)
+    }
+}
+
+impl Image {
+    /// Returns the image of a state, with an empty list of jobs.
+    pub(crate) fn without_jobs(state: &State) -> Self {
+        State { jobs: OrdMap::new(), ..state.clone() }.into()
     }
 
-    /// Reads an encoded state to the end of `source`.
-    pub(crate) fn read_pieces(source: &mut dyn Read) -> io::Result<Self> {
-        let (mut jobs, mut shared) = (Vec::new(), SharedValues::default());
-        let mut image =
-            PieceReader::new(source).read_with_list::<Image, Head, _>(|mut job: Job| {
-                shared.share(Arc::make_mut(&mut job.spec));
-                jobs.push(Arc::new(job));
-            })?;
-        jobs.append(&mut image.jobs);
-        image.jobs = jobs;
-        Ok(Self { shared, ..image.into() })
+    /// Returns the fields before the jobs.
+    pub(crate) fn head(&self) -> Head {
+        (self.applied, self.last_stamp, self.cluster, self.timezone.clone(), self.nodes.clone())
+    }
+}
+
+/// The jobs of an image that are read one by one.
+#[derive(Default)]
+pub(crate) struct ReadJobs {
+    jobs: Vec<Arc<Job>>,
+    shared: SharedValues,
+}
+
+impl ReadJobs {
+    pub(crate) fn push(&mut self, mut job: Job) {
+        self.shared.share(Arc::make_mut(&mut job.spec));
+        self.jobs.push(Arc::new(job));
+    }
+
+    /// Returns the state of `image` with these jobs.
+    pub(crate) fn into_state(mut self, mut image: Image) -> State {
+        self.jobs.append(&mut image.jobs);
+        State { shared: self.shared, ..Image { jobs: self.jobs, ..image }.into() }
     }
 }

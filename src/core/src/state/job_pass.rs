@@ -1,9 +1,9 @@
-//! Changes that reach any number of jobs, in steps of a bounded size: [`Pass`].
+//! Changes that reach any number of jobs, in steps of a bounded size: a pass.
 //!
 //! A pause by label, a calendar and the default time zone can affect millions of jobs, and a server
 //! does nothing else while it applies an entry. So in a large cluster the entry only notes a task.
-//! Then the leader proposes [`Command::Pass`] until the pass has come by each job. A pass goes round
-//! in the order of names, and a new task joins it where it is, so no task holds up another one.
+//! Then the leader proposes [`Command::Pass`] until the pass has come by each job. A pass goes
+//! round in the order of names, and a new task joins it where it is, so no task holds up another.
 //!
 //! **Invariants**
 //! - A change is in force with its entry. No job runs in a pause or at a former time.
@@ -15,19 +15,17 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::clock::asked_anew;
 use super::command::Command;
 use super::level::Level;
+use super::pass_tasks::{Times, Work};
 use super::timetable::Division;
 use super::turn::Turn;
-use crate::id::{JobName, Revision};
+use crate::id::JobName;
 use crate::jobs::job::{Job, JobSpec};
 use crate::planted::stress::{Limit, limit, spend};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::time::Wall;
 
 /// The most jobs that one step looks at. A cluster with no more jobs needs no steps.
 const PASS_JOBS_MAX: usize = 4_096;
@@ -38,81 +36,6 @@ const RELIST_COST: usize = 4;
 /// A job with new times counts as this many looks. The leader has to calculate these times, and
 /// those of one step must leave room for due runs in its next claims.
 const RETIME_COST: usize = 16;
-
-/// The changes that have not reached all jobs.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pass {
-    /// The last job that was looked at; `None` at the beginning of a round.
-    after: Option<JobName>,
-    /// Oldest first.
-    tasks: Vec<Task>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct Task {
-    work: Work,
-    /// Where the pass was when the task began.
-    began_after: Option<JobName>,
-    /// Whether the pass has begun a new round since.
-    has_wrapped: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-enum Work {
-    /// A pause of this label has begun or ended.
-    Relist(String),
-    /// Scheduled times have changed with the entry of this revision and time stamp.
-    Retime(Times, Revision, Wall),
-}
-
-/// The setting by which scheduled times have changed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Times {
-    DefaultZone,
-    Calendar(String),
-}
-
-impl Pass {
-    /// Returns the labels whose pauses have not reached all jobs.
-    pub(super) fn labels(&self) -> impl Iterator<Item = &str> {
-        self.tasks.iter().filter_map(|task| match &task.work {
-            Work::Relist(label) => Some(label.as_str()),
-            Work::Retime(..) => None,
-        })
-    }
-
-    /// Returns whether jobs may have former times.
-    pub(super) fn retimes(&self) -> bool {
-        self.tasks.iter().any(|task| matches!(task.work, Work::Retime(..)))
-    }
-
-    /// Returns a new pass with the changes of times, for a view that has some of the calendars.
-    pub(super) fn of_view(&self, has_calendar: impl Fn(&str) -> bool) -> Self {
-        let mut pass = Self::default();
-        for Task { work, .. } in &self.tasks {
-            match work {
-                Work::Retime(Times::Calendar(name), ..) if !has_calendar(name) => {}
-                Work::Retime(..) => pass.add(work.clone()),
-                Work::Relist(_) => {}
-            }
-        }
-        pass
-    }
-
-    fn add(&mut self, work: Work) {
-        self.tasks.retain(|task| task.work != work);
-        self.tasks.push(Task { work, began_after: self.after.clone(), has_wrapped: false });
-    }
-
-    /// Moves behind the job `after`, or to a new round, and drops the tasks that are done.
-    fn advance(&mut self, after: Option<JobName>) {
-        self.tasks.retain_mut(|task| match &after {
-            Some(_) => !task.has_wrapped || after < task.began_after,
-            None => !std::mem::replace(&mut task.has_wrapped, true) && task.began_after.is_some(),
-        });
-        self.after = after.filter(|_| !self.tasks.is_empty());
-    }
-}
 
 impl State {
     /// Returns whether a pause by label, a calendar or the default time zone has changed, and has

@@ -6,7 +6,8 @@
 //! | `command_properties` | what each command changes, and the level that introduced it |
 //! | [`level`] | the format version that all servers of a cluster can read |
 //! | [`cluster_state`] | the state, its indexes and its queries |
-//! | `timetable`, `job_pass` | which job is due next; changes that reach any number of jobs |
+//! | `timetable`, `due_jobs` | which job is due next |
+//! | `job_pass`, `pass_tasks` | changes that reach any number of jobs |
 //! | `image`, `shared_values` | the state in a snapshot; the memory that jobs share |
 //! | `apply`, `turn` | the application of one log entry |
 //! | [`transactions`], `edits`, `renames` | changes of many jobs and settings, all or none |
@@ -41,6 +42,7 @@ pub mod command;
 pub(crate) mod command_properties;
 pub mod command_result;
 pub mod delivery;
+mod due_jobs;
 mod edits;
 mod ended_pauses;
 mod execution_reports;
@@ -48,7 +50,7 @@ mod execution_results;
 mod executions_by_job;
 mod failing_jobs;
 mod first_jobs;
-mod image;
+pub(crate) mod image;
 mod job_changes;
 mod job_pass;
 mod job_view;
@@ -65,6 +67,7 @@ pub(crate) mod node_turns;
 pub mod notifications;
 pub mod outlet;
 pub mod parts;
+mod pass_tasks;
 pub mod pauses;
 pub mod permissions;
 pub mod placement_order;

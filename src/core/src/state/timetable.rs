@@ -1,4 +1,4 @@
-//! The jobs in the order of their next scheduled times: [`Timetable`], and the queries of it.
+//! The jobs in the order of their next scheduled times: [`Timetable`].
 //!
 //! **Invariants**
 //! - Each enabled job that has a `next` is either `listed` or `paused`, and no other job is.
@@ -6,15 +6,12 @@
 //!   reach it. The same holds the other way round for `listed`, but no query returns a paused job.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 use imbl::OrdSet;
 
 use crate::id::JobName;
 use crate::jobs::job::Job;
-use crate::planted::{Fault, is_planted};
-use crate::state::State;
-use crate::time::{TICK, Wall};
+use crate::time::Wall;
 
 /// A job with its `next`.
 pub(super) type Entry = (Wall, JobName);
@@ -69,52 +66,16 @@ impl Timetable {
         }
     }
 
+    /// Moves an entry to the paused ones, or back.
+    pub(super) fn relist(&mut self, entry: &Entry, is_paused: bool) {
+        let Self { listed, paused, .. } = self;
+        let (from, to) = if is_paused { (listed, paused) } else { (paused, listed) };
+        to.extend(from.remove(entry));
+    }
+
     /// Returns the jobs whose `next` is before `end`, whether they are paused or not.
     pub(super) fn all_before(&self, end: Wall) -> impl Iterator<Item = &JobName> {
         let parts = [&self.listed, &self.paused].into_iter();
         parts.flat_map(move |it| it.iter().take_while(move |it| it.0 < end)).map(|it| &it.1)
-    }
-}
-
-impl State {
-    /// Returns the jobs that are due at or before `at`, earliest first, each with its `next`.
-    pub fn due_until(&self, at: Wall) -> impl Iterator<Item = (Wall, &JobName)> {
-        self.due_after(None, at).map(|(due, name)| (*due, name))
-    }
-
-    /// Returns the jobs that are due at or before `at`, earliest first: all, or those behind
-    /// `after`.
-    pub(crate) fn due_after(&self, after: Option<Entry>, at: Wall) -> impl Iterator<Item = &Entry> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let listed = self.timetable.listed.range::<_, Entry>((from, Bound::Unbounded));
-        listed.take_while(move |it| it.0 <= at).filter(|it| !self.is_listed_in_pause(&it.1))
-    }
-
-    /// Returns the earliest time at which a job is due. For a moment after a pause of many jobs has
-    /// begun, it may be that of a paused one.
-    pub fn next_due(&self) -> Option<Wall> {
-        self.timetable.listed.get_min().map(|(due, _)| *due)
-    }
-
-    /// Like [`State::next_due`], for the times after `at`.
-    pub fn next_due_after(&self, at: Wall) -> Option<Wall> {
-        self.timetable.listed.range((at + TICK, JobName::least())..).next().map(|(due, _)| *due)
-    }
-
-    /// Returns whether a job that is listed is paused.
-    pub(super) fn is_listed_in_pause(&self, name: &JobName) -> bool {
-        self.timetable.division != Division::Exact
-            && !self.pauses.is_empty()
-            && self.job(name).is_some_and(|job| self.pauses.of_job(&job.spec).is_some())
-            && !is_planted(Fault::PauseWaitsForItsPass)
-    }
-
-    /// Lists a job or takes it off the list, after its pauses have changed.
-    pub(super) fn relist(&mut self, job: &Job) {
-        let Some(entry) = time_of(job).map(|next| (next, job.spec.name.clone())) else { return };
-        let Timetable { listed, paused, .. } = &mut self.timetable;
-        let is_paused = self.pauses.of_job(&job.spec).is_some();
-        let (from, to) = if is_paused { (listed, paused) } else { (paused, listed) };
-        to.extend(from.remove(&entry));
     }
 }

@@ -112,7 +112,7 @@ impl<'a> PieceReader<'a> {
         }
     }
 
-    /// Drops what is decoded, and at least doubles the rest. Returns false at the end of the source.
+    /// Drops what is decoded, and at least doubles the rest. Returns false at the source's end.
     fn fill(&mut self) -> io::Result<bool> {
         self.piece.drain(..std::mem::take(&mut self.used));
         let more = self.piece.len().max(limit(Limit::ChunkBytes, PIECE_LEN));

@@ -10,8 +10,8 @@ impl Leader {
     /// Returns the command for the next step of a [pass](State::has_pass), if one is due after
     /// `step`. [`Leader::on_passed`] follows the command.
     ///
-    /// Jobs with new times need claims, which come before those of due runs. So there is at most one
-    /// step for each batch of claims, and none while nothing is claimed.
+    /// Jobs with new times need claims, which come before those of due runs. So there is at most
+    /// one step for each batch of claims, and none while nothing is claimed.
     pub(crate) fn continue_pass(
         &mut self,
         now: Now,

@@ -85,8 +85,12 @@ fn in_steps<T>(act: impl FnOnce() -> T) -> T {
     result
 }
 
+fn config() -> ProptestConfig {
+    ProptestConfig { cases: 192, failure_persistence: None, ..ProptestConfig::default() }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, failure_persistence: None, ..Default::default() })]
+    #![proptest_config(config())]
 
     #[test]
     fn changes_in_steps_end_as_changes_at_once_and_no_paused_job_is_due_meanwhile(

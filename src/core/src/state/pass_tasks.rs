@@ -1,0 +1,81 @@
+//! The tasks of a [pass](super::job_pass), and how far it has come: [`Pass`].
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{JobName, Revision};
+use crate::time::Wall;
+
+/// The changes that have not reached all jobs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Pass {
+    /// The last job that was looked at; `None` at the beginning of a round.
+    pub(super) after: Option<JobName>,
+    /// Oldest first.
+    pub(super) tasks: Vec<Task>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Task {
+    pub(super) work: Work,
+    /// Where the pass was when the task began.
+    began_after: Option<JobName>,
+    /// Whether the pass has begun a new round since.
+    has_wrapped: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Work {
+    /// A pause of this label has begun or ended.
+    Relist(String),
+    /// Scheduled times have changed with the entry of this revision and time stamp.
+    Retime(Times, Revision, Wall),
+}
+
+/// The setting by which scheduled times have changed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Times {
+    DefaultZone,
+    Calendar(String),
+}
+
+impl Pass {
+    /// Returns the labels whose pauses have not reached all jobs.
+    pub(super) fn labels(&self) -> impl Iterator<Item = &str> {
+        self.tasks.iter().filter_map(|task| match &task.work {
+            Work::Relist(label) => Some(label.as_str()),
+            Work::Retime(..) => None,
+        })
+    }
+
+    /// Returns whether jobs may have former times.
+    pub(super) fn retimes(&self) -> bool {
+        self.tasks.iter().any(|task| matches!(task.work, Work::Retime(..)))
+    }
+
+    /// Returns a new pass with the changes of times, for a view that has some of the calendars.
+    pub(super) fn of_view(&self, has_calendar: impl Fn(&str) -> bool) -> Self {
+        let mut pass = Self::default();
+        for Task { work, .. } in &self.tasks {
+            match work {
+                Work::Retime(Times::Calendar(name), ..) if !has_calendar(name) => {}
+                Work::Retime(..) => pass.add(work.clone()),
+                Work::Relist(_) => {}
+            }
+        }
+        pass
+    }
+
+    pub(super) fn add(&mut self, work: Work) {
+        self.tasks.retain(|task| task.work != work);
+        self.tasks.push(Task { work, began_after: self.after.clone(), has_wrapped: false });
+    }
+
+    /// Moves behind the job `after`, or to a new round, and drops the tasks that are done.
+    pub(super) fn advance(&mut self, after: Option<JobName>) {
+        self.tasks.retain_mut(|task| match &after {
+            Some(_) => !task.has_wrapped || after < task.began_after,
+            None => !std::mem::replace(&mut task.has_wrapped, true) && task.began_after.is_some(),
+        });
+        self.after = after.filter(|_| !self.tasks.is_empty());
+    }
+}
