@@ -136,7 +136,7 @@ impl From<Fault> for Detection {
             }
             Fault::AllJobsInOneStep => by(&["expectations"]).plan("scenarios/changes_of_many_jobs"),
             Fault::FormerTimeBeforeThePass => {
-                by(&["equal states"]).plan("scenarios/changes_in_steps")
+                by(&["equal states", "queues"]).plan("scenarios/changes_in_steps")
             }
             Fault::PauseWaitsForItsPass => by(&["equal states"]).plan("scenarios/changes_in_steps"),
             Fault::PassStandsStill => by(&["service"]).plan("scenarios/changes_in_steps"),

@@ -99,6 +99,7 @@ scenarios! {
     nodes_away_for_minutes,
     older_version_after_an_upgrade,
     one_job_of_many_clients,
+    one_leader_sets_the_rate,
     overload_that_passes,
     pauses_while_an_agent_restarts,
     pauses_with_an_end,
