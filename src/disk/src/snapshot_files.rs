@@ -34,8 +34,8 @@ const PIECE_LEN: usize = 256 << 10;
 /// Size of the write buffer.
 const BUFFER_LEN: usize = 1 << 20;
 
-/// A file is synced after this many bytes. The syncs of the log would wait for a sync of gigabytes.
-const UNSYNCED_LEN_MAX: u64 = 8 << 20;
+/// A file is synced after this many bytes, since the syncs of the log wait for those of a snapshot.
+const UNSYNCED_LEN_MAX: u64 = 1 << 20;
 
 /// Receives blocks of history, in order.
 pub type PutBlock<'a> = &'a mut dyn FnMut(Bytes) -> io::Result<()>;
