@@ -8,7 +8,8 @@
 //! passes it to a thread, which processes its commands in order: it applies changes, reads pages,
 //! and answers with [`ArchiveEvent`]s. Queued changes are applied together, so a thread that falls
 //! behind catches up. Applied changes are synced when there is nothing else to do, after much was
-//! written, and when somebody asks for it. The log still has everything that is not synced.
+//! written, and when somebody asks for it. The log still has everything that is not synced. While
+//! the thread is far behind, reads of one job's executions do not wait for the queued changes.
 //!
 //! A full disk does not end the node. The thread checks the free space before it writes, holds
 //! changes back until there is enough, and meanwhile answers reads from the store and from the held
@@ -21,6 +22,7 @@
 //! - Every disk error except a lack of space is final: it is reported once, and the thread ends.
 
 mod free_space;
+mod held_reads;
 mod inspect;
 mod queue;
 mod thread;

@@ -1,22 +1,25 @@
 //! The command queue of the archive's thread: [`Queue`].
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::SyncSender;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use cronclave_core::history::change::Change;
-use cronclave_core::history::query::{Query, Select};
+use cronclave_core::history::query::Query;
 use cronclave_core::history::store::{HistoryError, View};
 use cronclave_core::id::{LogIndex, RequestId};
+
+use super::held_reads::{HeldRead, held_reads};
 
 /// Number of reads that can wait. Further ones get an error.
 pub const READS_MAX: usize = 1_024;
 
-/// Queued changes are applied together, up to about this many.
-const GROUP_LEN: usize = 4_096;
+/// Queued changes are applied together, up to about this many. Reads wait for a group, and pass a
+/// longer queue.
+pub(super) const GROUP_LEN: usize = 1_024;
 
 /// Error for a command to an archive whose thread has ended, after an error that it has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,9 +52,6 @@ impl fmt::Debug for Blocks {
         f.write_str("Blocks")
     }
 }
-
-/// A read that is answered before earlier changes are applied.
-pub(super) type Unwritten = (RequestId, Option<Query>);
 
 /// What the thread gets from the queue.
 #[derive(Debug)]
@@ -152,32 +152,38 @@ impl Queue {
         drop(self.changed.wait_timeout_while(self.lock(), duration, has_room));
     }
 
-    /// Removes all reads from the queue and returns them. `first` are changes that come before the
-    /// whole queue and are not applied. Each query gets the executions that would have been written
-    /// before it, as if they were open ones. It is `None` if that does not make up for the changes
-    /// that are not applied.
-    pub(super) fn take_reads(&self, first: &[(LogIndex, Change)]) -> Vec<Unwritten> {
-        let mut inner = self.lock();
-        let mut reads = Vec::new();
-        let mut held = vec![first];
-        let mut is_replaced = false;
-        for command in &mut inner.commands {
-            match command {
-                Command::Read { id, query } => {
-                    let whole = !is_replaced && add_rows(query, &held);
-                    reads.push((*id, whole.then(|| query.clone())));
-                }
-                Command::Refuse { id } => reads.push((*id, None)),
-                Command::Apply { changes, .. } => held.push(changes),
-                Command::View { .. } => {}
-                Command::Replace { .. } => is_replaced = true,
-            }
+    /// Returns the reads in the queue. `first` are changes that come before the whole queue and are
+    /// not applied.
+    pub(super) fn reads(&self, first: &[(LogIndex, Change)]) -> Vec<HeldRead> {
+        let inner = self.lock();
+        let is_read = |it: &Command| matches!(it, Command::Read { .. } | Command::Refuse { .. });
+        match inner.commands.iter().any(is_read) {
+            true => held_reads(first, &inner.commands),
+            false => Vec::new(),
         }
-        let is_read =
-            |command: &Command| matches!(command, Command::Read { .. } | Command::Refuse { .. });
-        inner.commands.retain(|command| !is_read(command));
-        inner.reads = 0;
-        reads
+    }
+
+    /// Returns whether so many changes are queued that a read should not wait for them.
+    pub(super) fn is_far_behind(&self) -> bool {
+        let len = |command: &Command| match command {
+            Command::Apply { changes, .. } => changes.len(),
+            Command::Read { .. }
+            | Command::Refuse { .. }
+            | Command::View { .. }
+            | Command::Replace { .. } => 0,
+        };
+        self.lock().commands.iter().map(len).sum::<usize>() >= GROUP_LEN
+    }
+
+    /// Removes the reads that were answered ahead of their turn.
+    pub(super) fn remove(&self, answered: &BTreeSet<RequestId>) {
+        let mut guard = self.lock();
+        let inner = &mut *guard;
+        inner.commands.retain(|command| match command {
+            Command::Read { id, .. } | Command::Refuse { id } => !answered.contains(id),
+            Command::Apply { .. } | Command::View { .. } | Command::Replace { .. } => true,
+        });
+        inner.reads = inner.commands.iter().filter(|it| matches!(it, Command::Read { .. })).count();
     }
 
     /// Waits for `duration`, or until the queue is closed. Returns which of them it was.
@@ -211,35 +217,6 @@ impl Queue {
         // Nothing here panics while the lock is held.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Adds the executions that `held` would put into the store to the open ones of `query`. Returns
-/// false if that is not enough: if executions of its job are to be removed, or if it asks for those
-/// of all jobs.
-fn add_rows(query: &mut Query, held: &[&[(LogIndex, Change)]]) -> bool {
-    let is_of_deeds = matches!(query.select, Select::Deeds { .. });
-    let is_of_all = matches!(
-        query.select,
-        Select::Ended { .. }
-            | Select::During { .. }
-            | Select::DuringByPrefix { .. }
-            | Select::OnNode { .. }
-            | Select::OnNodeByPrefix { .. }
-            | Select::Latest { .. }
-    );
-    for (_, change) in held.iter().copied().flatten() {
-        match change {
-            Change::Put(_) | Change::Forget(_) | Change::Rename { .. } if is_of_all => {
-                return false;
-            }
-            Change::Rename { from, to } if [from, to].contains(&&query.job) => return false,
-            Change::Put(row) if row.job == query.job => query.open.push(Arc::clone(row)),
-            Change::Forget(job) if *job == query.job => return false,
-            Change::Did(_) if is_of_deeds => return false,
-            Change::Put(_) | Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => {}
-        }
-    }
-    true
 }
 
 /// Why a pause ended.

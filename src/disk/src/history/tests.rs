@@ -168,6 +168,69 @@ fn a_full_disk_holds_changes_and_reads_show_them() {
     archive.stop();
 }
 
+/// Returns the record of [`put`] with another output, as a change at `index`.
+fn put_again(claim: u64, index: u64) -> (LogIndex, Change) {
+    let (_, Change::Put(row)) = put(claim) else { unreachable!() };
+    let row = Execution { output: Arc::from("again"), ..Execution::clone(&row) };
+    (LogIndex(index), Change::Put(Arc::new(row)))
+}
+
+#[test]
+fn a_full_disk_does_not_show_a_record_that_was_replaced() {
+    let dir = TempDir::new().unwrap();
+    let (mut store, _) = opened(&dir);
+    store.apply(LogIndex(1), &[put(1)]).unwrap();
+    let (archive, events) = start(store, Space::new(|_| Ok(Room::Short("none is free".into()))));
+    archive.apply(LogIndex(3), vec![put(2), put_again(2, 3)]).unwrap();
+    archive.read(RequestId(1), newest_first()).unwrap();
+    let shown = page(&events).unwrap();
+    assert_eq!((claims(&shown), &*shown.rows[0].output), (vec![2, 1], "again"));
+    archive.apply(LogIndex(4), vec![put_again(1, 4)]).unwrap();
+    archive.read(RequestId(2), newest_first()).unwrap();
+    assert_eq!(page(&events), Err("the disk is full: none is free".into()));
+    archive.stop();
+}
+
+#[test]
+fn reads_pass_a_long_queue_unless_they_would_miss_a_change() {
+    let dir = TempDir::new().unwrap();
+    let (store, space) = opened(&dir);
+    // The thread waits at each event until the test takes it.
+    let (sender, events) = sync_channel(0);
+    let report = Box::new(move |event| drop(sender.send(event)));
+    let archive = Archive::start(store, space, report).unwrap();
+    let last = 1 + queue::GROUP_LEN as u64;
+    archive.read(RequestId(0), newest_first()).unwrap();
+    archive.apply(LogIndex(1), vec![put(1)]).unwrap();
+    archive.read(RequestId(1), newest_first()).unwrap();
+    archive.apply(LogIndex(last), (2..=last).map(put).collect()).unwrap();
+    archive.read(RequestId(2), newest_first()).unwrap();
+    archive.apply(LogIndex(last + 1), vec![put_again(1, last + 1)]).unwrap();
+    let first = Select::One(ExecutionId { claim: LogIndex(1), slot: 0 });
+    archive.read(RequestId(3), Query { select: first, ..newest_first() }).unwrap();
+    let seen = [(); 7].map(|()| match events.recv_timeout(PATIENCE).unwrap() {
+        ArchiveEvent::Kept { upto } => format!("kept {}", upto.0),
+        ArchiveEvent::Read { id, page: Ok(page) } => {
+            let newest = page.rows.first().map(|it| (it.id.claim.0, &*it.output));
+            format!("read {}: {newest:?}", id.0)
+        }
+        other @ (ArchiveEvent::Read { .. }
+        | ArchiveEvent::Room(_)
+        | ArchiveEvent::Failed { .. }) => panic!("{other:?}"),
+    });
+    let expected = [
+        "read 0: None",
+        "kept 1",
+        r#"read 1: Some((1, "text"))"#,
+        r#"read 2: Some((1025, "text"))"#,
+        "kept 1025",
+        "kept 1026",
+        r#"read 3: Some((1, "again"))"#,
+    ];
+    assert_eq!(seen, expected);
+    archive.stop();
+}
+
 #[test]
 fn a_full_disk_does_not_hinder_a_stop() {
     let dir = TempDir::new().unwrap();

@@ -1,5 +1,6 @@
 //! The thread of the archive: [`Worker`].
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,6 +89,9 @@ impl Worker {
                         return Ok(());
                     }
                     self.apply(upto, &changes)?;
+                    if self.queue.is_far_behind() {
+                        self.read_ahead(&[], None)?;
+                    }
                     self.queue.gather(GATHERS_FOR);
                 }
                 Next::Command(Command::Read { id, query }) => self.read(id, &query)?,
@@ -181,6 +185,28 @@ impl Worker {
         }
     }
 
+    /// Answers the queued reads before their turn. `first` are changes that come before the whole
+    /// queue. A read that needs more than the store and the queued executions gets the `refusal`,
+    /// or waits without one.
+    fn read_ahead(
+        &self,
+        first: &[(LogIndex, Change)],
+        refusal: Option<&str>,
+    ) -> Result<(), HistoryError> {
+        let mut answered = BTreeSet::new();
+        for read in self.queue.reads(first) {
+            let id = read.id;
+            match (read.query(&self.store)?, refusal) {
+                (Some(query), _) => self.read(id, &query)?,
+                (None, Some(refusal)) => self.refuse(id, refusal.to_owned()),
+                (None, None) => continue,
+            }
+            answered.insert(id);
+        }
+        self.queue.remove(&answered);
+        Ok(())
+    }
+
     /// Returns a view of the history. All changes up to `upto` have to be in the queue before this
     /// command.
     fn view(&mut self, upto: LogIndex) -> Result<View, HistoryError> {
@@ -212,12 +238,7 @@ impl Worker {
                 Room::Enough => return Ok(Flow::On),
                 Room::Short(reason) => reason,
             };
-            for (id, query) in self.queue.take_reads(changes) {
-                match query {
-                    Some(query) => self.read(id, &query)?,
-                    None => self.refuse(id, format!("the disk is full: {reason}")),
-                }
-            }
+            self.read_ahead(changes, Some(&format!("the disk is full: {reason}")))?;
             if self.queue.pause(FULL_PAUSE) == Pause::Closed {
                 return Ok(Flow::End);
             }
