@@ -134,6 +134,7 @@ impl From<Fault> for Detection {
             Fault::BacklogScannedInEachStep => {
                 by(&["expectations"]).plan("scenarios/backlog_without_collapse")
             }
+            Fault::HistoryStopsAndGoes => by(&["expectations"]).plan("scenarios/slow_history"),
             Fault::AllJobsInOneStep => by(&["expectations"]).plan("scenarios/changes_of_many_jobs"),
             Fault::FormerTimeBeforeThePass => {
                 by(&["equal states", "queues"]).plan("scenarios/changes_in_steps")

@@ -71,6 +71,8 @@ faults! {
         OverloadNeverEnds = "overload-never-ends",
         /// A leader looks at all executions with a node in each step, however many there are.
         BacklogScannedInEachStep = "backlog-scanned-in-each-step",
+        /// A leader claims runs at full speed until its history is too far behind, and then none.
+        HistoryStopsAndGoes = "history-stops-and-goes",
         /// One entry takes a changed setting to all jobs, however many there are.
         AllJobsInOneStep = "all-jobs-in-one-step",
         /// A job runs at a former time, because a changed setting has not reached it yet.

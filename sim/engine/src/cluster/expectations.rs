@@ -25,7 +25,9 @@ pub(super) struct Mark {
 
 /// Returns whether an expectation is about events of nodes.
 pub(super) fn hears_events(plan: &Plan) -> bool {
-    let is_event = |step: &Step| matches!(step.action, Action::Expect(Expect::Event(..)));
+    let is_event = |step: &Step| {
+        matches!(step.action, Action::Expect(Expect::Event(..) | Expect::NoEvent(..)))
+    };
     plan.steps.iter().any(is_event)
 }
 
@@ -82,6 +84,11 @@ impl Sim {
                 self.expected(is_told, expect, || {
                     format!("n{} has reported no such event", index + 1)
                 });
+            }
+            Expect::NoEvent(target, name) => {
+                let index = self.target(*target);
+                let is_told = self.mark.told.contains(&(index, name.clone()));
+                self.expected(!is_told, expect, || format!("n{} has reported it", index + 1));
             }
             Expect::Starts(count) => {
                 let starts = self.starts - self.mark.starts;

@@ -107,6 +107,13 @@ impl Sim {
             Task::Apply { .. } => ANSWERS,
             Task::Read { .. } | Task::Export { .. } | Task::Replace { .. } => ANSWERS,
         });
+        let takes = match (u64::from(self.options.history_work), archive.queue.front()) {
+            (1.., _) if archive.due.is_some() => return,
+            (each @ 1.., Some(Task::Apply { changes, .. })) => {
+                Duration::from_micros(each * changes.len() as u64)
+            }
+            _ => takes,
+        };
         let at = self.now + takes;
         if archive.due.is_none_or(|due| at < due) {
             archive.due = Some(at);
@@ -121,7 +128,8 @@ impl Sim {
         if host.archive.due.take_if(|due| *due <= now).is_none() || machine.disk_faults.is_full {
             return;
         }
-        let count = host.archive.queue.len().min(TASKS_MAX);
+        let most = if self.options.history_work == 0 { TASKS_MAX } else { 1 };
+        let count = host.archive.queue.len().min(most);
         let tasks: Vec<Task> = host.archive.queue.drain(..count).collect();
         host.archive.is_dirty = true;
         let has_commit = std::mem::replace(&mut host.archive.has_commit, true);

@@ -33,6 +33,8 @@ pub enum Expect {
     /// The node has reported this event: the name of a variant of
     /// [`cronclave_core::node::io::Event`].
     Event(Target, String),
+    /// The node has not reported this event.
+    NoEvent(Target, String),
     /// At least this many processes have started.
     Starts(u64),
     /// No process has started.
@@ -56,6 +58,7 @@ impl Expect {
             | Self::Writes(_) => true,
             Self::Leader(_)
             | Self::Event(..)
+            | Self::NoEvent(..)
             | Self::Starts(_)
             | Self::NoStarts
             | Self::Situation(_)
@@ -73,7 +76,7 @@ impl Expect {
             | Self::ReadOnly(targets)
             | Self::Writes(targets)
             | Self::Leader(targets) => targets.clone(),
-            Self::Event(target, _) => vec![*target],
+            Self::Event(target, _) | Self::NoEvent(target, _) => vec![*target],
             Self::Starts(_) | Self::NoStarts | Self::Situation(_) | Self::NoSituation(_) => {
                 Vec::new()
             }
@@ -91,6 +94,7 @@ impl Expect {
             ["writes", hosts] => Self::Writes(targets(hosts)?),
             ["leader", hosts] => Self::Leader(targets(hosts)?),
             ["event", host, name] => Self::Event(target(host)?, name.to_owned()),
+            ["no", "event", host, name] => Self::NoEvent(target(host)?, name.to_owned()),
             ["starts", count] => Self::Starts(number(count)?),
             ["no", "starts"] => Self::NoStarts,
             ["situation", ref name @ ..] => Self::Situation(situation(name)?),
@@ -117,6 +121,7 @@ impl fmt::Display for Expect {
             Self::Writes(targets) => write!(f, "writes {}", List(targets)),
             Self::Leader(targets) => write!(f, "leader {}", List(targets)),
             Self::Event(target, name) => write!(f, "event {target} {name}"),
+            Self::NoEvent(target, name) => write!(f, "no event {target} {name}"),
             Self::Starts(count) => write!(f, "starts {count}"),
             Self::NoStarts => f.write_str("no starts"),
             Self::Situation(situation) => write!(f, "situation {}", situation.as_str()),
@@ -144,6 +149,7 @@ mod tests {
             "writes @0",
             "leader @1,@2",
             "event n3 DiskFull",
+            "no event @0 HistoryBehind",
             "starts 18",
             "no starts",
             "situation snapshot installed",

@@ -78,6 +78,9 @@ pub struct Options {
     /// Microseconds that a turn takes longer for each entry that it applies, and for each job or
     /// execution that it looks at.
     pub work: u32,
+    /// Microseconds that the store of the execution history takes for each change. With 0 it takes
+    /// any number of them within a few seconds.
+    pub history_work: u32,
     /// The greatest error of wall clocks at the start, in milliseconds.
     pub skew: u32,
     /// Number of clients. Each sends one request at a time.
@@ -181,6 +184,7 @@ impl Default for Options {
             sync: Range::micros(1_000, 5_000),
             turn: Range::micros(0, 0),
             work: 0,
+            history_work: 0,
             skew: 5,
             clients: 2,
             rest: Range::micros(100_000, 400_000),

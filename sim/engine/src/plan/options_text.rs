@@ -68,6 +68,7 @@ impl Options {
             ("alerts", self.alerts.to_string()),
             ("slow-receivers", self.slow_receivers.to_string()),
             ("work", self.work.to_string()),
+            ("history-work", self.history_work.to_string()),
             ("echo", self.echo.to_string()),
         ];
         let pairs = pairs.chain(history).chain(counts.into_iter().filter(|(_, it)| it != "0"));
@@ -101,6 +102,7 @@ impl Options {
             "sync" => self.sync = value.parse().map_err(told)?,
             "turn" => self.turn = value.parse().map_err(told)?,
             "work" => self.work = number(value).map_err(told)?,
+            "history-work" => self.history_work = number(value).map_err(told)?,
             "skew" => self.skew = number(value).map_err(told)?,
             "clients" => self.clients = number(value).map_err(told)?,
             "rest" => self.rest = value.parse().map_err(told)?,

@@ -117,6 +117,7 @@ scenarios! {
     servers_half_a_second_apart,
     servers_return_to_their_agents,
     several_owners,
+    slow_history,
     slow_network_recovers,
     small_limits,
     snapshot_for_an_older_version,

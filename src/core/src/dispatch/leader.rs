@@ -14,6 +14,7 @@
 //! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
 
 mod backlog;
+mod claim_pace;
 mod confinement;
 mod due;
 mod each;
@@ -36,6 +37,7 @@ use rand::rngs::StdRng;
 
 pub(crate) use self::backlog::UNSTARTED_MAX;
 use self::backlog::{Backlog, Sweep};
+use self::claim_pace::ClaimPace;
 pub(crate) use self::entry_size::in_entries;
 use self::orders::OrderScan;
 use self::room::Room;
@@ -173,6 +175,7 @@ pub struct Leader {
     late_at: Mono,
     backlog: Backlog,
     sweep: Sweep,
+    pace: ClaimPace,
     order_scan: OrderScan,
     reporting: BTreeSet<(ExecutionId, bool)>,
     sent: BTreeMap<ExecutionId, (SessionId, Mono)>,
@@ -224,6 +227,7 @@ impl Leader {
             late_at: since.mono,
             backlog: Backlog::default(),
             sweep: Sweep::default(),
+            pace: ClaimPace::default(),
             order_scan: OrderScan::default(),
             reporting: BTreeSet::new(),
             sent: BTreeMap::new(),

@@ -90,10 +90,9 @@ impl Leader {
         if !self.claiming.is_empty() {
             return;
         }
-        let settled = self.booted + self.patience.settle;
-        if now.mono < settled {
-            wake_at(step, settled);
-            return;
+        let earliest = self.pace.next_at().max(self.booted + self.patience.settle);
+        if now.mono < earliest {
+            return wake_at(step, earliest);
         }
         // Runs that are due during a pause are skipped when the pause is over.
         if state.pauses().of_cluster().is_some() {
@@ -131,6 +130,7 @@ impl Leader {
             let (_, last) = self.claiming.entry(claim.job.clone()).or_insert(begun);
             *last = claim.span().last.max(*last);
         }
+        self.pace.on_batch(now.mono, claims.len());
         step.claims = claims;
         if let Some(due) = state.next_due_after(now.wall)
             && !is_planted(Fault::WakeForgotten)

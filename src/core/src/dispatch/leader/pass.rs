@@ -18,7 +18,8 @@ impl Leader {
         state: &State,
         step: &Step,
     ) -> Option<Command> {
-        let keeps_up = (self.claiming.is_empty() || !step.claims.is_empty())
+        let may_claim = self.claiming.is_empty() && now.mono >= self.pace.next_at();
+        let keeps_up = (may_claim || !step.claims.is_empty())
             && now.mono >= self.booted + self.patience.settle
             && state.pauses().of_cluster().is_none();
         let is_due = state.has_pass() && !self.is_passing && keeps_up;

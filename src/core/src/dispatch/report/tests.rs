@@ -50,6 +50,8 @@ struct World {
     store: Store,
     nodes: Vec<NodeView>,
     wall: Wall,
+    /// How far the cluster's clock was set back. The monotonic one goes on.
+    set_back: Duration,
     index: u64,
     /// The client of all commands; without one the audit log gets no entries.
     by: Option<Arc<Author>>,
@@ -75,6 +77,7 @@ impl World {
             store: Store::open(MemoryBackend::new(), limits).unwrap(),
             nodes: vec![node(1), node(2)],
             wall: minute(0),
+            set_back: Duration::ZERO,
             index: 0,
             by: Some(Arc::new(Author::trusted("test".to_owned(), String::new()))),
         };
@@ -83,8 +86,8 @@ impl World {
     }
 
     fn now(&self) -> Now {
-        let mono = Mono::from_micros(60_000_000) + self.wall.saturating_since(minute(0));
-        Now { mono, wall: self.wall }
+        let passed = self.wall.saturating_since(minute(0)) + self.set_back;
+        Now { mono: Mono::from_micros(60_000_000) + passed, wall: self.wall }
     }
 
     fn apply(&mut self, command: Command) -> Applied {
@@ -93,6 +96,9 @@ impl World {
         let index = LogIndex(self.index);
         let (applied, changes) = self.state.apply(index, &entry);
         assert!(!matches!(applied, Applied::Rejected(_)), "{}: {applied:?}", entry.command);
+        if let Applied::ClockSet { from, to } = applied {
+            self.set_back += from.saturating_since(to);
+        }
         let changes: Vec<_> = changes.into_iter().map(|change| (index, change)).collect();
         self.store.apply(index, &changes).unwrap();
         applied

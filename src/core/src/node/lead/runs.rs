@@ -102,6 +102,7 @@ impl Lead {
             return;
         };
         let now = Now { mono: context.now.mono + self.skipped, wall };
+        leader.set_claim_time(context.storage.claim_time());
         let mut step = leader.step(now, state, &nodes);
         let end_pauses = leader.end_pauses(now, state, &mut step);
         let pass = leader.continue_pass(now, state, &step);

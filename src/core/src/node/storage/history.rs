@@ -1,11 +1,12 @@
 //! Changes of the execution history on their way to its store. They are collected here while log
 //! entries are applied, output once in a turn, and counted until the store has applied them.
 //!
-//! A store that is slower than the cluster must not make a node use more and more memory. If the
-//! store of a leader is behind by [`BACKLOG_MAX`], the leader starts no runs and proposes no
-//! results until the store has caught up by half of that. The nodes keep their results meanwhile
-//! and report them again. A follower cannot reject committed entries. If its store is behind by
-//! twice as much, it accepts no more entries, and Raft sends them again.
+//! A store that is slower than the cluster must not make a node use more and more memory. So the
+//! more records wait, the more slowly a leader claims runs, until it has the rate of its store. If
+//! that is still behind by [`BACKLOG_MAX`], the leader starts no runs and proposes no results until
+//! the store has caught up by half of that. The nodes keep their results meanwhile and report them
+//! again. A follower cannot reject committed entries. If its store is behind by twice as much, it
+//! accepts no more entries, and Raft sends them again.
 //!
 //! **Invariants**
 //! - Changes are output in the order of the log, each once in the life of a process.
@@ -13,6 +14,7 @@
 //!   then.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::history::change::Change;
 use crate::history::query::Query;
@@ -21,6 +23,7 @@ use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, RunResult};
 use crate::jobs::run_values::len_of;
 use crate::node::io::{Event, Output};
 use crate::planted::stress::{Limit, limit};
+use crate::planted::{Fault, is_planted};
 
 /// Maximum number of bytes of changes on their way to the store before a leader waits for it.
 pub(crate) const BACKLOG_MAX: u64 = 64 << 20;
@@ -28,14 +31,23 @@ pub(crate) const BACKLOG_MAX: u64 = 64 << 20;
 /// Estimated size of a change without its texts, rounded up.
 const CHANGE_OVERHEAD: u64 = 512;
 
+/// Claims take no time until the waiting records fill this fraction of the backlog: 4,096 of them.
+const UNPACED_PART: u64 = 32;
+
+/// Time for a claim when they fill all of it. So the rate follows a store down to 100 a second.
+const CLAIM_TIME_MAX: Duration = Duration::from_millis(10);
+
 /// The changes on their way to the store of the execution history. See the [module](self).
 #[derive(Debug, Default)]
 pub(crate) struct HistoryQueue {
     /// Changes that were not output yet.
     fresh: Vec<(LogIndex, Change)>,
-    /// Changes that were output but are not confirmed: their last log index, and their size in
-    /// bytes.
-    out: VecDeque<(LogIndex, u64)>,
+    /// Changes that were output but are not confirmed: their last log index, their size in bytes,
+    /// and the number of records among them.
+    out: VecDeque<(LogIndex, u64, u64)>,
+    /// Number of records in `out`. Entries of the audit log do not count, so that many writes do
+    /// not slow down the runs.
+    records: u64,
     /// Total size of `fresh` and `out`.
     bytes: u64,
     /// Total size of `fresh`.
@@ -100,17 +112,31 @@ impl HistoryQueue {
             return None;
         }
         self.upto = Some(upto);
-        self.out.push_back((upto, std::mem::take(&mut self.fresh_bytes)));
+        let records = self.fresh.iter().filter(|(_, it)| matches!(it, Change::Put(_))).count();
+        self.records += records as u64;
+        self.out.push_back((upto, std::mem::take(&mut self.fresh_bytes), records as u64));
         Some(Output::History { upto, changes: std::mem::take(&mut self.fresh) })
     }
 
     /// The store has applied all changes up to and including `upto`.
     pub(crate) fn on_kept(&mut self, upto: LogIndex) {
-        while let Some((index, bytes)) = self.out.front().copied()
+        while let Some((index, bytes, records)) = self.out.front().copied()
             && index <= upto
         {
             self.out.pop_front();
             self.bytes -= bytes;
+            self.records -= records;
+        }
+    }
+
+    /// Returns how long a leader has to wait after each claim, so that the store keeps up.
+    pub(super) fn claim_time(&self) -> Duration {
+        let most = (limit(Limit::BacklogBytes, BACKLOG_MAX) / CHANGE_OVERHEAD).max(1);
+        let excess = self.records.saturating_sub(most / UNPACED_PART).min(most);
+        let [excess, most] = [excess, most].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+        match is_planted(Fault::HistoryStopsAndGoes) {
+            true => Duration::ZERO,
+            false => CLAIM_TIME_MAX * excess / most,
         }
     }
 

@@ -21,6 +21,7 @@ mod queue;
 pub mod rescue;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use self::facts::{Fact, Facts};
 pub(super) use self::facts::{Met, remember};
@@ -199,6 +200,12 @@ impl Storage {
     /// Returns the reason why more room is needed for the log or for the execution history.
     pub(super) fn shortage(&self) -> Option<&str> {
         self.full.as_deref().or(self.history_short.as_deref())
+    }
+
+    /// Returns how long a leader has to wait after each claim, so that the execution history keeps
+    /// up. A store that waits for room has no rate, and runs go on while their records can wait.
+    pub(super) fn claim_time(&self) -> Duration {
+        if self.history_short.is_some() { Duration::ZERO } else { self.history.claim_time() }
     }
 
     /// Returns the changes on their way to the store of the execution history.

@@ -156,6 +156,19 @@ fn runs_that_wait_for_an_overloaded_node_are_recorded_as_missed_when_they_are_to
 }
 
 #[test]
+fn a_slow_history_sets_the_rate_of_many_jobs_and_does_not_delay_a_few() {
+    for (jobs, ran) in [(100, 200..=444), (3, 30..=30)] {
+        let mut slow = Slow::new([100, 100]);
+        slow.bench.leader.set_claim_time(Duration::from_millis(25));
+        slow.put(("job", jobs), "any", 10, &Rules::default());
+        slow.run(11);
+        // There is time for 440 claims, and a run that has become late takes two.
+        assert!(ran.contains(&slow.ran.len()), "{}", slow.ran.len());
+        assert_eq!(slow.delays("job").iter().all(|it| *it <= 2 * TENTH), jobs == 3);
+    }
+}
+
+#[test]
 fn beside_many_executions_a_new_one_is_ordered_at_once_and_a_cancel_follows_soon() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     for number in 0..2 * SCANNED_ALWAYS {
