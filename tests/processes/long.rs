@@ -1,7 +1,7 @@
 //! Tests that keep the processor busy: kills by the hundred, large changes and large outputs.
 //! `make test-long` and the gate run them. `cargo test` has those with kills in a short form.
 
-use crate::{apply, fleet, outputs, snapshots, sudden};
+use crate::{apply, fleet, outputs, snapshots, sudden, zone_rules};
 
 #[test]
 #[ignore = "long: make test-long"]
@@ -43,4 +43,10 @@ fn a_hundred_megabytes_are_kept_and_fetched_whole_from_another_node() {
 #[ignore = "long: make test-long"]
 fn a_hundred_jobs_share_the_slots_of_five_nodes_through_kills_of_the_leader() {
     fleet::share_slots_through_kills();
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn new_time_zone_rules_reach_many_jobs_in_steps_under_the_next_leader() {
+    zone_rules::move_many_jobs(4_200);
 }

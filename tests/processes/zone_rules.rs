@@ -82,6 +82,43 @@ fn rules_of_one_follower_reach_all_servers_on_sighup_and_outlive_it() {
     assert!(status.contains(&format!("time zone rules: {}", release("x"))), "{status}");
 }
 
+/// Changes the rules for more jobs than one step takes, and kills the leader at once.
+pub(crate) fn move_many_jobs(count: usize) {
+    let mut cluster = Cluster::start(3, 0);
+    let leader = cluster.leader();
+    let zone = |number: usize| if number % 100 == 1 { "UTC" } else { VANCOUVER };
+    let jobs: Value = (0..count).map(|it| job(&format!("job-{it:05}"), zone(it))).collect();
+    let restored = cluster.post(leader, "/v1/restore", &jobs.to_string());
+    assert!(restored.is_none_or(|it| it.status == 200));
+    let last = format!("job-{:05}", count - 1);
+    await_next(&cluster, leader, &last, 16);
+    // The steps wait in a pause of the cluster.
+    assert_eq!(cluster.post(leader, "/v1/pause?edits", "").expect("it answers").status, 200);
+    let folder = write_rules(&cluster.path("zones"), &release("y"), 6);
+    let update = ["timezone", "update", folder.to_str().expect("the path is text")];
+    let (is_done, said) = command(&cluster, leader, &update);
+    assert!(is_done, "{said}");
+    cluster.kill(leader);
+    let leader = cluster.leader();
+    let await_metric = |value: u8| {
+        let line = format!("cronclave_change_under_way {value}\n");
+        wait(&line, || cluster.get(leader, "/metrics")?.text.contains(&line).then_some(()));
+    };
+    await_metric(1);
+    wait("the pause to end", || {
+        cluster.post(leader, "/v1/unpause", "").filter(|it| it.status == 200)
+    });
+    await_metric(0);
+    await_next(&cluster, leader, &last, 15);
+    let jobs = wait("the list", || cluster.get(leader, "/v1/jobs").filter(|it| it.status == 200));
+    let jobs = jobs.json();
+    let due_at = |time: &str| {
+        let next = format!("2090-01-15T{time}:00Z");
+        jobs.as_array().into_iter().flatten().filter(|job| job["next"] == *next).count()
+    };
+    assert_eq!((due_at("09:00"), due_at("15:00")), (count / 100, count - count / 100));
+}
+
 #[test]
 fn operator_previews_updates_and_takes_back_rules_and_a_backup_has_them() {
     let cluster = Cluster::start(1, 0);

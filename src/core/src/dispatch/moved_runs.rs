@@ -21,17 +21,36 @@ const STEPS_MAX: usize = 400;
 /// Maximum number of runs that are compared in all, so that the leader is not held up.
 const ALL_STEPS_MAX: usize = 50_000;
 
+/// Maximum number of jobs that a leader looks at for the audit log.
+const LOOKS_MAX: usize = 20_000;
+
 /// Of the runs within one quarter of an hour, only the first is compared. The offsets of zones are
 /// whole quarters, so the others move with it.
 const QUARTER_SECS: i64 = 900;
 
 /// Returns the runs that would move if `update` were applied at `now`.
 pub fn moved_runs(state: &State, update: &ZoneUpdate, now: Wall) -> MovedRuns {
+    moved_among(usize::MAX, state, update, now)
+}
+
+/// As [`moved_runs`], for the first `looks` jobs. The others in changed zones count as unlisted.
+pub(super) fn moved_among(
+    looks: usize,
+    state: &State,
+    update: &ZoneUpdate,
+    now: Wall,
+) -> MovedRuns {
     let mut after = state.clone();
-    let jobs = after.replace_zones(update, now);
+    let zones = after.replace_zones(update, now);
+    let mut unseen = state.uses_of(None, &zones);
     let mut search = Search { states: [state, &after], parsed: Default::default(), steps: 0 };
     let (mut moved, mut known) = (MovedRuns::default(), BTreeMap::new());
-    for (job, first) in jobs.iter().filter(|(job, _)| !job.spec.disabled && !job.spec.is_child()) {
+    for job in state.jobs().take(if zones.is_empty() { 0 } else { looks }) {
+        unseen = unseen.saturating_sub(state.uses_of(Some(&job.spec), &zones));
+        let is_scheduled = |_: &Wall| !job.spec.disabled && !job.spec.is_child();
+        let Some(first) = state.first_change_of(&job.spec, &zones).filter(is_scheduled) else {
+            continue;
+        };
         moved.jobs += 1;
         if moved.runs.len() >= LISTED_MAX || search.steps >= ALL_STEPS_MAX {
             moved.unlisted += 1;
@@ -39,13 +58,13 @@ pub fn moved_runs(state: &State, update: &ZoneUpdate, now: Wall) -> MovedRuns {
         }
         search.steps += 1;
         let found = match times_key(state, job) {
-            Some(key) => *known.entry(key).or_insert_with(|| search.first_move(job, *first)),
-            None => search.first_move(job, *first),
+            Some(key) => *known.entry(key).or_insert_with(|| search.first_move(job, first)),
+            None => search.first_move(job, first),
         };
         let run = |(from, to)| MovedRun { job: job.spec.name.clone(), from, to };
         moved.runs.extend(found.map(run));
     }
-    moved
+    MovedRuns { jobs: moved.jobs + unseen, unlisted: moved.unlisted + unseen, ..moved }
 }
 
 /// Returns the command for `update`. Zones that the new rules lack keep the present ones, so that
@@ -58,8 +77,10 @@ pub fn command(state: &State, update: &ZoneUpdate, now: Wall) -> Result<Command,
     if let Some(present) = state.zones().rules() {
         update.rules = update.rules.completed_by(present)?;
     }
-    let is_taken = state.zones().accepts(&update);
-    let moved = if is_taken { moved_runs(state, &update, now) } else { MovedRuns::default() };
+    let moved = match state.zones().accepts(&update) {
+        true => moved_among(LOOKS_MAX, state, &update, now),
+        false => MovedRuns::default(),
+    };
     Ok(Command::ZoneRules { update: Arc::new(update), moved: Arc::new(moved) })
 }
 

@@ -33,15 +33,22 @@ impl State {
         if !is_planted(Fault::PauseStaysAhead) {
             self.pauses.put_back(to);
         }
+        // No job is ahead of a clock that is set forward.
+        if to < from || self.level < Level::PASSES {
+            self.put_back_jobs(from, to);
+        }
+        self.put_back_zones(&Turn::new(turn.index, to, self.level));
+        Applied::ClockSet { from, to }
+    }
+
+    /// Adapts all jobs to a clock that was set back, in one step: any of them may be due now.
+    fn put_back_jobs(&mut self, from: Wall, to: Wall) {
+        self.finish_pass();
         let is_ahead = |job: &&Arc<Job>| job.cursor > to;
         let ahead: Vec<Arc<Job>> = self.jobs.values().filter(is_ahead).cloned().collect();
         for job in ahead {
             self.store_job(Arc::new(put_back(&job, self.is_interval(&job.spec), from, to)));
         }
-        for (job, _) in self.put_back_zones(to) {
-            self.ask_anew(&Turn::new(turn.index, to, self.level), &job);
-        }
-        Applied::ClockSet { from, to }
     }
 
     /// Initializes [`Served`] when the cluster leaves the first level. Servers of the first release

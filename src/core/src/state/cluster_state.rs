@@ -83,6 +83,8 @@ pub struct State {
     pub(super) failing: OrdSet<JobName>,
     /// The number of jobs that name each calendar.
     pub(super) calendar_users: OrdMap<String, u64>,
+    /// The same for time zones.
+    pub(super) zone_users: OrdMap<String, u64>,
     pub(super) shared: SharedValues,
     pub(super) pass: Pass,
     pub(super) open_by_job: ByJob,
@@ -313,6 +315,7 @@ impl State {
         if is_new {
             self.relate(old.map(|old| &*old.spec), Some(&job.spec));
             self.count_calendar_users(old.map(|old| &*old.spec), Some(&job.spec));
+            self.count_zone_users(old.map(|old| &*old.spec), Some(&job.spec));
             self.queues.set_rule(name, || Rule::new(Some(&job), &self.limits));
             self.sort_apart_of(name);
         }
@@ -341,6 +344,7 @@ impl State {
             self.timetable.remove(&(next, name.clone()));
         }
         self.count_calendar_users(Some(&job.spec), None);
+        self.count_zone_users(Some(&job.spec), None);
         self.relate(Some(&job.spec), None);
         self.joins.remove(name);
         self.newest_runs.remove(name);

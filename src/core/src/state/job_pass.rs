@@ -1,9 +1,10 @@
 //! Changes that reach any number of jobs, in steps of a bounded size: a pass.
 //!
-//! A pause by label, a calendar and the default time zone can affect millions of jobs, and a server
-//! does nothing else while it applies an entry. So in a large cluster the entry only notes a task.
-//! Then the leader proposes [`Command::Pass`] until the pass has come by each job. A pass goes
-//! round in the order of names, and a new task joins it where it is, so no task holds up another.
+//! A pause by label, a calendar, the default time zone and the rules of time zones can affect
+//! millions of jobs, and a server does nothing else while it applies an entry. So in a large
+//! cluster the entry only notes a task. Then the leader proposes [`Command::Pass`] until the pass
+//! has come by each job. A pass goes round in the order of names, and a new task joins it where it
+//! is, so no task holds up another.
 //!
 //! **Invariants**
 //! - A change is in force with its entry. No job runs in a pause or at a former time.
@@ -38,8 +39,8 @@ const RELIST_COST: usize = 4;
 const RETIME_COST: usize = 16;
 
 impl State {
-    /// Returns whether a pause by label, a calendar or the default time zone has changed, and has
-    /// not reached all jobs yet.
+    /// Returns whether a pause by label, a calendar or a time zone has changed, and has not reached
+    /// all jobs yet.
     pub fn has_pass(&self) -> bool {
         !self.pass.tasks.is_empty()
     }
@@ -91,9 +92,7 @@ impl State {
         if !self.pass.retimes() {
             return;
         }
-        if let Command::SetClock { .. } | Command::ZoneRules { .. } = command {
-            self.finish_pass();
-        } else if let Command::Claim(claims) = command {
+        if let Command::Claim(claims) = command {
             let claims = claims.iter().filter(|_| !is_planted(Fault::FormerTimeBeforeThePass));
             claims.for_each(|claim| self.update_times(&claim.job));
         } else if let Command::Run(command) = command {
@@ -186,6 +185,7 @@ impl State {
         match times {
             Times::DefaultZone => self.follows_default_zone(spec),
             Times::Calendar(name) => spec.rules().calendars.contains(name),
+            Times::Zones(zones) => self.first_change_of(spec, zones).is_some(),
         }
     }
 }

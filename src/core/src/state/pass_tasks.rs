@@ -1,5 +1,7 @@
 //! The tasks of a [pass](super::job_pass), and how far it has come: [`Pass`].
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, Revision};
@@ -17,7 +19,7 @@ pub(super) struct Pass {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Task {
     pub(super) work: Work,
-    /// Where the pass was when the task began.
+    /// The job after which the task began.
     began_after: Option<JobName>,
     /// Whether the pass has begun a new round since.
     has_wrapped: bool,
@@ -36,7 +38,12 @@ pub(super) enum Work {
 pub(super) enum Times {
     DefaultZone,
     Calendar(String),
+    Zones(ChangedZones),
 }
+
+/// The time zones whose rules have changed, as jobs name them, each with the first moment at which
+/// it differs.
+pub(super) type ChangedZones = BTreeMap<String, Wall>;
 
 impl Pass {
     /// Returns the labels whose pauses have not reached all jobs.

@@ -141,6 +141,7 @@ impl State {
         (self.jobs, self.timetable) = (own.jobs.clone(), own.timetable.clone());
         (self.late, self.failing) = (own.late.clone(), own.failing.clone());
         (self.children, self.calendar_users) = (own.children.clone(), own.calendar_users.clone());
+        self.zone_users = own.zone_users.clone();
         for (team, _) in self.teams().clone().iter() {
             let count = own.accounts.held.get(team).map_or(0, |held| held.jobs);
             self.accounts.change_held(team, |held| held.jobs = count);

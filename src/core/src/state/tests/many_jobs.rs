@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::codec::encode;
+use crate::fuzzing::zone_rules::fixed_offset;
 use crate::jobs::access::{self, Rank};
 use crate::jobs::options::Rules;
 use crate::jobs::pause_scope::Scope;
+use crate::schedule::{Replaces, ZoneUpdate};
 use crate::state::RoleJobs;
 use crate::state::command::ClusterRule;
 
@@ -56,6 +58,24 @@ fn no_job_runs_at_a_time_of_the_former_zone_and_each_step_leaves_room_for_due_ru
     bench.run(Command::Pass);
     assert_eq!(bench.state.due_until(secs(5)).count(), 1 + 256);
     assert_eq!((bench.pass(), bench.state.due_until(secs(5)).count()), (19, JOBS));
+}
+
+#[test]
+fn new_rules_of_a_zone_reach_its_jobs_in_steps_and_those_of_an_unused_zone_need_none() {
+    let mut bench = crowded();
+    let update = |bench: &mut Bench, offset| {
+        let rules = fixed_offset("2026a", "Asia/Tokyo", offset);
+        let update = Arc::new(ZoneUpdate::new(rules, String::new(), Replaces::Any));
+        bench.at(5).run(Command::ZoneRules { update, moved: Arc::default() });
+        bench.run(Command::SetClock { to: secs(6) });
+        let at_once = bench.state.due_until(secs(6)).count();
+        (at_once, bench.pass(), bench.state.due_until(secs(6)).count())
+    };
+    assert_eq!(update(&mut bench, 0), (0, 0, 0));
+    bench.put(JobSpec { timezone: "Asia/Tokyo".into(), ..of_team("job-4999", 1) });
+    assert_eq!(update(&mut bench, 3_600), (0, 2, 1));
+    bench.run(Command::DeleteJob { name: name("job-4999") });
+    assert_eq!(update(&mut bench, 0), (0, 0, 0));
 }
 
 #[test]

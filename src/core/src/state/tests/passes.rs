@@ -5,11 +5,13 @@ use proptest::prelude::*;
 use super::rules::child;
 use super::*;
 use crate::codec::encode;
+use crate::fuzzing::zone_rules::fixed_offset;
 use crate::jobs::calendars::{Calendar, Days};
 use crate::jobs::definitions::{Definition, Edit, Item};
 use crate::jobs::options::{Rules, RunOn};
 use crate::jobs::pause_scope::Scope;
 use crate::planted::stress::{self, Limit, Stress};
+use crate::schedule::{Replaces, ZoneUpdate};
 use crate::state::command::ClusterRule;
 
 const JOBS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
@@ -21,6 +23,7 @@ fn job(job: &str, variant: usize) -> JobSpec {
         _ => JobSpec { schedule: "0 * * * * *".to_owned(), ..spec(job) },
     };
     spec.metadata = StringMap::from([("team".to_owned(), (variant % 2).to_string())]);
+    spec.timezone = ["", "", "", "Asia/Tokyo", "UTC"][variant % 5].into();
     let calendars = variant.is_multiple_of(3).then(|| "free".to_owned()).into_iter().collect();
     spec.set_rules(Rules { calendars, ..spec.rules().clone() });
     spec
@@ -72,6 +75,12 @@ fn command(bench: &Bench, old: Option<&Arc<Job>>, (kind, at, pick): (u8, usize, 
             Command::Batch(vec![(Edit::new(old.into(), Arc::new(new).into()), timing)])
         }
         15 if pick < 9 => Command::SetClock { to: secs(now.as_secs() - 20) },
+        15 if pick < 18 => Command::SetClock { to: secs(now.as_secs() + 2) },
+        16 => {
+            let rules = fixed_offset("2026a", "Asia/Tokyo", [0, 3_600, 7_200][pick % 3]);
+            let update = Arc::new(ZoneUpdate::new(rules, String::new(), Replaces::Any));
+            Command::ZoneRules { update, moved: Arc::default() }
+        }
         _ => Command::Pass,
     }
 }

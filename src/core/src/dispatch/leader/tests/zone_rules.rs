@@ -1,7 +1,7 @@
 //! Jobs while the time zone rules of the cluster change.
 
 use super::*;
-use crate::dispatch::moved_runs::{command, moved_runs};
+use crate::dispatch::moved_runs::{command, moved_among, moved_runs};
 use crate::dispatch::timing::Schedules;
 use crate::fuzzing::zone_rules::fixed_offset;
 use crate::schedule::{Replaces, ZoneUpdate};
@@ -111,6 +111,10 @@ fn long_list_of_moved_runs_says_what_it_leaves_out() {
     (0..1_005).for_each(|number| bench.save(&format!("job-{number}"), "0 9 * * *", ZONE));
     let moved = moved_runs(&bench.state, &update("2026b", 60), bench.now.wall);
     assert_eq!((moved.jobs, moved.runs.len(), moved.unlisted), (1_005, 1_000, 5));
+    bench.save("a-other", "0 9 * * *", "UTC");
+    bench.save("job-999", "0 9 * * *", "UTC");
+    let moved = moved_among(11, &bench.state, &update("2026b", 60), bench.now.wall);
+    assert_eq!((moved.jobs, moved.runs.len(), moved.unlisted), (1_004, 10, 994));
 }
 
 #[test]
