@@ -28,6 +28,7 @@ impl State {
     pub(super) fn set_clock(&mut self, turn: &Turn, to: Wall) -> Applied {
         let from = turn.stamp;
         self.last_stamp = to;
+        self.last_claim.0 = moved(self.last_claim.0, from, to);
         self.move_open(from, to);
         self.known_nodes.move_times(|at| moved(at, from, to));
         if !is_planted(Fault::PauseStaysAhead) {

@@ -68,6 +68,7 @@ pub const LOST_COUNT_MAX: usize = 16_384;
 pub struct State {
     pub(super) applied: Option<LogIndex>,
     pub(super) last_stamp: Wall,
+    pub(super) last_claim: LastClaim,
     pub(super) cluster: Option<ClusterId>,
     pub(super) timezone: String,
     pub(super) nodes: OrdMap<NodeName, NodeRecord>,
@@ -132,6 +133,17 @@ pub struct State {
     pub(super) slots_in_use: OrdMap<NodeId, u64>,
     /// The notes about problems of the cluster.
     pub(super) acknowledged: Vec<Arc<Acknowledgement>>,
+}
+
+/// When the last entry that this process has applied gave a run to a node. It only explains
+/// problems, so it is in no snapshot, and any two of this type are equal.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LastClaim(pub(super) Wall);
+
+impl PartialEq for LastClaim {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// A node that the cluster has admitted.

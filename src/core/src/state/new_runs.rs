@@ -29,7 +29,12 @@ use crate::time::Wall;
 /// Claims: decisions about scheduled times, and manual runs.
 impl State {
     pub(super) fn claim_all(&mut self, turn: &mut Turn, claims: &[Claim]) -> Applied {
-        Applied::Claimed(claims.iter().map(|claim| self.claim(turn, claim)).collect())
+        let results: Vec<_> = claims.iter().map(|claim| self.claim(turn, claim)).collect();
+        let mut accepted = claims.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        if accepted.any(|(claim, _)| matches!(claim.plan, Plan::Run(_))) {
+            self.last_claim.0 = turn.stamp;
+        }
+        Applied::Claimed(results)
     }
 
     fn claim(&mut self, turn: &mut Turn, claim: &Claim) -> Result<Rows, Reject> {

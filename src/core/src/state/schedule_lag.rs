@@ -9,6 +9,11 @@ use crate::state::State;
 use crate::time::Wall;
 
 impl State {
+    /// Returns when a run was last claimed, even if it has ended since.
+    pub(crate) fn last_claim(&self) -> Wall {
+        self.last_claim.0
+    }
+
     /// Returns since when the oldest late run is late, or `None` if no run is late.
     ///
     /// A run that waits for a node is late. A run that a rule holds back is not: one that waits for

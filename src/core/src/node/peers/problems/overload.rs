@@ -37,7 +37,8 @@ impl Found {
     pub(super) fn in_overload(&mut self, known: &Known<'_>, state: &State) -> bool {
         let now = known.right_time();
         let mut unstarted: BTreeMap<&NodeName, usize> = BTreeMap::new();
-        let mut is_at_work = false;
+        // All runs may have ended while a leader waits for its history.
+        let mut is_at_work = now.saturating_since(state.last_claim()) <= CLAIMED_WITHIN;
         for record in state.assigned() {
             is_at_work |= now.saturating_since(record.claimed_at) <= CLAIMED_WITHIN;
             let is_ordered = record.outcome == Outcome::Claimed

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::*;
 use crate::collections::string_map::StringMap;
 use crate::id::{Boot, LogIndex, NodeId, Revision, Term};
-use crate::jobs::execution::{Target, Trigger};
+use crate::jobs::execution::{Outcome, RunResult, Target, Trigger};
 use crate::jobs::json::parse_job;
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
@@ -255,7 +255,7 @@ fn late_runs_of_a_node_with_a_backlog_are_an_overload_and_need_no_other_leader()
 fn jobs_that_fall_behind_again_and_again_are_an_overload_and_one_outage_is_none() {
     let spec = Arc::clone(&state(Vec::new()).jobs().next().unwrap().spec);
     let at = |ago: i64| Wall::from_secs(NOW.as_secs() - ago);
-    let look = |plans: &[(i64, bool)]| {
+    let look = |plans: &[(i64, bool)], ended_ago: Option<i64>| {
         let (mut commands, mut claims) = (Vec::new(), Vec::new());
         for number in 0..100 {
             let mut spec = (*spec).clone();
@@ -275,11 +275,22 @@ fn jobs_that_fall_behind_again_and_again_are_an_overload_and_one_outage_is_none(
             let timing = Timing { anchor: Wall::EPOCH, next: Some(at(plans[0].0)) };
             commands.push((99, Command::PutJob { spec: Arc::new(spec), timing }));
         }
-        commands.push((0, Command::Claim(claims)));
-        names_of(&found(&status(&["s1"]), &[], &state(commands)))
+        commands.push((ended_ago.unwrap_or(0), Command::Claim(claims)));
+        if let Some(ago) = ended_ago {
+            let result = RunResult::new(Outcome::Succeeded, String::new());
+            let end = |execution| (ago, Command::Finished { execution, result: result.clone() });
+            let ends: Vec<_> = state(commands.clone()).assigned().map(|it| end(it.id)).collect();
+            commands.extend(ends);
+        }
+        let state = state(commands);
+        assert_eq!(state.open_count() == 0, ended_ago.is_some());
+        names_of(&found(&status(&["s1"]), &[], &state))
     };
-    assert_eq!(look(&[(30, false), (20, true), (10, false), (1, true)]), ["overloaded"]);
-    assert_eq!(look(&[(30, false), (20, false), (10, false), (1, true)]), [""; 0]);
+    let slipping = [(30, false), (20, true), (10, false), (8, true)];
+    assert_eq!(look(&slipping, None), ["overloaded"]);
+    assert_eq!(look(&slipping, Some(2)), ["overloaded"], "between two batches of runs");
+    assert_eq!(look(&slipping, Some(7)), [""; 0], "the leader starts nothing");
+    assert_eq!(look(&[(30, false), (20, false), (10, false), (1, true)], None), [""; 0]);
 }
 
 #[test]
