@@ -139,7 +139,7 @@ fn steady(setup: &Setup, rate: usize, seconds: i64) -> String {
 }
 
 /// Has `high` runs be due each second for two minutes, and then `normal` ones, until no more than
-/// these arrive. Meanwhile a job is saved and read each second.
+/// these arrive. Meanwhile a job is saved and read each second, and so are the executions of one.
 pub(crate) fn overload(high: usize, normal: usize, program: Option<&Path>) {
     let setup = Setup::start(program);
     let from = setup.save(high, |it| if it < normal { OVERLOAD + RECOVERY_MAX } else { OVERLOAD });
@@ -147,26 +147,35 @@ pub(crate) fn overload(high: usize, normal: usize, program: Option<&Path>) {
     let (cluster, job) = (&setup.cluster, jobs::running("probe", "@manually").to_string());
     let mut before = 0;
     for since in (0..OVERLOAD + RECOVERY_MAX).step_by(LINE_EVERY as usize) {
-        let (mut slowest, mut refused) = (Duration::ZERO, 0);
-        for second in since..since + LINE_EVERY {
-            sleep_until(from + TimeDelta::seconds(second));
-            let begun = Instant::now();
-            let answers = [cluster.post(0, "/v1/jobs", &job), cluster.get(1, "/v1/jobs/probe")];
-            refused +=
-                answers.iter().filter(|it| it.as_ref().is_none_or(|it| it.status > 299)).count();
-            slowest = slowest.max(begun.elapsed());
-        }
+        let (mut slowest, mut refused) = ([Duration::ZERO; 3], Vec::new());
         let until = since + LINE_EVERY;
-        sleep_until(from + TimeDelta::seconds(until));
-        let count = setup.receiver.count();
+        let end = from + TimeDelta::seconds(until);
+        for second in (since..until).take_while(|_| Utc::now() < end) {
+            sleep_until(from + TimeDelta::seconds(second));
+            for (node, slowest) in slowest.iter_mut().enumerate() {
+                let begun = Instant::now();
+                let answer = match node {
+                    0 => cluster.post(node, "/v1/jobs", &job),
+                    1 => cluster.get(node, "/v1/jobs/probe"),
+                    _ => cluster.get(node, "/v1/jobs/call-0/executions?_end=10"),
+                };
+                *slowest = begun.elapsed().max(*slowest);
+                if answer.as_ref().is_none_or(|it| it.status > 299) {
+                    refused.push(answer.map(|it| it.text));
+                }
+            }
+        }
+        sleep_until(end);
+        let (count, pause) = setup.receiver.until(before, end);
         let rate = (count - std::mem::replace(&mut before, count)) / LINE_EVERY as usize;
         let health = cluster.get(0, "/health?verbose").map(|it| it.text).unwrap_or_default();
         let problems = cronclave::node::problems::NAMES.iter();
         let problems: Vec<_> =
             problems.filter(|it| health.contains(&format!("\"{it}\""))).collect();
         println!(
-            "until {until:>3} s: {rate:>5} started/s, at most {} MiB, slowest save and read \
-             {slowest:.2?}, {refused} refused, problems {problems:?}",
+            "until {until:>3} s: {rate:>5} started/s, none for {pause:.2?}, at most {} MiB, \
+             slowest save, read and history {slowest:.2?}, refused {refused:?}, \
+             problems {problems:?}",
             setup.peak_mib()
         );
         if until > OVERLOAD && rate.abs_diff(normal) <= normal / 100 {

@@ -2,10 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use chrono::Utc;
+use cronclave::fuzzing::zone_rules::tzif;
+use cronclave::schedule::TZ_VERSION;
+use nix::sys::signal::Signal;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -24,6 +27,9 @@ const EAGER: [&str; 6] =
     ["--snapshot-after", "16KiB", "--log-keep-size", "0", "--log-keep-entries", "0"];
 /// With these they take one after 128 MiB of log at the latest, and not after 512 MiB.
 const SOON: [&str; 2] = ["--log-max-size", "256MiB"];
+
+/// The default time zone after its change.
+const ZONE: &str = "Europe/London";
 
 /// A cluster with many jobs.
 struct Many {
@@ -58,8 +64,10 @@ pub(crate) fn measure(count: usize) {
         "change of the zone of all",
         Method::PUT,
         "/v1/timezone",
-        &json!({ "timezone": "Europe/London" }),
+        &json!({ "timezone": ZONE }),
     );
+    many.new_zone_rules("new rules of another zone", "y", "Asia/Almaty");
+    many.new_zone_rules("new rules of the zone of all", "z", ZONE);
     many.memory("memory after all that");
 }
 
@@ -79,6 +87,8 @@ impl Many {
             let args = &mut many.cluster.nodes[node].args;
             let at = args.iter().position(|it| it == EAGER[0]).expect("it has these settings");
             args.splice(at..at + EAGER.len(), SOON.map(String::from));
+            let zones = many.cluster.path("zones");
+            many.cluster.nodes[node].variables.push(("TZDIR", zones.into()));
             many.cluster.spawn(node);
         }
         (0..SERVERS).for_each(|node| many.wait_for_jobs(node));
@@ -164,13 +174,35 @@ impl Many {
     fn change(&mut self, what: &str, method: Method, path: &str, body: &Value) {
         self.watch(what, |many| {
             many.call(method, path, body);
+            many.wait_for_change();
+        });
+    }
+
+    fn wait_for_change(&self) {
+        let leader = self.cluster.leader();
+        let is_done = || {
+            thread::sleep(Duration::from_millis(50));
+            let metrics = self.cluster.get(leader, "/metrics")?.text;
+            metrics.lines().any(|it| it == "cronclave_change_under_way 0").then_some(())
+        };
+        poll(PATIENCE, is_done).expect("the change reaches all jobs");
+    }
+
+    /// Gives a server a release with this letter, in which the clocks of `zone` are different.
+    fn new_zone_rules(&mut self, what: &str, letter: &str, zone: &str) {
+        let (folder, version) =
+            (self.cluster.path("zones"), format!("{}{letter}", &TZ_VERSION[..4]));
+        let file = folder.join(zone);
+        let written = fs::create_dir_all(file.with_file_name(""))
+            .and_then(|()| fs::write(file, tzif(-3_600)))
+            .and_then(|()| fs::write(folder.join("+VERSION"), &version));
+        written.expect("the directory is ours");
+        self.watch(what, |many| {
             let leader = many.cluster.leader();
-            let is_done = || {
-                thread::sleep(Duration::from_millis(50));
-                let metrics = many.cluster.get(leader, "/metrics")?.text;
-                metrics.lines().any(|it| it == "cronclave_change_under_way 0").then_some(())
-            };
-            poll(PATIENCE, is_done).expect("the change reaches all jobs");
+            many.cluster.signal(leader, Signal::SIGHUP);
+            let rules = || many.cluster.get(leader, "/v1/timezone/rules");
+            poll(PATIENCE, || rules().filter(|it| it.text.contains(&version))).expect("they count");
+            many.wait_for_change();
         });
     }
 

@@ -2,8 +2,9 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use chrono::Utc;
+use chrono::{DateTime, Utc};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -52,6 +53,15 @@ impl Receiver {
 
     pub(crate) fn count(&self) -> usize {
         self.arrivals.lock().expect("no holder panics").calls.len()
+    }
+
+    /// Returns the number of calls before `end`, and the longest pause before one of them, leaving
+    /// out the first `known`.
+    pub(crate) fn until(&self, known: usize, end: DateTime<Utc>) -> (usize, Duration) {
+        let calls = &self.arrivals.lock().expect("no holder panics").calls;
+        let count = calls.partition_point(|(_, at)| *at < end.timestamp_micros());
+        let pauses = calls[known.saturating_sub(1)..count].windows(2).map(|it| it[1].1 - it[0].1);
+        (count, Duration::from_micros(pauses.max().unwrap_or(0).unsigned_abs()))
     }
 
     pub(crate) fn arrivals(&self) -> Arrivals {
