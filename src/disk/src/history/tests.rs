@@ -194,12 +194,13 @@ fn a_full_disk_does_not_show_a_record_that_was_replaced() {
 #[test]
 fn reads_pass_a_long_queue_unless_they_would_miss_a_change() {
     let dir = TempDir::new().unwrap();
-    let (store, space) = opened(&dir);
+    let last = 1 + queue::GROUP_LEN as u64;
+    let (store, space) =
+        open(dir.path(), Limits { rows_per_job: last, ..Limits::default() }).unwrap();
     // The thread waits at each event until the test takes it.
     let (sender, events) = sync_channel(0);
     let report = Box::new(move |event| drop(sender.send(event)));
     let archive = Archive::start(store, space, report).unwrap();
-    let last = 1 + queue::GROUP_LEN as u64;
     archive.read(RequestId(0), newest_first()).unwrap();
     archive.apply(LogIndex(1), vec![put(1)]).unwrap();
     archive.read(RequestId(1), newest_first()).unwrap();
