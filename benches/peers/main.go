@@ -39,17 +39,17 @@ type seen struct {
 
 func main() {
 	peer := flag.String("peer", "", "cronclave or etcd")
-	addr := flag.String("addr", "", "host and port of the server")
+	addr := flag.String("addr", "", "host and port of each server, with commas; writes go to them in turns")
 	clients := flag.Int("clients", 1, "writes at a time")
 	warmUp := flag.Duration("warm-up", time.Second, "time before anything counts")
 	length := flag.Duration("length", 5*time.Second, "time that counts")
 	flag.Parse()
-	connect, isKnown := map[string]func(string, int) write{"cronclave": cronclave, "etcd": etcd}[*peer]
+	connect, isKnown := map[string]func([]string, int) write{"cronclave": cronclave, "etcd": etcd}[*peer]
 	if !isKnown || *addr == "" {
 		log.Fatal("give -peer cronclave or -peer etcd, and -addr")
 	}
 	begin := time.Now().Add(*warmUp)
-	result := drive(connect(*addr, *clients), *clients, begin, begin.Add(*length))
+	result := drive(connect(strings.Split(*addr, ","), *clients), *clients, begin, begin.Add(*length))
 	if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 		log.Fatal(err)
 	}
@@ -100,10 +100,12 @@ func job(number int64) (name, body string) {
 	return name, head + strings.Repeat("x", bodyLen-len(head)-len(tail)) + tail
 }
 
-func cronclave(addr string, clients int) write {
+func cronclave(addrs []string, clients int) write {
 	// By default only two connections are kept open, and each further call makes a new one.
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: clients}, Timeout: time.Minute}
+	var turn atomic.Uint64
 	return func(_, job string) (bool, error) {
+		addr := addrs[turn.Add(1)%uint64(len(addrs))]
 		answer, err := client.Post("http://"+addr+"/v1/jobs", "application/json", strings.NewReader(job))
 		if err != nil {
 			return false, err
@@ -114,8 +116,8 @@ func cronclave(addr string, clients int) write {
 	}
 }
 
-func etcd(addr string, _ int) write {
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, DialTimeout: 10 * time.Second})
+func etcd(addrs []string, _ int) write {
+	client, err := clientv3.New(clientv3.Config{Endpoints: addrs, DialTimeout: 10 * time.Second})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -88,6 +88,11 @@ impl Members {
         self.addr(wait("etcd's leader", || self.find_leader()), PORTS[0])
     }
 
+    /// The addresses of all members, for clients.
+    pub(crate) fn all(&self) -> Vec<SocketAddr> {
+        (0..MEMBERS).map(|member| self.addr(member, PORTS[0])).collect()
+    }
+
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.children.iter().map(Child::id).collect()
     }

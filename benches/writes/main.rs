@@ -5,7 +5,7 @@
 //!   then what applying an entry costs, how fast the disk syncs, and how long a server takes to
 //!   start on a log of 1 GiB.
 //! - `-- --peers` compares with etcd, in turns: three members, puts of 256 bytes. With
-//!   `--go PROGRAM`, also with the clients of `benches/peers`.
+//!   `--go PROGRAM`, also with the clients of `benches/peers`, at the leader and at all servers.
 //! - `-- --beside PROGRAM` compares with another build of `cronclave`, in turns.
 //! - `-- --only load` (or `disk`, `recovery`) does one part; `-- --clients 256` and
 //!   `-- --at leader` do one step of the load, and `-- --seconds 60` makes each step that long.
