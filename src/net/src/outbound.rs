@@ -4,12 +4,13 @@
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use reqwest::header::CONTENT_LENGTH;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
+use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
 use crate::tls;
@@ -39,37 +40,52 @@ pub const USER_AGENT: &str = concat!("cronclave/", env!("CARGO_PKG_VERSION"));
 /// HTTP clients by their certificate files and the times of their last change. The one that was
 /// used last is at the end.
 #[derive(Debug, Default)]
-pub struct Clients(Mutex<Vec<(Proof, Client)>>);
+pub struct Clients(Mutex<Vec<(Proof, Slot)>>);
 
 type Proof = (ClientFiles, Vec<Option<SystemTime>>);
+
+/// A client that is being made, or the result of that.
+type Slot = Arc<OnceCell<Result<Client, String>>>;
 
 impl Clients {
     /// Returns a client that uses these certificate files.
     pub async fn get(&self, files: ClientFiles) -> Result<Client, String> {
-        let changed = |path: &PathBuf| path.metadata().and_then(|file| file.modified()).ok();
-        let changed = files.paths().map(changed).collect();
-        let proof = (files, changed);
-        let known = {
-            let mut all = self.0.lock().expect("no holder of this lock panics");
-            let known = all.iter().position(|(known, _)| *known == proof);
-            known.map(|at| {
-                let client = all.remove(at);
-                all.push(client);
-                all[all.len() - 1].1.clone()
-            })
-        };
-        if let Some(client) = known {
-            return Ok(client);
+        self.get_or(files, make).await
+    }
+
+    /// Calls that come together wait for one client, because reading the root certificates of a
+    /// machine takes milliseconds. They share an error too, but the next call tries again.
+    async fn get_or(
+        &self,
+        files: ClientFiles,
+        make: impl FnOnce(&ClientFiles) -> Result<Client, String> + Send + 'static,
+    ) -> Result<Client, String> {
+        let slot = self.slot(&files);
+        let made = slot.get_or_init(|| async move {
+            spawn_blocking(move || make(&files)).await.map_err(|error| error.to_string())?
+        });
+        let made = made.await.clone();
+        if made.is_err() {
+            self.all().retain(|(_, known)| !Arc::ptr_eq(known, &slot));
         }
-        let files = proof.0.clone();
-        let made = spawn_blocking(move || make(&files)).await;
-        let client = made.map_err(|error| error.to_string())??;
-        let mut all = self.0.lock().expect("no holder of this lock panics");
+        made
+    }
+
+    fn slot(&self, files: &ClientFiles) -> Slot {
+        let changed = |path: &PathBuf| path.metadata().and_then(|file| file.modified()).ok();
+        let proof = (files.clone(), files.paths().map(changed).collect());
+        let mut all = self.all();
+        let known = all.iter().position(|(known, _)| *known == proof);
+        let slot = known.map(|at| all.remove(at).1).unwrap_or_default();
         if all.len() >= CLIENTS_MAX {
             all.remove(0);
         }
-        all.push((proof, client.clone()));
-        Ok(client)
+        all.push((proof, Arc::clone(&slot)));
+        slot
+    }
+
+    fn all(&self) -> MutexGuard<'_, Vec<(Proof, Slot)>> {
+        self.0.lock().expect("no holder of this lock panics")
     }
 }
 
@@ -159,5 +175,28 @@ impl ClientFiles {
     fn paths(&self) -> impl Iterator<Item = &PathBuf> {
         let own = self.own.iter().flat_map(|(cert, key)| [cert, key]);
         own.chain(&self.authorities)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn calls_that_come_together_make_one_client_and_a_failure_is_not_kept() {
+        let (clients, count) = (Clients::default(), Arc::new(AtomicUsize::new(0)));
+        let get = |is_broken: bool| {
+            let count = Arc::clone(&count);
+            clients.get_or(ClientFiles::default(), move |files| {
+                count.fetch_add(1, Ordering::SeqCst);
+                if is_broken { Err("unreadable".to_owned()) } else { make(files) }
+            })
+        };
+        assert_eq!(get(true).await.unwrap_err(), "unreadable");
+        tokio::try_join!(get(false), get(false), get(false)).unwrap();
+        get(true).await.unwrap();
+        assert_eq!(count.load(Ordering::SeqCst), 2);
     }
 }
