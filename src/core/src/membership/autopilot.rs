@@ -86,7 +86,7 @@ pub struct Server {
     /// Last entry known to be the same as in the leader's log; `None` if that is not known.
     pub matched: Option<LogIndex>,
     /// Time at which the leader sent the last request that this server has answered; if there is
-    /// none, the time at which the leader was elected.
+    /// none, a time just before the leader was elected.
     pub answered: Mono,
     /// Whether its disk is full, so that it cannot confirm entries.
     pub disk_full: bool,

@@ -104,7 +104,7 @@ impl VoterChanges {
                 addr: raft.members.get(&id).map(|peer| peer.addr.clone()).unwrap_or_default(),
                 role,
                 matched: context.matched(id),
-                answered: acked.map_or(self.since, |acked| acked.max(self.since)),
+                answered: answered(acked, self.since),
                 disk_full: peers.get(id).is_some_and(|peer| peer.hello.disk_full),
                 health: if alive { Health::Alive } else { dead },
                 wish: self.wish_of(context, id),
@@ -274,5 +274,46 @@ pub(super) fn needed(name: &NodeName, missing: &[NodeName]) -> String {
              them, or remove them first: cronclave raft remove {first}",
             list(missing)
         ),
+    }
+}
+
+/// Returns when a server counts as having answered a leader that has led `since` then. Without an
+/// answer it is just before that, or a change that the leader wants at once would seem confirmed.
+fn answered(acked: Option<Mono>, since: Mono) -> Mono {
+    acked.unwrap_or(Mono::ZERO).max(since - Duration::from_micros(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::LogIndex;
+
+    #[test]
+    fn a_new_leader_replaces_a_dead_voter_and_adds_no_vote_beside_it() {
+        let (since, second) = (Mono::from_micros(60_000_000), Duration::from_secs(1));
+        let mut autopilot = Autopilot::new(3_600 * second);
+        // Server 3 is the dead one, and server 4 the new one.
+        let mut step = |now: Mono, acked: Mono| {
+            let server = |id: u64| Server {
+                id: NodeId(id),
+                name: NodeName::new(format!("s{id}")).unwrap(),
+                addr: String::new(),
+                role: if id == 4 { Role::Learner } else { Role::Voter },
+                matched: (id != 3).then_some(LogIndex(7)),
+                answered: answered((id != 3).then_some(acked), since),
+                disk_full: false,
+                health: Health::Alive,
+                wish: Wish::Stay,
+            };
+            let (servers, last) = (&[1, 2, 3, 4].map(server), LogIndex(7));
+            let (leader, change) = (NodeId(1), Change::Settled);
+            let view = View { leader, servers, present: &[], change, committed: last, last };
+            autopilot.next_step(now, &view)
+        };
+        assert_eq!(step(since, since - second), None, "nobody has answered this leader");
+        assert_eq!(step(since + second / 2, since + second / 2), None);
+        let (later, voters) = (since + 6 * second, [1, 2, 4].map(NodeId).into());
+        let replace = Step::Replace { old: NodeId(3), new: NodeId(4), voters };
+        assert_eq!(step(later, later), Some(replace));
     }
 }
