@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::future::Future;
+use std::future::{Future, pending};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,7 +38,10 @@ const ROOM_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_MIN: Duration = Duration::from_millis(500);
 /// Maximum number of idle connections that are closed at a time.
 const ROOM: usize = 32;
-/// Time limit for a complete request header.
+/// How long a connection stays open after an answer. A load balancer answers 502 if a server closes
+/// one that it is about to use. Those of AWS and nginx keep theirs for 60 s, Google's for 600 s.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(650);
+/// Time limit for a complete request header, from its first byte or the start of the connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for a client that does not read its answer, or that does not confirm any data, such
 /// as a machine that has lost its network.
@@ -134,6 +137,7 @@ async fn attend(
 ) {
     let (remote, usage) = (connection.remote, Arc::clone(&connection.usage));
     let (peer, is_tls) = (connection.peer.clone(), tls.is_some());
+    let slow_header = slow_header(Arc::clone(&usage));
     let service = service_fn(move |mut call: hyper::Request<Incoming>| {
         call.extensions_mut().insert(peer.clone());
         if is_tls {
@@ -146,10 +150,11 @@ async fn attend(
         }
     });
     let mut http1 = http1::Builder::new();
-    http1.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
+    // This timeout of the library includes the wait for the next request.
+    http1.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
     let Some(tls) = tls else {
         let served = http1.serve_connection(TokioIo::new(connection), service).with_upgrades();
-        return finish(served, |served| served.graceful_shutdown(), stopping).await;
+        return finish(served, |served| served.graceful_shutdown(), slow_header, stopping).await;
     };
     let mut first = [0];
     if timeout(HEADER_TIMEOUT, connection.stream.peek(&mut first)).await.is_err() {
@@ -166,12 +171,23 @@ async fn attend(
     };
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
         let served = http1.serve_connection(TokioIo::new(stream), service).with_upgrades();
-        return finish(served, |served| served.graceful_shutdown(), stopping).await;
+        return finish(served, |served| served.graceful_shutdown(), slow_header, stopping).await;
     }
     let mut http2 = http2::Builder::new(TokioExecutor::new());
     http2.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
     let served = http2.serve_connection(TokioIo::new(stream), service);
-    finish(served, |served| served.graceful_shutdown(), stopping).await;
+    finish(served, |served| served.graceful_shutdown(), pending(), stopping).await;
+}
+
+/// Waits until the header of a request in HTTP/1 has taken too long.
+async fn slow_header(usage: Arc<Usage>) {
+    loop {
+        let waited = lock(&usage.header_since).map(|since| since.elapsed()).unwrap_or_default();
+        if waited >= HEADER_TIMEOUT {
+            return;
+        }
+        sleep(HEADER_TIMEOUT - waited).await;
+    }
 }
 
 /// Answers a request without TLS on a port for HTTPS.
@@ -186,11 +202,12 @@ async fn reject_plain(mut connection: Connection) -> io::Result<()> {
     tokio::io::copy(&mut connection, &mut tokio::io::sink()).await.map(drop)
 }
 
-/// Serves a connection until it ends. When the server stops, `end_gently` makes the connection
-/// finish the calls in progress and accept no new ones.
+/// Serves a connection until it ends, or until `timed_out`. When the server stops, `end_gently`
+/// makes the connection finish the calls in progress and accept no new ones.
 async fn finish<C: Future<Output = Result<(), hyper::Error>>>(
     served: C,
     end_gently: impl FnOnce(Pin<&mut C>),
+    timed_out: impl Future<Output = ()>,
     mut stopping: watch::Receiver<bool>,
 ) {
     let mut served = pin!(served);
@@ -198,6 +215,7 @@ async fn finish<C: Future<Output = Result<(), hyper::Error>>>(
     let ended = tokio::select! {
         ended = served.as_mut() => Some(ended),
         () = stop => None,
+        () = timed_out => return tracing::debug!("a client sent no complete header"),
     };
     let ended = match ended {
         Some(ended) => ended,
@@ -239,6 +257,8 @@ struct Usage {
     calls: AtomicUsize,
     /// The time at which data was last sent, or at which the connection was opened.
     moved: Mutex<Instant>,
+    /// The time since which the rest of a request header is awaited.
+    header_since: Mutex<Option<Instant>>,
     dismissed: Notify,
 }
 
@@ -248,6 +268,7 @@ struct Busy(Arc<Usage>);
 impl Busy {
     fn begin(usage: &Arc<Usage>) -> Self {
         usage.calls.fetch_add(1, Ordering::Relaxed);
+        *lock(&usage.header_since) = None;
         Self(Arc::clone(usage))
     }
 }
@@ -339,7 +360,8 @@ impl Bounded {
         let is_here = addr.is_loopback() || own.map(|own| own.ip().to_canonical()) == Some(addr);
         let remote = Remote { addr, is_here };
         let (calls, moved) = (AtomicUsize::new(0), Mutex::new(Instant::now()));
-        let usage = Arc::new(Usage { calls, moved, dismissed: Notify::new() });
+        let header_since = Mutex::new(Some(Instant::now()));
+        let usage = Arc::new(Usage { calls, moved, header_since, dismissed: Notify::new() });
         let number = self.next;
         self.next += 1;
         lock(&self.open).insert(number, Arc::clone(&usage));
@@ -397,7 +419,11 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let done = Pin::new(&mut self.stream).poll_read(context, buffer);
+        if done.is_ready() && self.usage.calls.load(Ordering::Relaxed) == 0 {
+            lock(&self.usage.header_since).get_or_insert_with(Instant::now);
+        }
+        done
     }
 }
 
@@ -435,7 +461,33 @@ impl AsyncWrite for Connection {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::AsyncReadExt as _;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_outlasts_load_balancers_but_a_slow_header_does_not() {
+        // The paused clock jumps to the next timer, even while data is on its way.
+        tokio::spawn(async {
+            loop {
+                sleep(Duration::from_millis(100)).await;
+            }
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(serve(listener, Router::new(), pending()));
+        let whole = "GET / HTTP/1.1\r\nhost: a\r\n\r\n";
+        for (first, then, secs) in [("", "", 30..300), (whole, "GET", 30..300), (whole, "", 601..900)] {
+            let (begin, mut stream) = (Instant::now(), TcpStream::connect(address).await.unwrap());
+            if !first.is_empty() {
+                stream.write_all(first.as_bytes()).await.unwrap();
+                stream.read_u8().await.unwrap();
+                stream.write_all(then.as_bytes()).await.unwrap();
+            }
+            stream.read_to_end(&mut Vec::new()).await.unwrap();
+            assert!(secs.contains(&begin.elapsed().as_secs()), "{then:?} {:?}", begin.elapsed());
+        }
+    }
 
     #[test]
     fn a_call_of_http_2_has_the_headers_of_one_of_http_1() {
