@@ -11,9 +11,9 @@ use std::{env, fmt, fs};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use cronclave_core::executors::MessageSettings;
-use cronclave_net::outbound::{Clients, tell};
+use cronclave_net::outbound::{Client, Clients, body, with_form};
 use cronclave_net::tls::{ClientFiles, pem_fault};
-use reqwest::{Client, RequestBuilder, Url};
+use reqwest::RequestBuilder;
 use ring::rand::SystemRandom;
 use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use rustls::pki_types::PrivatePkcs8KeyDer;
@@ -125,7 +125,7 @@ impl Google {
         if !self.places.is_emulator {
             request = request.bearer_auth(self.token(&client).await?);
         }
-        let taken: Taken = ask(request).await?;
+        let taken: Taken = ask(&client, request).await?;
         if taken.ids.is_empty() {
             return Err("the service returned no message id, so the message may be lost".to_owned());
         }
@@ -150,12 +150,7 @@ impl Google {
                     fail(&format_args!("no valid Google credentials, line {line} column {column}"))
                 });
                 let (url, form) = read?.form()?;
-                let form = Url::parse_with_params("http://form.invalid", form);
-                let form = form.map_err(|error| error.to_string())?;
-                client
-                    .post(url)
-                    .header("content-type", "application/x-www-form-urlencoded")
-                    .body(form.query().unwrap_or_default().to_owned())
+with_form(client.post(url), &form)
             }
             None => {
                 let path = "computeMetadata/v1/instance/service-accounts/default/token";
@@ -164,7 +159,7 @@ impl Google {
             }
         };
         let token: Token =
-            ask(asked).await.map_err(|error| format!("cannot get a token from Google: {error}"))?;
+            ask(client, asked).await.map_err(|error| format!("cannot get a token from Google: {error}"))?;
         let valid = Duration::from_secs(token.expires_in).saturating_sub(TOKEN_MARGIN);
         *known = Some((Instant::now() + valid, token.access_token.clone()));
         Ok(token.access_token)
@@ -217,10 +212,10 @@ fn sign(claims: &Value, key: &str) -> Result<String, String> {
 }
 
 /// Sends a request, and returns the answer. If it fails, the server's message is the reason.
-async fn ask<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    let response = request.send().await.map_err(tell)?;
+async fn ask<T: DeserializeOwned>(client: &Client, request: RequestBuilder) -> Result<T, String> {
+    let response = client.send(request).await?;
     let status = response.status();
-    let body = response.bytes().await.map_err(tell)?;
+    let body = body(response).await?;
     if !status.is_success() {
         let said = serde_json::from_slice::<Value>(&body).unwrap_or_default();
         let texts = [&said["error"]["message"], &said["error_description"], &said["error"]];

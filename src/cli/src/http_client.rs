@@ -156,9 +156,7 @@ fn make() -> Result<Clients, ExitError> {
     let tls = tls::client(more.as_deref().map(Path::new));
     let tls = tls.map_err(|cause| ExitError::Environment(format!("{CA_VARIABLE}: {cause}")))?;
     let client = |redirects| {
-        let client = reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0);
-        let client = client.tls_backend_preconfigured(tls.clone()).redirect(redirects);
-        let client = client.user_agent(cronclave_net::outbound::USER_AGENT);
+        let client = cronclave_net::outbound::builder(tls.clone()).no_proxy().redirect(redirects);
         client.connect_timeout(CONNECT_TIMEOUT).build().map_err(|cause| {
             ExitError::Environment(format!("cannot create the HTTP client: {cause}"))
         })

@@ -1,15 +1,15 @@
 //! The executor `http`: one request and its answer ([`carry_out`]).
 
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::executors::HttpSettings;
 use cronclave_core::jobs::execution::RunResult;
-use cronclave_net::outbound::{Clients, tell, with_body};
+use cronclave_net::outbound::{Client, Clients, Redirects, Route, chunk, tell, with_body};
 use cronclave_net::tls::ClientFiles;
-use reqwest::{Client, Method, Request, Response, StatusCode};
+use reqwest::{Method, Request, Response, StatusCode};
 use tokio::sync::oneshot;
 
 use super::http_hosts::{Hosts, PER_HOST_MAX};
@@ -60,15 +60,16 @@ pub(super) async fn carry_out(
         Err(reason) => return failed(reason),
     };
     let written = Written::begin(outputs, &task);
-    let is_sent = AtomicBool::new(false);
+    let (is_sent, note) = (AtomicBool::new(false), OnceLock::new());
     let talk = async {
-        let request = request(&client, &settings)?;
+        let mut request = request(&client, &settings)?;
+        let rules = redirects(&task, &settings, &mut request);
         let team = spec.confinement.as_ref().map(|it| it.team.clone()).unwrap_or_default();
         let (host, port) = (request.url().host_str(), request.url().port_or_known_default());
         let key = (team, host.unwrap_or_default().to_owned(), port);
         let send = || {
             is_sent.store(true, Ordering::Relaxed);
-            Box::pin(talk(&client, request, &settings, &written))
+            Box::pin(talk(&client, request, rules, &settings, &written, &note))
         };
         hosts.in_turn(key, send).await
     };
@@ -80,7 +81,44 @@ pub(super) async fn carry_out(
             ),
             false => reason,
         });
-    written.end(ended)
+    let mut result = written.end(ended);
+    if let Some(note) = note.get() {
+        let separator = if result.reason.is_empty() { "" } else { "; " };
+        result.reason = format!("{}{separator}{note}", result.reason);
+    }
+    result
+}
+
+/// Returns the redirects that a request follows, and marks its headers that have a secret.
+fn redirects(task: &Task, settings: &HttpSettings, request: &mut Request) -> Redirects {
+    for value in request.headers_mut().values_mut() {
+        if task.secrets.are_in(&String::from_utf8_lossy(value.as_bytes())) {
+            value.set_sensitive(true);
+        }
+    }
+    // A job that expects nothing else checks the redirect itself.
+    match (200..300).chain(400..1_000).any(|code| settings.codes.have(code)) {
+        true => Redirects::Job { may_leave_host: !task.secrets.are_in(&settings.body) },
+        false => Redirects::Never,
+    }
+}
+
+/// Returns what the record of a run has to say about its redirects. It names only hosts, since the
+/// rest of an address may contain a token.
+fn route_note(route: &Route, response: &Response, is_expected: bool) -> Option<String> {
+    let host = |url: &reqwest::Url| url.origin().ascii_serialization();
+    match &route.refused {
+        Some((to, why)) if !is_expected => Some(format!(
+            "the redirect to {} was not followed, since {why}: change url or expectCode",
+            host(to)
+        )),
+        _ if route.has_lost_headers && !is_expected => {
+            Some(format!("redirected to {}, without the headers of the job", host(response.url())))
+        }
+        _ => route.is_result.then(|| {
+            format!("redirected: the response is that of a GET to {}", host(response.url()))
+        }),
+    }
 }
 
 /// Adds the headers that identify an execution, except for those that its job sets itself.
@@ -118,23 +156,28 @@ fn request(client: &Client, settings: &HttpSettings) -> Result<Request, String> 
     with_body(request, &method, &settings.body).build().map_err(tell)
 }
 
-/// Sends the request, and checks whether the answer is a success.
+/// Sends the request, and checks whether the answer is a success. Sets `note` if redirects matter.
 async fn talk(
     client: &Client,
     request: Request,
+    rules: Redirects,
     settings: &HttpSettings,
     to: &Written<'_>,
+    note: &OnceLock<String>,
 ) -> Result<(), String> {
     if settings.is_verbose {
         to.push(shown_request(settings).as_bytes()).await;
     }
-    let mut response = client.execute(request).await.map_err(tell)?;
+    let (mut response, route) = client.follow(request, rules).await?;
     if settings.is_verbose {
         to.push(shown_response(&response).as_bytes()).await;
     }
     let status = response.status();
+    if let Some(text) = route_note(&route, &response, settings.codes.have(status.as_u16())) {
+ note.get_or_init(|| text);
+}
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(tell)? {
+    while let Some(chunk) = chunk(&mut response).await? {
         to.push(&chunk).await;
         if settings.pattern.is_some() || to.has_results() {
             // One more byte shows that a response is too long for results.

@@ -46,6 +46,11 @@ impl Known {
         self.0.get(name).map(String::as_str)
     }
 
+    /// Whether `text` contains the value of one of these secrets.
+    pub(super) fn are_in(&self, text: &str) -> bool {
+        self.0.values().any(|value| !value.is_empty() && text.contains(value))
+    }
+
     /// Returns a filter that removes these secrets from an output.
     pub(super) fn mask(&self) -> Mask {
         Mask::new(self.0.values().map(String::as_str))

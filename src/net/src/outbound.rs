@@ -1,18 +1,27 @@
 //! HTTP clients for servers outside of the cluster, which jobs and settings name: [`Clients`].
 //!
-//! Connections are kept for a while, and shared by all requests with the same certificates.
+//! All outgoing HTTP of a node follows one policy: [`Client`] has the rules for connections, and
+//! [`Redirects`] those for redirects.
+
+mod client;
+mod redirects;
 
 use std::error::Error;
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-use reqwest::header::CONTENT_LENGTH;
+use bytes::Bytes;
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
+use reqwest::{ClientBuilder, Method, RequestBuilder, Response, Url};
+use rustls::ClientConfig;
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 
+pub use self::client::{Client, SendError};
+pub use self::redirects::{Redirects, Route, is_script_result, same_request_only};
 use crate::tls;
 use crate::tls::ClientFiles;
 
@@ -22,17 +31,14 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an unused connection is kept.
 pub const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// Number of unused connections that are kept for one host: as many as jobs can have open there.
-const IDLE_PER_HOST_MAX: usize = 1_024;
+/// Age from which a connection gets no further request, so that a change in DNS takes effect.
+pub const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Number of clients with different certificates or authorities that are kept.
 const CLIENTS_MAX: usize = 100;
 
 /// Size of an answer that is read into memory. Vault stores no larger entries by default.
 const BODY_LEN_MAX: usize = 2 << 20;
-
-/// Number of redirects that [`same_request_only`] follows.
-const REDIRECTS_MAX: usize = 5;
 
 /// User agent of all requests. Discord, GitHub and many firewalls reject requests without one.
 pub const USER_AGENT: &str = concat!("cronclave/", env!("CARGO_PKG_VERSION"));
@@ -90,32 +96,23 @@ impl Clients {
 }
 
 fn make(files: &ClientFiles) -> Result<Client, String> {
-    let client = Client::builder()
-        .tls_backend_preconfigured(tls::client_of(files)?)
-        .user_agent(USER_AGENT)
-        // As in Dkron, no proxy is used: the job says what to connect to.
-        .no_proxy()
-        .connect_timeout(CONNECT_TIMEOUT)
-        .pool_idle_timeout(IDLE_MAX)
-        .pool_max_idle_per_host(IDLE_PER_HOST_MAX);
-    client.build().map_err(|error| error.to_string())
+    // As in Dkron, no proxy is used: the job says what to connect to.
+    Client::new(tls::client_of(files)?, ClientBuilder::no_proxy)
 }
 
-/// Returns the policy for requests that deliver something. It follows only the redirects that
-/// repeat the request (307 and 308), and none that leaves TLS. After the others the library would
-/// send a `GET` without the body, whose success says nothing.
-pub fn same_request_only() -> Policy {
-    Policy::custom(|attempt| {
-        let repeats = [StatusCode::TEMPORARY_REDIRECT, StatusCode::PERMANENT_REDIRECT];
-        let had_tls = attempt.previous().iter().any(|url| url.scheme() == "https");
-        if !repeats.contains(&attempt.status()) || had_tls && attempt.url().scheme() != "https" {
-            attempt.stop()
-        } else if attempt.previous().len() > REDIRECTS_MAX {
-            attempt.error("too many redirects")
-        } else {
-            attempt.follow()
-        }
-    })
+/// Returns the settings that all clients begin with. By itself, such a client opens a connection
+/// for each request and follows no redirect.
+pub fn builder(tls: ClientConfig) -> ClientBuilder {
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .user_agent(USER_AGENT)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .pool_max_idle_per_host(0)
+        .redirect(Policy::none())
+        .referer(false)
+        // Go and curl accept these from old servers.
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true)
 }
 
 /// Whether the body of an answer is a web page, such as the sign-in form of a gateway.
@@ -140,10 +137,30 @@ pub fn with_body(request: RequestBuilder, method: &Method, body: &str) -> Reques
     }
 }
 
+/// Adds the fields of a form to a request, as its body.
+pub fn with_form(request: RequestBuilder, fields: &[(&str, impl AsRef<str>)]) -> RequestBuilder {
+    let form = Url::parse_with_params("http://form.invalid", fields).expect("it is an address");
+    let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+    request.body(form.query().unwrap_or_default().to_owned())
+}
+
+/// Reads the next part of the body of an answer. A body without a length ends with its connection,
+/// even if TLS is not closed first: many servers omit that, and Go's client accepts it.
+pub async fn chunk(answer: &mut Response) -> Result<Option<Bytes>, String> {
+    let chunk = answer.chunk().await;
+    chunk.or_else(|error| {
+        let has_length =
+            [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|it| answer.headers().contains_key(it));
+        let kind = root_cause(&error).downcast_ref().map(io::Error::kind);
+        let is_end = !has_length && kind == Some(io::ErrorKind::UnexpectedEof);
+        if is_end { Ok(None) } else { Err(tell(error)) }
+    })
+}
+
 /// Reads the body of an answer, up to [`BODY_LEN_MAX`] bytes.
 pub async fn body(mut answer: Response) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(tell)? {
+    while let Some(chunk) = chunk(&mut answer).await? {
         bytes.extend_from_slice(&chunk);
         if bytes.len() > BODY_LEN_MAX {
             return Err(format!("the answer is larger than {} MiB", BODY_LEN_MAX >> 20));
@@ -164,11 +181,11 @@ pub fn tell(error: reqwest::Error) -> String {
     } else {
         "connection interrupted"
     };
-    let mut cause: &dyn Error = &error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    format!("{what}: {cause}")
+    format!("{what}: {}", root_cause(&error))
+}
+
+fn root_cause<'a>(error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
+    error.source().map_or(error, root_cause)
 }
 
 impl ClientFiles {
@@ -177,6 +194,9 @@ impl ClientFiles {
         own.chain(&self.authorities)
     }
 }
+
+#[cfg(test)]
+mod connection_tests;
 
 #[cfg(test)]
 mod tests {

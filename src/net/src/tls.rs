@@ -183,7 +183,7 @@ pub fn client_of(files: &ClientFiles) -> Result<ClientConfig, String> {
         None => client.with_no_client_auth(),
     };
     if files.believes_anybody {
-        client.dangerous().set_certificate_verifier(server_verifier(|_, _, _| Ok(())));
+        client.dangerous().set_certificate_verifier(Arc::new(server_verifier::AnyServer));
     }
     Ok(client)
 }

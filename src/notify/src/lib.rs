@@ -31,7 +31,6 @@ use cronclave_handle::client::{Backend, Client};
 use cronclave_net::trust::Vault;
 use cronclave_providers::secret_stores::SecretStores;
 use futures_util::{StreamExt, stream};
-use reqwest::Client as Http;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -42,6 +41,7 @@ pub use self::mail::MailConfig;
 use self::mail::{Mail, Recipients};
 use self::message::Message;
 pub use self::message::check as check_template;
+use self::post::Http;
 use self::template::Style;
 
 /// Timeout for sending a notification.

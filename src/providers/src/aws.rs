@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cronclave_core::codec::text_encoding::plain;
 use cronclave_net::backoff::Backoff;
-use cronclave_net::outbound::USER_AGENT;
+use cronclave_net::outbound::{Client, Redirects};
 use cronclave_net::tls;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
@@ -21,7 +21,6 @@ use reqsign_aws_v4::{
 use reqsign_core::crypto::CryptoProvider;
 use reqsign_core::hash::hex_sha256;
 use reqsign_core::{Context, Error, FileRead, HttpSend, OsEnv, Signer};
-use reqwest::Client;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use ring::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
 use serde_json::Value;
@@ -87,13 +86,7 @@ impl Aws {
     pub async fn find(config: &AwsConfig) -> Result<Self, String> {
         // This reads all root certificates of the system.
         let tls = spawn_blocking(|| tls::client(None)).await.map_err(|error| error.to_string())?;
-        let client = Client::builder()
-            .tls_backend_preconfigured(tls?)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(TIMEOUT)
-            .user_agent(USER_AGENT)
-            .build()
-            .map_err(|error| error.to_string())?;
+        let client = Client::new(tls?, |it| it.connect_timeout(CONNECT_TIMEOUT).timeout(TIMEOUT))?;
         let context = Context::new()
             .with_crypto(Ring)
             .with_env(OsEnv)
@@ -266,7 +259,8 @@ impl HttpSend for Http {
         let failed =
             |error: reqwest::Error| Error::unexpected(Aws::SILENT).with_source(error.without_url());
         let call = reqwest::Request::try_from(call).map_err(failed)?;
-        let answer = self.0.execute(call).await.map_err(failed)?;
+        let answer = self.0.follow(call, Redirects::Service).await;
+ let (answer, _) = answer.map_err(|error| Error::unexpected(Aws::SILENT).with_source(error))?;
         let (status, headers) = (answer.status(), answer.headers().clone());
         let mut response = http::Response::new(answer.bytes().await.map_err(failed)?);
         (*response.status_mut(), *response.headers_mut()) = (status, headers);

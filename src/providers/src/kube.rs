@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use cronclave_net::backoff::{Backoff, retry_after};
-use cronclave_net::outbound::{Clients, tell};
+use cronclave_net::outbound::{Clients, SendError};
 use cronclave_net::tls::ClientFiles;
 use reqwest::{Method, Response, StatusCode};
 use serde::Deserialize;
@@ -145,7 +145,7 @@ impl Kube {
         if let Some(body) = body {
             request = request.json(body);
         }
-        in_time(request.send()).await
+        in_time(client.send(request)).await
     }
 
     /// Sends a call, and returns the whole answer.
@@ -163,9 +163,10 @@ impl Kube {
     }
 }
 
-async fn in_time<T>(step: impl Future<Output = reqwest::Result<T>>) -> Result<T, KubeError> {
+async fn in_time<T>(step: impl Future<Output = Result<T, impl Into<SendError>>>) -> Result<T, KubeError> {
     let late = |_| KubeError::Silent(format!("no complete answer within {TIMEOUT:?}"));
-    timeout(TIMEOUT, step).await.map_err(late)?.map_err(|error| KubeError::Silent(tell(error)))
+    let done = timeout(TIMEOUT, step).await.map_err(late)?;
+    done.map_err(|error| KubeError::Silent(error.into().to_string()))
 }
 
 /// Returns the content of a small file without surrounding white space.

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cronclave_core::jobs::access::Rank;
-use cronclave_net::outbound::USER_AGENT;
+use cronclave_net::outbound::{Client, body, with_form};
 use cronclave_net::tls;
 use cronclave_net::url::below;
-use reqwest::{Client, Url};
+use reqwest::Url;
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::Value;
@@ -123,14 +123,9 @@ impl Provider {
     /// # Errors
     /// If TLS cannot be set up on this machine.
     pub fn new(config: ProviderConfig) -> Result<Self, String> {
-        let http = Client::builder().tls_backend_preconfigured(tls::client(None)?);
-        let http = http
-            // Only TLS proves where an ID token comes from.
-            .https_only(config.issuer.starts_with("https:"))
-            .timeout(TIMEOUT)
-            .user_agent(USER_AGENT)
-            .build()
-            .map_err(|error| error.to_string())?;
+        // Only TLS proves where an ID token comes from.
+        let has_tls = config.issuer.starts_with("https:");
+        let http = Client::new(tls::client(None)?, move |it| it.https_only(has_tls).timeout(TIMEOUT))?;
         Ok(Self { config, http, scopes: Vec::new(), separator: None, places: Mutex::default() })
     }
 
@@ -330,10 +325,11 @@ impl Provider {
         request: reqwest::RequestBuilder,
     ) -> Result<T, NotSignedIn> {
         let name = self.name();
-        let broken = |error: reqwest::Error| fail(format!("{name}: {}", error.without_url()));
-        let answer = request.header("accept", "application/json").send().await.map_err(broken)?;
+        let broken = |reason: String| fail(format!("{name}: {reason}"));
+        let answer = self.http.send(request.header("accept", "application/json")).await;
+        let answer = answer.map_err(|error| broken(error.into()))?;
         let status = answer.status();
-        let body = answer.bytes().await.map_err(broken)?;
+        let body = body(answer).await.map_err(broken)?;
         let value: Value = serde_json::from_slice(&body).unwrap_or_default();
         if !status.is_success() {
             let why = value["error_description"].as_str().or_else(|| value["error"].as_str());
@@ -403,6 +399,7 @@ fn encoded(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use axum::http::Uri;
+    use cronclave_net::outbound::USER_AGENT;
     use serde_json::json;
 
     use super::*;

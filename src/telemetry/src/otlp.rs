@@ -1,9 +1,10 @@
 //! Sends spans to a collector with OTLP, over gRPC or HTTP: [`Collector`].
 
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use cronclave_net::backoff::{Backoff, retry_after};
-use cronclave_net::outbound::{USER_AGENT, body, is_web_page, same_request_only, tell};
+use cronclave_net::outbound::{AGE_MAX, Client, USER_AGENT, body, is_web_page};
 use cronclave_net::tls;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use opentelemetry_proto::tonic::collector::trace::v1::{
@@ -13,7 +14,7 @@ use percent_encoding::percent_decode_str;
 use prost::Message;
 use prost_reflect::prost_types;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Client, Url};
+use reqwest::Url;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request};
@@ -44,7 +45,8 @@ pub(super) struct Collector {
 }
 
 enum Transport {
-    Grpc(Channel),
+    /// The channel has the time at which it was opened.
+    Grpc(Box<Endpoint>, Mutex<(Instant, Channel)>),
     Http(Client, Url),
 }
 
@@ -93,7 +95,7 @@ impl Collector {
         let transport = match option("PROTOCOL").to_ascii_lowercase().as_str() {
             "http/protobuf" => http(&url)?,
             "" if url.ends_with(PATH) => http(&url)?,
-            "" | "grpc" => Transport::Grpc(channel(url).map_err(|error| error.to_string())?),
+            "" | "grpc" => grpc(url).map_err(|error| error.to_string())?,
             other => {
                 let right = "expected grpc or http/protobuf";
                 return Err(format!("OTEL_EXPORTER_OTLP_PROTOCOL {other:?} is not valid: {right}"));
@@ -132,17 +134,22 @@ impl Collector {
 
     async fn attempt(&self, export: &Export) -> Result<Exported, Failure> {
         match &self.transport {
-            Transport::Grpc(channel) => {
+            Transport::Grpc(endpoint, open) => {
+let channel = {
+let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
+if open.0.elapsed() >= AGE_MAX { *open = (Instant::now(), endpoint.connect_lazy()); }
+open.1.clone()
+};
                 let mut request = Request::new(export.clone());
                 *request.metadata_mut() = MetadataMap::from_headers(self.headers.clone());
-                let answer = TraceServiceClient::new(channel.clone()).export(request).await;
+                let answer = TraceServiceClient::new(channel).export(request).await;
                 answer.map(tonic::Response::into_inner).map_err(|status| grpc_failure(&status))
             }
             Transport::Http(client, url) => {
                 let request = client.post(url.clone()).headers(self.headers.clone());
                 let request = request.header(CONTENT_TYPE, "application/x-protobuf");
-                let silent = |error| Failure { reason: tell(error), pause: Some(Duration::ZERO) };
-                let answer = request.body(export.encode_to_vec()).send().await.map_err(silent)?;
+                let silent = |error| Failure { reason: String::from(error), pause: Some(Duration::ZERO) };
+                let answer = client.send(request.body(export.encode_to_vec())).await.map_err(silent)?;
                 let (status, pause) = (answer.status(), retry_after(answer.headers()));
                 let bytes = body(answer).await.unwrap_or_default();
                 if status.is_redirection() || status.is_success() && is_web_page(&bytes) {
@@ -173,7 +180,7 @@ fn grpc_failure(status: &tonic::Status) -> Failure {
     Failure { reason, pause: is_transient.then_some(asked.unwrap_or_default()) }
 }
 
-fn channel(url: String) -> Result<Channel, tonic::transport::Error> {
+fn grpc(url: String) -> Result<Transport, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(url)?.user_agent(USER_AGENT)?;
     let endpoint = match endpoint.uri().scheme_str() {
         Some("https") => {
@@ -181,15 +188,15 @@ fn channel(url: String) -> Result<Channel, tonic::transport::Error> {
         }
         _ => endpoint,
     };
-    Ok(endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT).connect_lazy())
+    let endpoint = endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT);
+let open = Mutex::new((Instant::now(), endpoint.connect_lazy()));
+Ok(Transport::Grpc(Box::new(endpoint), open))
 }
 
 fn http(url: &str) -> Result<Transport, String> {
     let mut url = Url::parse(url).map_err(|error| error.to_string())?;
     url.set_path(&format!("{}{PATH}", url.path().trim_end_matches('/').trim_end_matches(PATH)));
-    let client = Client::builder().tls_backend_preconfigured(tls::client(None)?);
-    let client = client.redirect(same_request_only());
-    Ok(Transport::Http(client.user_agent(USER_AGENT).timeout(TIMEOUT).build().map_err(tell)?, url))
+    Ok(Transport::Http(Client::new(tls::client(None)?, |it| it.timeout(TIMEOUT))?, url))
 }
 
 /// Parses `name=value,name=value` with percent-encoded values, as in W3C Baggage.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use cronclave_net::outbound::{CONNECT_TIMEOUT, USER_AGENT, tell};
+use cronclave_net::outbound::{self, tell};
 use cronclave_net::tls;
 use cronclave_net::tls::ClientFiles;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
@@ -182,8 +182,7 @@ fn connect(address: Option<&str>) -> Result<(Client, String), String> {
     let address = address.map(str::trim).filter(|it| !it.is_empty()).unwrap_or(SOCKET);
     // This connection is not encrypted, but the HTTP client needs TLS settings.
     let tls = tls::client_of(&ClientFiles { believes_anybody: true, ..ClientFiles::default() })?;
-    let builder = Client::builder().tls_backend_preconfigured(tls).no_proxy();
-    let builder = builder.connect_timeout(CONNECT_TIMEOUT).user_agent(USER_AGENT);
+    let builder = outbound::builder(tls).no_proxy();
     let (builder, url) = match address.split_once("://") {
         Some(("unix", path)) => (builder.unix_socket(path.to_owned()), "http://docker".to_owned()),
         Some(("tcp" | "http", host)) => (builder, format!("http://{}", host.trim_end_matches('/'))),

@@ -3,9 +3,9 @@
 use chrono::SecondsFormat;
 use cronclave_formats::wording::counted;
 use cronclave_handle::counters::RUNS;
-use cronclave_net::outbound::tell;
+use cronclave_net::outbound::{Client, tell};
 use cronclave_net::url::below;
-use reqwest::{Client, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 use super::lines::{About, Line, TIMEOUT};
@@ -30,9 +30,9 @@ impl Elasticsearch {
         let url = below(&self.urls[0], &format!("{}/_bulk", self.index));
         let url = url.inspect_err(|_| self.urls.rotate_left(1))?;
         let request = self.client.post(url).timeout(TIMEOUT).body(body);
-        let answer = request.header("content-type", "application/x-ndjson").send().await;
+        let answer = self.client.send(request.header("content-type", "application/x-ndjson")).await;
         let answer = match answer {
-            Ok(answer) if answer.status().is_success() => answer.json::<Value>().await,
+            Ok(answer) if answer.status().is_success() => answer.json::<Value>().await.map_err(tell),
             Ok(answer) => {
                 self.urls.rotate_left(1);
                 let status = answer.status();
@@ -41,12 +41,9 @@ impl Elasticsearch {
                 }
                 return Err(format!("status {status}"));
             }
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         };
-        let answer = answer.map_err(|error| {
-            self.urls.rotate_left(1);
-            tell(error)
-        })?;
+        let answer = answer.inspect_err(|_| self.urls.rotate_left(1))?;
         // The answer reports success even if no document was stored: each document has its own
         // status.
         let status = |at: usize| answer["items"][at]["create"]["status"].as_u64();

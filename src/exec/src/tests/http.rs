@@ -142,6 +142,47 @@ async fn a_secret_is_sent_and_not_shown() {
     assert!(result.output.ends_with("GET - Bearer *** 0"), "{result:?}");
 }
 
+/// Runs a job whose server redirects to `place`. All other paths return the request.
+async fn redirected(status: u16, place: &str, config: &[(&str, &str)]) -> RunResult {
+    let echo = |verb: Verb, headers: HeaderMap, body: String| async move {
+        let has_secret = format!("{headers:?}").contains("hunter2");
+        format!("{verb} {body} {has_secret}")
+    };
+    let other = secret_stores::serve(Router::new().fallback(echo)).await;
+    let place = [("location", place.replace("OTHER", &other))];
+    let answer = (StatusCode::from_u16(status).unwrap(), place);
+    let router = Router::new().route("/", any(|| async { answer })).fallback(echo);
+    let url = secret_stores::serve(router).await + "/?key=${secret:api}";
+    let headers = "X-Api-Key: ${secret:api}\nUser-Agent: ${secret:api}";
+    let config = [&[("url", url.as_str()), ("headers", headers)], config].concat();
+    let (vault, (events, receiver)) = (Vault::draw(), mpsc::channel(16));
+    let secrets = BTreeMap::from([("api".to_owned(), vault.close("api", "hunter2"))]);
+    let spec = LaunchSpec { executor: "http".to_owned(), secrets, ..launch(&config) };
+    let terms = Terms { secrets: Secrets { vault: Some(vault), dir: None }, ..Terms::default() };
+    Executor::with(events, Handle::current(), terms, Outputs::default()).launch(spec);
+    finished(receiver).await.0
+}
+
+#[tokio::test]
+async fn a_redirect_neither_drops_a_post_nor_passes_a_secret_on() {
+    let post = |body| [("method", "POST"), ("body", body)];
+    for (status, place, config, output, reason) in [
+        (301, "/new", &post("a")[..], Some("POST a true"), ""),
+        (302, "/login", &post("a"), None, "was not followed"),
+        (303, "/result", &post("a"), Some("GET  true"), "is that of a GET"),
+        (302, "OTHER", &[], Some("GET  false"), ""),
+        (302, "OTHER", &[("expectCode", "302")], Some(""), ""),
+        (302, "OTHER", &[("expectCode", "204")], None, "without the headers of the job"),
+        (307, "OTHER", &post("a"), Some("POST a false"), ""),
+        (307, "OTHER", &post("${secret:api}"), None, "to another host"),
+        (302, "/", &[], None, "too many redirects"),
+    ] {
+        let result = redirected(status, place, config).await;
+        let found = (result.outcome == Outcome::Succeeded).then_some(&*result.output);
+        assert!(found == output && result.reason.contains(reason), "{status} {place}: {result:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_program_can_be_an_executor() {
     let dir = tempfile::tempdir().unwrap();

@@ -79,3 +79,46 @@ where
         provider().signature_verification_algorithms.supported_schemes()
     }
 }
+
+/// Accepts every server. It does not check the signature of the handshake either: that proves
+/// nothing with a key that anybody may have made, and fails for certificates that rustls cannot
+/// use, such as those of X.509 version 1, with P-521, or with RSA of 1,024 bits.
+#[derive(Debug)]
+pub(super) struct AnyServer;
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &Cert<'_>,
+        _: &[Cert<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &Cert<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &Cert<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut all = provider().signature_verification_algorithms.supported_schemes();
+        all.extend([SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448]);
+        all
+    }
+}

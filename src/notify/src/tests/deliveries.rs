@@ -48,11 +48,27 @@ async fn web_page_is_an_answer_of_a_webhook_but_not_of_a_service() {
     }
 }
 
+#[tokio::test]
+async fn another_host_gets_no_secret_of_a_rule_and_nothing_of_a_team() {
+    let other = Recorder::start("", "HTTP/1.1 204 No Content\r\n\r\n").await;
+    let url = format!("{}/307//{}", serve_redirects().await, other.address);
+    let send = async |client: Result<Http, String>, body| {
+        let rule = settings(&[("url", &url), ("headers", "X-Key: hunter2"), ("body", body)]);
+        let call = channel::call("webhook", &rule, &failed()).unwrap();
+        post::send(&client.unwrap(), &call, "7", &["hunter2".to_owned()]).await
+    };
+    send(post::client(), "plain").await.unwrap();
+    for (client, body) in [(post::client(), "hunter2"), (post::client_for_teams(), "plain")] {
+        assert!(send(client, body).await.unwrap_err().contains("to another host"));
+    }
+    assert!(!other.heard("hunter2").await);
+}
+
 #[test]
 fn redirect_of_apps_script_to_its_result_is_a_delivery() {
     let from = Url::parse("https://script.google.com/macros/s/a/exec").unwrap();
-    let to = |url| post::redirect(StatusCode::FOUND, &from, Url::parse(url).ok());
-    assert_eq!(to("https://script.googleusercontent.com/macros/echo"), Ok(None));
+    let to = |url| post::redirect(StatusCode::FOUND, &from, &Url::parse(url).unwrap(), "");
+    assert_eq!(to("https://script.googleusercontent.com/macros/echo"), Ok(()));
     assert!(to("https://accounts.google.com/ServiceLogin").is_err());
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cronclave_core::codec::text_encoding::plain;
 use cronclave_net::backoff::{Backoff, retry_after};
-use cronclave_net::outbound::{Clients, body, tell};
+use cronclave_net::outbound::{Clients, Redirects, body, tell};
 use cronclave_net::tls::ClientFiles;
 use cronclave_net::url::below;
 use reqwest::StatusCode;
@@ -133,19 +133,19 @@ impl VaultStore {
                     request = request.header(name, value);
                 }
             }
-            let answer = request.send().await;
+            let answer = client.follow(request.build().map_err(tell)?, Redirects::Cluster).await;
             let pause = match &answer {
                 // 412: a replica has not caught up yet.
-                Ok(answer) => matches!(answer.status().as_u16(), 412 | 429 | 500..)
+                Ok((answer, _)) => matches!(answer.status().as_u16(), 412 | 429 | 500..)
                     .then(|| retry_after(answer.headers()).unwrap_or_default()),
-                Err(error) => (!error.is_builder()).then_some(Duration::ZERO),
+                Err(error) => (!error.is_invalid).then_some(Duration::ZERO),
             };
             if let Some(pause) = pause
                 && backoff.wait(pause).await
             {
                 continue;
             }
-            let answer = answer.map_err(tell)?;
+            let (answer, _) = answer?;
             let status = answer.status();
             return Ok((status, serde_json::from_slice(&body(answer).await?).unwrap_or_default()));
         }
