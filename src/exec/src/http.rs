@@ -17,7 +17,7 @@ use super::outputs::Outputs;
 use super::results::SOURCE_LEN_MAX;
 use super::run_values::Marked;
 use super::server_calls::{Written, within};
-use super::{Task, failed};
+use super::{Task, failed, succeeded};
 
 /// Size of the part of an answer, from its beginning, in which a pattern is searched.
 const SEARCHED_LEN_MAX: usize = 1 << 20;
@@ -81,12 +81,12 @@ pub(super) async fn carry_out(
             ),
             false => reason,
         });
-    let mut result = written.end(ended);
+    let mut result = ended.map_or_else(failed, |()| succeeded());
     if let Some(note) = note.get() {
         let separator = if result.reason.is_empty() { "" } else { "; " };
         result.reason = format!("{}{separator}{note}", result.reason);
     }
-    result
+    written.close(result)
 }
 
 /// Returns the redirects that a request follows, and marks its headers that have a secret.
@@ -174,8 +174,8 @@ async fn talk(
     }
     let status = response.status();
     if let Some(text) = route_note(&route, &response, settings.codes.have(status.as_u16())) {
- note.get_or_init(|| text);
-}
+        note.get_or_init(|| text);
+    }
     let mut body = Vec::new();
     while let Some(chunk) = chunk(&mut response).await? {
         to.push(&chunk).await;
