@@ -1,11 +1,14 @@
-"""Plays a machine of Kubernetes: takes every pod, and runs the command of its first container as a process.
+"""Plays a node of Kubernetes: takes every pod, and runs its init containers and its first container as processes.
 
-Arguments: the address of the API, a token that may do everything, the own port, and a directory for outputs.
+Arguments: the address of the API, a token that may do everything, the own port, and a directory with certificates.
 """
 
+import base64
+import contextlib
 import http.server
 import json
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -14,108 +17,142 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from typing import Any
 
 API, TOKEN, PORT, DIR = sys.argv[1], sys.argv[2], int(sys.argv[3]), sys.argv[4]
-TLS = ssl.create_default_context()
-TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
-RUNS = {}
+TLS = ssl.create_default_context(cafile=f"{DIR}/api.crt")
+# The processes, by the files with their logs.
+CHILDREN: dict[str, subprocess.Popen[bytes]] = {}
+# The UIDs of the pods that are not deleted.
+wanted: set[str] = set()
 
 
-def ask(method, path, body=None, kind="application/json"):
+def ask(method: str, path: str, body: object = None) -> Any:
+    kind = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
     data = None if body is None else json.dumps(body).encode()
     headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
-    call = urllib.request.Request(API + path, data, headers, method=method)
-    with urllib.request.urlopen(call, context=TLS) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(urllib.request.Request(API + path, data, headers, method=method), context=TLS) as got:
+        return json.load(got)
 
 
-def tell(pod, state, phase):
-    """Says how the container of a pod stands."""
-    container = {"name": pod["spec"]["containers"][0]["name"], "state": state, "ready": False, "restartCount": 0}
-    container |= {"image": "none", "imageID": "none"}
-    status = {"phase": phase, "podIP": "10.0.0.9", "hostIP": "127.0.0.1", "containerStatuses": [container]}
-    path = f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}/status"
-    ask("PATCH", path, {"status": status}, "application/strategic-merge-patch+json")
+def expand(text: str, env: dict[str, str]) -> str:
+    return re.sub(r"\$\$|\$\(([^)]*)\)", lambda found: "$" if found[0] == "$$" else env.get(found[1], found[0]), text)
 
 
-def run(pod):
-    container, uid = pod["spec"]["containers"][0], pod["metadata"]["uid"]
-    now = lambda: time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    started = now()
-    env = os.environ | {one["name"]: one.get("value", "") for one in container.get("env", [])}
-    with open(f"{DIR}/{pod['metadata']['name']}", "wb") as output:
-        child = subprocess.Popen(container["command"], stdout=output, stderr=output, env=env, start_new_session=True)
-    RUNS[uid] = child
-    tell(pod, {"running": {"startedAt": started}}, "Running")
-    code = child.wait()
-    code = code if code >= 0 else 128 - code
-    ended = {"exitCode": code, "reason": "Error" if code else "Completed", "startedAt": started, "finishedAt": now()}
-    tell(pod, {"terminated": ended}, "Failed" if code else "Succeeded")
+def now() -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+
+
+class Pod:
+    def __init__(self, pod: Any) -> None:
+        self.spec, self.name, self.uid = pod["spec"], pod["metadata"]["name"], pod["metadata"]["uid"]
+        self.namespace = f"/api/v1/namespaces/{pod['metadata']['namespace']}"
+        self.path = f"{self.namespace}/pods/{self.name}"
+        self.deadline: float = time.time() + self.spec.get("activeDeadlineSeconds", 600)
+        self.states: dict[str, object] = {}
+
+    def report(self, phase: str, reason: str = "") -> None:
+        status: dict[str, object] = {"phase": phase, "reason": reason}
+        rest = {"ready": False, "restartCount": 0, "image": "none", "imageID": "none"}
+        waiting = {"waiting": {"reason": "PodInitializing"}}
+        for kind in ["initContainer", "container"]:
+            names = [one["name"] for one in self.spec.get(f"{kind}s", [])]
+            status[f"{kind}Statuses"] = [{"name": it, "state": self.states.get(it, waiting), **rest} for it in names]
+        with contextlib.suppress(urllib.error.HTTPError):
+            ask("PATCH", f"{self.path}/status", {"status": status})
+
+    def secret(self, name: str, key: str) -> str:
+        while self.uid in wanted:
+            with contextlib.suppress(urllib.error.HTTPError):
+                return base64.b64decode(ask("GET", f"{self.namespace}/secrets/{name}")["data"][key]).decode()
+            time.sleep(0.1)
+        return ""
+
+    def run(self, container: Any, phase: str) -> bool:
+        """Runs a container, and returns whether it has exited with 0."""
+        env = {"PATH": os.environ["PATH"]}
+        for one in container.get("env", []):
+            source = one.get("valueFrom", {}).get("secretKeyRef")
+            env[one["name"]] = self.secret(**source) if source else expand(one.get("value", ""), env)
+        words = [expand(word, env) for word in container["command"] + container.get("args", [])]
+        log = f"{DIR}/outputs/{self.name}.{container['name']}"
+        with open(log, "wb") as to:
+            child = CHILDREN[log] = subprocess.Popen(words, stdout=to, stderr=to, env=env, start_new_session=True)
+        self.states[container["name"]] = {"running": {"startedAt": now()}}
+        self.report(phase)
+        while child.poll() is None and self.uid in wanted and time.time() < self.deadline:
+            time.sleep(0.05)
+        if child.poll() is None:
+            # The controllers see the deletion first, as they do with a real node.
+            time.sleep(3)
+            os.killpg(child.pid, signal.SIGTERM)
+        code = child.wait()
+        ended = {"exitCode": code if code >= 0 else 128 - code, "reason": "Error" if code else "Completed"}
+        self.states[container["name"]] = {"terminated": {**ended, "finishedAt": now()}}
+        self.report(phase)
+        return code == 0
+
+    def live(self) -> None:
+        target = {"apiVersion": "v1", "kind": "Node", "name": "machine"}
+        ask("POST", f"{self.path}/binding", {"metadata": {"name": self.name}, "target": target})
+        if "command" in self.spec["containers"][0]:
+            is_good = all(self.run(one, "Pending") for one in self.spec.get("initContainers", []))
+            is_good = is_good and self.run(self.spec["containers"][0], "Running")
+            reason = "DeadlineExceeded" if time.time() >= self.deadline else ""
+            # The kubelet reports the last phase and its reason only when it has stopped the sandbox.
+            time.sleep(1)
+            self.report("Succeeded" if is_good and not reason else "Failed", reason)
+        while self.uid in wanted:
+            time.sleep(0.1)
+        with contextlib.suppress(urllib.error.HTTPError):
+            ask("DELETE", self.path, {"gracePeriodSeconds": 0})
 
 
 class Logs(http.server.BaseHTTPRequestHandler):
-    """What `kubectl logs --follow` reads."""
+    """Serves what `kubectl logs --timestamps` reads."""
 
-    protocol_version = "HTTP/1.1"
-
-    def log_message(self, *_):
+    def log_message(self, format: str, *args: object) -> None:
         pass
 
-    def do_GET(self):
-        _, _, _, name, _ = self.path.split("?")[0].split("/")
+    def do_GET(self) -> None:
+        _, _, _, pod, container = self.path.split("?")[0].split("/")
+        log, is_line_start = f"{DIR}/outputs/{pod}.{container}", True
         self.send_response(200)
-        self.send_header("Transfer-Encoding", "chunked")
         self.end_headers()
-        child = next(child for uid, child in RUNS.items() if NAMES[uid] == name)
-        is_line_start = True
-        with open(f"{DIR}/{name}", "rb") as output:
+        with open(log, "rb") as output:
             while True:
-                has_ended = child.poll() is not None
+                is_last = CHILDREN[log].returncode is not None or "follow=true" not in self.path
                 if new := output.readline():
-                    if is_line_start and "timestamps=true" in self.path:
-                        # All lines are in one second, so sinceTime leaves none out.
-                        new = b"2026-01-01T00:00:00.%09dZ %s" % (output.tell() - len(new), new)
+                    # All lines are in one second, so sinceTime leaves none out.
+                    stamp = b"2026-01-01T00:00:00.%09dZ " % (output.tell() - len(new))
+                    self.wfile.write(stamp + new if is_line_start else new)
                     is_line_start = new.endswith(b"\n")
-                    self.wfile.write(b"%x\r\n%s\r\n" % (len(new), new))
-                    self.wfile.flush()
-                elif has_ended:
-                    break
+                elif is_last:
+                    return
                 else:
                     time.sleep(0.02)
-        self.wfile.write(b"0\r\n\r\n")
 
 
-NAMES = {}
 server = http.server.ThreadingHTTPServer(("127.0.0.1", PORT), Logs)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-context.load_cert_chain(f"{DIR}/../kubelet.crt", f"{DIR}/../kubelet.key")
+context.load_cert_chain(f"{DIR}/kubelet.crt", f"{DIR}/kubelet.key")
 server.socket = context.wrap_socket(server.socket, server_side=True)
 threading.Thread(target=server.serve_forever, daemon=True).start()
-ask("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}})
-status = {
+node = {
     "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
     "daemonEndpoints": {"kubeletEndpoint": {"Port": PORT}},
 }
-ask("PATCH", "/api/v1/nodes/machine/status", {"status": status}, "application/strategic-merge-patch+json")
-print("ready", flush=True)
-while True:
-    for pod in ask("GET", "/api/v1/pods")["items"]:
-        meta = pod["metadata"]
-        path = f"/api/v1/namespaces/{meta['namespace']}/pods/{meta['name']}"
-        try:
-            if meta["uid"] not in NAMES:
-                NAMES[meta["uid"]] = meta["name"]
-                if not pod["spec"].get("nodeName"):
-                    target = {"apiVersion": "v1", "kind": "Node", "name": "machine"}
-                    ask("POST", f"{path}/binding", {"metadata": {"name": meta["name"]}, "target": target})
-                if pod["spec"]["containers"][0].get("command"):
-                    threading.Thread(target=run, args=(pod,), daemon=True).start()
-            elif meta.get("deletionTimestamp"):
-                child = RUNS.get(meta["uid"])
-                if child and child.poll() is None:
-                    os.killpg(child.pid, signal.SIGTERM)
-                else:
-                    ask("DELETE", path, {"gracePeriodSeconds": 0})
-        except (urllib.error.HTTPError, ProcessLookupError) as error:
-            print(meta["name"], error, flush=True)
-    time.sleep(0.1)
+ask("POST", "/api/v1/nodes", {"metadata": {"name": "machine"}, "status": node})
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+try:
+    while True:
+        listed = ask("GET", "/api/v1/pods")["items"]
+        pods = {pod["metadata"]["uid"]: pod for pod in listed if "deletionTimestamp" not in pod["metadata"]}
+        known, wanted = wanted, set(pods)
+        for uid in wanted - known:
+            threading.Thread(target=Pod(pods[uid]).live, daemon=True).start()
+        time.sleep(0.2)
+finally:
+    for left in list(CHILDREN.values()):
+        if left.poll() is None:
+            os.killpg(left.pid, signal.SIGKILL)

@@ -1,15 +1,15 @@
 #!/bin/sh
-# Tries the executor `kubernetes` and the chart for Helm with the API server of Kubernetes, which is built here,
-# and a program that plays its machines. Needs Go, which fetches version 1.27, and installs etcd from Debian.
-# Takes some ten minutes for the first time. Arguments are those of cargo test.
+# Tests the executor `kubernetes` and the Helm chart with the API server and the controllers of Kubernetes, and a
+# program that plays a node. Installs them from conda-forge. Arguments are those of cargo test.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 tools="$root/target/kubernetes"
 work=$(mktemp -d)
-mkdir -p "$tools" "$work/outputs" "$work/account"
-pids=
+mkdir -p "$work/outputs" "$work/account" "$work/admin"
+pids= node=
 stop() {
+    [ -z "$node" ] || { kill "$node" && wait "$node"; } 2> /dev/null || true
     # Asked to end, the API server would wait for an etcd that has ended.
     # shellcheck disable=SC2086
     [ -z "$pids" ] || kill -9 $pids 2> /dev/null || true
@@ -19,17 +19,13 @@ stop() {
 trap stop EXIT
 trap 'exit 1' INT TERM
 
-command -v etcd > /dev/null || {
-    as_root=$([ "$(id -u)" = 0 ] || echo sudo)
-    $as_root apt-get update -q
-    $as_root env RUNLEVEL=1 apt-get install -yq --no-install-recommends etcd-server
-}
-export GOTOOLCHAIN=go1.27.3
-if [ ! -e "$tools/kube-apiserver" ]; then
-    cp -r "$here/apiserver/." "$tools/source"
-    (cd "$tools/source" && export GOFLAGS=-mod=mod && go mod tidy && go build -o "$tools/kube-apiserver" .)
-fi
-[ -e "$tools/helm" ] || GOBIN="$tools" go install helm.sh/helm/v3/cmd/helm@v3.22.1
+[ -e "$tools/bin/kube-apiserver" ] || {
+    rm -rf "$tools"
+    micromamba create -qy -p "$tools" -c conda-forge kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd
+} || { "$root/tests/skip.sh" kubernetes "it cannot be installed here"; exit; }
+export PATH="$tools/bin:$PATH" KUBECONFIG="$work/admin.yaml" KUBECACHEDIR="$work/cache"
+cd "$root"
+cargo test --locked --lib --no-run "$@"
 ports=$(python3 - << 'PY'
 import socket
 held = [socket.socket() for _ in range(4)]
@@ -51,27 +47,15 @@ for name in api kubelet; do
 done
 admin=$(openssl rand -hex 16)
 echo "$admin,admin,1,system:masters" > "$work/tokens"
-"$tools/kube-apiserver" --etcd-servers "$etcd" --bind-address 127.0.0.1 --secure-port "$(port 3)" \
+kube-apiserver --etcd-servers "$etcd" --bind-address 127.0.0.1 --secure-port "$(port 3)" \
     --tls-cert-file "$work/api.crt" --tls-private-key-file "$work/api.key" --cert-dir "$work" \
     --service-account-issuer "$api" --service-account-key-file "$work/accounts.key" \
     --service-account-signing-key-file "$work/accounts.key" --token-auth-file "$work/tokens" \
     --authorization-mode RBAC --service-cluster-ip-range 10.9.0.0/24 \
+    --advertise-address 127.0.0.1 --endpoint-reconciler-type none \
+    --enable-admission-plugins OwnerReferencesPermissionEnforcement \
     --kubelet-preferred-address-types InternalIP > "$work/api.log" 2>&1 &
 pids="$pids $!"
-ask() {
-    curl -sSf --cacert "$work/api.crt" -H "Authorization: Bearer $admin" -H 'Content-Type: application/yaml' "$api$1" \
-        ${2:+--data-binary "$2"} > "$work/answer" 2> "$work/error"
-}
-tries=0
-until ask /readyz; do
-    tries=$((tries + 1))
-    [ "$tries" -lt 120 ] || { tail -n 20 "$work"/*.log; exit 1; }
-    sleep 1
-done
-python3 "$here/kubelet.py" "$api" "$admin" "$(port 4)" "$work/outputs" > "$work/kubelet.log" 2>&1 &
-pids="$pids $!"
-ask /api/v1/namespaces '{ metadata: { name: jobs } }'
-ask /api/v1/namespaces/jobs/serviceaccounts '{ metadata: { name: default } }'
 cat > "$work/admin.yaml" << CONF
 apiVersion: v1
 kind: Config
@@ -81,19 +65,43 @@ contexts: [{ name: here, context: { cluster: here, user: admin } }]
 current-context: here
 CONF
 chmod 600 "$work/admin.yaml"
-# The account and its rights come from the chart.
-"$tools/helm" install cron "$root/packaging/helm" --kubeconfig "$work/admin.yaml" --namespace jobs \
+# await COMMAND...: repeats a command until it succeeds.
+await() {
+    for _ in $(seq 120); do
+        "$@" > "$work/await.log" 2>&1 && return
+        sleep 1
+    done
+    tail -n 20 "$work"/*.log
+    exit 1
+}
+await kubectl get --raw /readyz
+kube-controller-manager --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false \
+    --controllers garbagecollector,job,serviceaccount,statefulset,deployment,replicaset > "$work/controllers.log" 2>&1 &
+pids="$pids $!"
+python3 "$here/kubelet.py" "$api" "$admin" "$(port 4)" "$work" > "$work/kubelet.log" 2>&1 &
+node=$!
+for namespace in jobs only-pods; do
+    kubectl create namespace "$namespace"
+    await kubectl -n "$namespace" get serviceaccount default
+done
+# The account and its permissions come from the chart. In the other namespace it may create no Secrets.
+tests/chart.sh
+helm install cron packaging/helm --namespace jobs \
     --set runPods=true --set agents.replicas=2 --set encryptSecret=key --set settings.misfire-grace=10m > /dev/null
-ask /api/v1/namespaces/jobs/serviceaccounts/cron/token '{ spec: { expirationSeconds: 7200 } }'
-python3 -c 'import json, sys; print(json.load(sys.stdin)["status"]["token"])' < "$work/answer" > "$work/account/token"
+kubectl -n only-pods create role cron --verb create,get,list,delete --resource pods,pods/log
+kubectl -n only-pods create rolebinding cron --role cron --serviceaccount jobs:cron
+has_all_pods() { [ "$(kubectl -n jobs get pods -l app.kubernetes.io/instance=cron -o name | wc -l)" = 5 ]; }
+await has_all_pods
+kubectl -n jobs create token cron --duration 2h --bound-object-kind Pod --bound-object-name cron-0 > "$work/account/token"
+echo "$admin" > "$work/admin/token"
 printf jobs > "$work/account/namespace"
 cp "$work/api.crt" "$work/account/ca.crt"
+cp "$work/api.crt" "$work/admin/ca.crt"
 export CRONCLAVE_TEST_KUBERNETES="$api $work/account"
 if [ -n "${HOLD:-}" ]; then
     echo "$CRONCLAVE_TEST_KUBERNETES"
     sleep "$HOLD"
     exit
 fi
-cd "$root"
 # They share a namespace, and each agent deletes what it takes for its own.
-cargo test --locked --tests "$@" -- --test-threads 1 tests::pod:: || { tail -n 20 "$work"/*.log; exit 1; }
+cargo test --locked --lib "$@" -- --include-ignored --test-threads 1 tests::pod:: || { tail -n 20 "$work"/*.log; exit 1; }

@@ -58,6 +58,8 @@ metadata:
 rules:
   - { apiGroups: [""], resources: [pods], verbs: [create, get, list, delete] }
   - { apiGroups: [""], resources: [pods/log], verbs: [get] }
+  # Keeps the secrets of a job out of its pod. Kubernetes deletes the Secret with the pod.
+  - { apiGroups: [""], resources: [secrets], verbs: [create] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

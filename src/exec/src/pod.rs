@@ -3,13 +3,18 @@
 //!
 //! A pod is created only once, even if the answer is lost, and deleted when its execution has
 //! ended. Pods that a killed agent has left behind are deleted when it starts again, or before it
-//! next starts a pod in their namespace.
+//! next starts a pod in their namespace. [`lifetime`] covers an agent that never returns.
 
-use std::collections::BTreeSet;
+mod lifetime;
+mod secret;
+mod status;
+
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, MutexGuard};
+use std::time::{Duration, SystemTime};
 
 use cronclave_core::executors::PodSettings;
 use cronclave_core::jobs::execution::{Outcome, RunResult};
@@ -22,12 +27,14 @@ use serde_json::Value;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::secret::Split;
+use self::status::{Observed, STOP_TIMEOUT, Stand, all};
 use super::environment::variables;
 use super::execution_notes::{Notes, Workload};
 use super::outputs::Outputs;
 use super::pod_log::PodLog;
 use super::run_values::Marked;
-use super::server_calls::{SILENCE_MAX, Written, exited, mark, may_go_on, stop};
+use super::server_calls::{SILENCE_MAX, Written, mark, may_go_on, stop};
 use super::sweeps::Sweeps;
 use super::{Task, failed};
 
@@ -43,8 +50,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(600);
 /// Default time that a pod gets to end after it was asked to, in seconds.
 const GRACE_SECS: u64 = 30;
 
-/// How long Kubernetes may take to stop a pod in addition to that time.
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Shortest time between two searches for the pods of lost executions in a namespace.
+const SWEEP_EVERY: Duration = Duration::from_secs(300);
 
 /// How long the last lines may take to arrive after the end of a container.
 const LAST_LINES: Duration = Duration::from_secs(10);
@@ -56,7 +63,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// file after a rotation.
 const QUIET_MAX: Duration = Duration::from_secs(30);
 
-/// Number of attempts to create a pod.
+/// Number of attempts to create a pod or its Secret.
 const STARTS_MAX: usize = 3;
 
 /// Label of a pod with its agent.
@@ -67,8 +74,8 @@ const LABEL: &str = "cronclave/agent";
 pub struct Pods {
     kube: Kube,
     agent: String,
-    /// Namespaces that were checked for pods from before the agent's restart.
-    swept: Mutex<BTreeSet<String>>,
+    /// The time of the last search for pods of lost executions, by namespace.
+    swept: Mutex<BTreeMap<String, Instant>>,
     pub(super) sweeps: Sweeps,
     /// Replaces [`START_TIMEOUT`] in tests.
     pub(super) start_timeout: Option<Duration>,
@@ -81,32 +88,70 @@ impl Pods {
         Self { kube, agent: mark(agent), ..Self::default() }
     }
 
-    /// Deletes pods of lost executions in a namespace, before the first execution there.
+    /// Deletes pods of lost executions in a namespace: those of agents that are gone, and before
+    /// the first execution there those of this agent.
     ///
     /// # Errors
     /// If Kubernetes does not answer.
     async fn sweep(&self, namespace: &str) -> Result<(), KubeError> {
         let mut swept = self.swept.lock().await;
-        if swept.contains(namespace) {
+        if swept.get(namespace).is_some_and(|at| at.elapsed() < SWEEP_EVERY) {
             return Ok(());
         }
-        let label = escape(&format!("{LABEL}={}", self.agent));
-        let path = format!("{}?labelSelector={label}", place(namespace, ""));
+        let is_first = !swept.contains_key(namespace);
+        let path = format!("{}?labelSelector={}", place(namespace, ""), escape(LABEL));
         match self.kube.ask(Method::GET, &path, None).await {
-            Ok(left) => {
-                let left = left["items"].as_array().filter(|_| self.sweeps.are_allowed());
-                for pod in left.into_iter().flatten() {
-                    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-                    tracing::warn!(pod = name, "deleting the pod of a lost run");
-                    self.delete(namespace, name).await;
+            Ok(found) => {
+                let mut gone = BTreeMap::new();
+                let has_own = is_first && self.sweeps.are_allowed();
+                for pod in all(&found["items"]) {
+                    let (metadata, agent) = (&pod["metadata"], lifetime::agent_of(pod));
+                    let is_lost = match gone.get(&agent) {
+                        _ if !metadata["deletionTimestamp"].is_null() => false,
+                        _ if has_own && metadata["labels"][LABEL] == self.agent => true,
+                        Some(is_gone) => *is_gone,
+                        None => *gone.entry(agent).or_insert(self.is_gone(agent).await),
+                    };
+                    if let (true, Some(name)) = (is_lost, metadata["name"].as_str()) {
+                        tracing::warn!(pod = name, "deleting the pod of a lost run");
+                        self.delete(namespace, name).await;
+                    }
                 }
             }
+            Err(error) if !is_first => tracing::debug!(%error, "cannot look for pods of lost runs"),
             Err(error) if error.is_passing() => return Err(error),
             // An agent that may create pods need not have the permission to list them.
             Err(error) => tracing::warn!(%error, "cannot look for pods of lost runs"),
         }
-        swept.insert(namespace.to_owned());
+        swept.insert(namespace.to_owned(), Instant::now());
         Ok(())
+    }
+
+    /// Whether Kubernetes confirms that the pod of an agent is gone.
+    async fn is_gone(&self, agent: Option<[&str; 3]>) -> bool {
+        let Some([namespace, name, uid]) = agent else { return false };
+        match self.kube.ask(Method::GET, &place(namespace, name), None).await {
+            Ok(found) => lifetime::is_gone(uid, &found, SystemTime::now().into()),
+            Err(error) => matches!(error, KubeError::Refused { status: StatusCode::NOT_FOUND, .. }),
+        }
+    }
+
+    /// Creates an object and returns it, or `None` if the answer was lost. Its name keeps it from
+    /// being created twice.
+    async fn create(&self, path: &str, object: &Value) -> Result<Option<Value>, KubeError> {
+        let mut attempt = 1;
+        loop {
+            match self.kube.ask(Method::POST, path, Some(object)).await {
+                Err(KubeError::Refused { status: StatusCode::CONFLICT, reason })
+                    if reason.ends_with("already exists") =>
+                {
+                    return Ok(None);
+                }
+                Err(error) if error.is_passing() && attempt < STARTS_MAX => sleep(LOOK_EVERY).await,
+                created => return created.map(Some),
+            }
+            attempt += 1;
+        }
     }
 
     /// Deletes a pod, and returns whether Kubernetes has accepted that. Retries while there is no
@@ -173,7 +218,6 @@ pub(super) async fn carry_out(
         Ok(settings) => settings,
         Err(error) => return failed(error.to_string()),
     };
-    settings.fill(&|name| marked.get(name));
     let containers = match settings.awaited(&task.spec.config) {
         Ok(containers) => containers,
         Err(error) => return failed(error.to_string()),
@@ -181,24 +225,26 @@ pub(super) async fn carry_out(
     let written = Written::begin(outputs, &task);
     let ended = async {
         // This is never interrupted, so it is always known whether there is a pod.
-        let run = Run::start(pods, notes, &mut settings, &task).await?;
+        let run = Run::start(pods, notes, &mut settings, &marked, &task).await?;
         let result = {
             let mut ended = pin!(run.to_its_end(&containers, on_start, &written));
             tokio::select! {
                 biased;
                 result = &mut ended => result,
                 reason = stop(settings.timeout.clone(), killed) => {
+                    run.show_blocker(&written).await;
                     run.delete().await;
                     // What the pod writes while it ends is read as well.
                     let grace = settings.pod["spec"]["terminationGracePeriodSeconds"].as_u64();
                     let grace = Duration::from_secs(grace.unwrap_or(GRACE_SECS));
                     match timeout(grace + STOP_TIMEOUT, ended).await {
-                        Ok(_) => Err(reason),
-                        Err(_) => Err(may_go_on(reason)),
+                        Ok(_) if !run.observed().is_stuck(Instant::now()) => Err(reason),
+                        Ok(_) | Err(_) => Err(may_go_on(reason)),
                     }
                 }
             }
         };
+        run.show_blocker(&written).await;
         run.delete().await;
         result
     };
@@ -211,17 +257,9 @@ struct Run<'a> {
     pods: &'a Pods,
     namespace: String,
     name: String,
-}
-
-/// State of an execution's container.
-#[derive(Debug, PartialEq)]
-enum Stand {
-    /// The container has not started, for this reason.
-    Waits(String),
-    /// An init container is at work.
-    Initializes,
-    Runs,
-    Ended(RunResult),
+    observed: std::sync::Mutex<Observed>,
+    /// Whether the output has the log of an init container.
+    shows_blocker: AtomicBool,
 }
 
 impl<'a> Run<'a> {
@@ -229,43 +267,118 @@ impl<'a> Run<'a> {
         pods: &'a Pods,
         notes: &Notes,
         settings: &mut PodSettings,
-        Task { spec, .. }: &Task,
+        marked: &Marked<'_>,
+        task: &Task,
     ) -> Result<Self, String> {
         let namespace = match &settings.namespace {
             Some(namespace) => namespace.clone(),
             None => pods.kube.namespace().map_err(|error| error.to_string())?,
         };
         pods.sweep(&namespace).await.map_err(|error| format!("cannot create the pod: {error}"))?;
-        let execution = spec.execution.to_string();
+        let (spec, execution) = (&task.spec, task.spec.execution.to_string());
         // Two clusters may use the same execution IDs, and share a namespace.
         let name = format!("cronclave-{execution}-{:08x}", rand::random::<u32>());
+        let (observed, shows_blocker) = Default::default();
+        let run = Self { pods, namespace, name, observed, shows_blocker };
+        let (namespace, name) = (&run.namespace, &run.name);
+        let secret = run.fill(settings, marked, task).await?;
         let about = [("cronclave/job", spec.job.as_str()), ("cronclave/execution", &execution)];
-        settings.identify(&name, &[(LABEL, &pods.agent)], &about);
+        settings.identify(name, &[(LABEL, &pods.agent)], &about);
         settings.add_variables(variables(spec).into_iter());
+        if let Some((timeout, _)) = settings.timeout {
+            lifetime::set_deadline(&mut settings.pod, timeout);
+        }
+        if let Some(agent) = pods.kube.own_pod() {
+            lifetime::set_agent(&mut settings.pod, namespace, &agent);
+        }
         let thing = Workload::Pod { namespace: namespace.clone(), name: name.clone() };
         notes.note_soon(spec.execution, thing).await;
-        let path = place(&namespace, "");
-        for attempt in 1.. {
-            match pods.kube.ask(Method::POST, &path, Some(&settings.pod)).await {
-                Ok(_) => break,
-                // An earlier call has succeeded, although its answer was lost.
-                Err(KubeError::Refused { status: StatusCode::CONFLICT, reason })
-                    if reason.ends_with("already exists") =>
-                {
-                    break;
+        let created = match pods.create(&place(namespace, ""), &settings.pod).await {
+            Ok(created) => created,
+            Err(error) => {
+                let reason = format!("cannot create the pod: {error}");
+                // One of the calls may have succeeded.
+                let is_known = !error.is_passing() || pods.delete(namespace, name).await;
+                return Err(if is_known { reason } else { may_go_on(reason) });
+            }
+        };
+        if let Some(secret) = secret
+            && let Err(error) = run.create_secret(secret, created).await
+        {
+            let reason = format!("cannot create the Secret of the pod: {error}");
+            return Err(if pods.delete(namespace, name).await {
+                reason
+            } else {
+                may_go_on(reason)
+            });
+        }
+        Ok(run)
+    }
+
+    /// Inserts values and secrets into the pod. Returns the Secret that it needs, if any.
+    async fn fill(
+        &self,
+        settings: &mut PodSettings,
+        marked: &Marked<'_>,
+        task: &Task,
+    ) -> Result<Option<Value>, String> {
+        let Split { pod, secret, shows_secret } =
+            Split::of(settings, marked, &task.secrets, &self.name);
+        let job = task.spec.job.as_str();
+        if shows_secret {
+            tracing::warn!(job, "a pod shows a secret that is outside of command, args and env");
+        }
+        if let Some(secret) = &secret {
+            match self.pods.create(&format!("{}?dryRun=All", self.secrets_path()), secret).await {
+                Ok(_) => {}
+                // A role or a quota forbids it with 403, an admission policy also with 400 or 422.
+                Err(error) if !error.is_passing() => {
+                    tracing::warn!(job, %error, "a pod shows its secrets: allow to create Secrets");
+                    settings.fill(&|name| marked.get(name));
+                    return Ok(None);
                 }
-                Err(error) if error.is_passing() && attempt < STARTS_MAX => {
-                    sleep(LOOK_EVERY).await;
-                }
-                Err(error) => {
-                    let reason = format!("cannot create the pod: {error}");
-                    // One of the calls may have succeeded.
-                    let is_known = !error.is_passing() || pods.delete(&namespace, &name).await;
-                    return Err(if is_known { reason } else { may_go_on(reason) });
-                }
+                Err(error) => return Err(format!("cannot create the Secret of the pod: {error}")),
             }
         }
-        Ok(Self { pods, namespace, name })
+        settings.pod = pod;
+        Ok(secret)
+    }
+
+    /// Creates the Secret after its pod, which waits for it. So it has the pod as its owner from
+    /// the start, and Kubernetes deletes it even if this agent is killed.
+    async fn create_secret(&self, mut secret: Value, pod: Option<Value>) -> Result<(), KubeError> {
+        let pod = match pod {
+            Some(pod) => pod,
+            None => self.get().await?,
+        };
+        let uid = pod["metadata"]["uid"].as_str().unwrap_or_default();
+        secret["metadata"]["ownerReferences"] = [lifetime::owner(&self.name, uid)].into();
+        self.pods.create(&self.secrets_path(), &secret).await.map(drop)
+    }
+
+    fn secrets_path(&self) -> String {
+        format!("/api/v1/namespaces/{}/secrets", escape(&self.namespace))
+    }
+
+    async fn get(&self) -> Result<Value, KubeError> {
+        self.pods.kube.ask(Method::GET, &place(&self.namespace, &self.name), None).await
+    }
+
+    fn observed(&self) -> MutexGuard<'_, Observed> {
+        self.observed.lock().expect("no holder of this lock panics")
+    }
+
+    /// Copies the log of the init container that has failed, or is at work when the pod is stopped.
+    async fn show_blocker(&self, written: &Written<'_>) {
+        let Some(name) = self.observed().blocker().map(str::to_owned) else { return };
+        if !self.shows_blocker.swap(true, Ordering::Relaxed) {
+            written.push(format!("==> init container {name} <==\n").as_bytes()).await;
+            let (mut log, ended) = (PodLog::default(), watch::channel(true).1);
+            let copied = timeout(LAST_LINES, self.follow(&name, &mut log, written, ended)).await;
+            if let Ok(Err(error)) = copied {
+                written.push(format!("[cannot read the log: {error}]\n").as_bytes()).await;
+            }
+        }
     }
 
     /// Follows the containers one after the other. The first one that fails gives the result.
@@ -277,7 +390,9 @@ impl<'a> Run<'a> {
     ) -> Result<RunResult, String> {
         let (mut on_start, mut all) = (Some(on_start), None::<RunResult>);
         for container in containers {
-            self.await_start(container, &mut on_start).await?;
+            if let Some(result) = self.await_start(container, &mut on_start, written).await? {
+                return Ok(all.filter(|all| all.outcome != Outcome::Succeeded).unwrap_or(result));
+            }
             if all.is_some() {
                 written.push(format!("\n==> container {container} <==\n").as_bytes()).await;
             }
@@ -299,12 +414,14 @@ impl<'a> Run<'a> {
         all.ok_or_else(|| "the pod has no container".to_owned())
     }
 
-    /// Waits until a container has started. Runs `on_start` as soon as the pod is at work.
+    /// Waits until a container has started. Runs `on_start` as soon as the pod is at work. Returns
+    /// the result if the pod has ended instead.
     async fn await_start(
         &self,
         container: &str,
         on_start: &mut Option<impl Future<Output = ()>>,
-    ) -> Result<(), String> {
+        written: &Written<'_>,
+    ) -> Result<Option<RunResult>, String> {
         let limit = self.pods.start_timeout.unwrap_or(START_TIMEOUT);
         let (mut since, mut pause) = (Instant::now(), LOOK_EVERY);
         loop {
@@ -314,12 +431,17 @@ impl<'a> Run<'a> {
                     return Err(format!("the pod has not started within {limit}: {why}"));
                 }
                 Some(Stand::Waits(_)) | None => {}
+                Some(Stand::Aborted(result)) => return Ok(Some(result)),
                 Some(stand @ (Stand::Initializes | Stand::Runs | Stand::Ended(_))) => {
                     if let Some(on_start) = on_start.take() {
                         on_start.await;
                     }
                     if stand != Stand::Initializes {
-                        return Ok(());
+                        return Ok(None);
+                    }
+                    // The log goes with the pod.
+                    if self.observed().is_deleted() {
+                        self.show_blocker(written).await;
                     }
                     since = Instant::now();
                 }
@@ -334,7 +456,9 @@ impl<'a> Run<'a> {
     async fn end(&self, container: &str, broke_off: &Notify) -> Result<RunResult, String> {
         let mut pause = LOOK_EVERY;
         loop {
-            if let Some(Stand::Ended(result)) = self.look(container).await? {
+            if let Some(Stand::Ended(result) | Stand::Aborted(result)) =
+                self.look(container).await?
+            {
                 return Ok(result);
             }
             if timeout(pause, broke_off.notified()).await.is_err() {
@@ -345,17 +469,26 @@ impl<'a> Run<'a> {
 
     /// Returns the state of the container, or `None` if Kubernetes does not answer.
     async fn look(&self, container: &str) -> Result<Option<Stand>, String> {
-        match self.pods.kube.ask(Method::GET, &place(&self.namespace, &self.name), None).await {
-            Ok(pod) => Ok(Some(Stand::of(&pod, container))),
-            Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => {
-                Err("the pod was deleted".to_owned())
+        let begin = Instant::now();
+        let pod = loop {
+            match self.get().await {
+                Ok(pod) => break Some(pod),
+                Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => break None,
+                // The pod keeps running, and its state can be queried again later.
+                Err(error) if error.is_passing() => {
+                    tracing::debug!(pod = self.name, %error, "cannot get the state of a pod");
+                    return Ok(None);
+                }
+                // A permission may be missing only while a role is replaced.
+                Err(_) if begin.elapsed() < SILENCE_MAX => sleep(LOOK_EVERY_MAX).await,
+                Err(error) => {
+                    return Err(may_go_on(format!("cannot get the state of the pod: {error}")));
+                }
             }
-            // The pod keeps running, and its state can be queried again later.
-            Err(error) => {
-                tracing::debug!(pod = self.name, %error, "cannot get the state of a pod");
-                Ok(None)
-            }
-        }
+        };
+        let (mut observed, now) = (self.observed(), Instant::now());
+        observed.update(pod, now);
+        Ok(Some(observed.stand(container, now)))
     }
 
     /// Copies the output of the container until it has ended.
@@ -381,6 +514,12 @@ impl<'a> Run<'a> {
                     Ok(()) if is_last => return,
                     Ok(()) => timeout(PAUSE, has_ended()).await.unwrap_or_default(),
                     Err(KubeError::Refused { status: StatusCode::NOT_FOUND, .. }) => return,
+                    Err(error @ KubeError::Refused { status: StatusCode::FORBIDDEN, .. })
+                        if is_last =>
+                    {
+                        let note = format!("[cannot read the log: {error}]\n");
+                        return written.push(note.as_bytes()).await;
+                    }
                     Err(error) => {
                         tracing::debug!(
                             pod = self.name,
@@ -414,7 +553,8 @@ impl<'a> Run<'a> {
         mut ended: watch::Receiver<bool>,
     ) -> Result<(), KubeError> {
         let (place, container) = (place(&self.namespace, &self.name), escape(container));
-        let path = format!("{place}/log?follow=true&container={container}&{}", log.resume());
+        let (follow, position) = (!*ended.borrow(), log.resume());
+        let path = format!("{place}/log?follow={follow}&container={container}&{position}");
         let mut stream = self.pods.kube.send(Method::GET, &path, None).await?;
         loop {
             // A dead connection must not hold this up after the container has ended.
@@ -434,124 +574,5 @@ impl<'a> Run<'a> {
 
     async fn delete(&self) {
         self.pods.delete(&self.namespace, &self.name).await;
-    }
-}
-
-impl Stand {
-    fn of(pod: &Value, container: &str) -> Self {
-        let status = &pod["status"];
-        let own = all(&status["containerStatuses"]).find(|it| it["name"] == container);
-        let state = own.map_or(&Value::Null, |own| &own["state"]);
-        let ended = &state["terminated"];
-        if let Some(code) = ended["exitCode"].as_i64().and_then(|code| i32::try_from(code).ok()) {
-            // `Completed` and `Error` say no more than the exit code.
-            let plain = ["Completed", "Error"];
-            let reason = ended["reason"].as_str().filter(|reason| !plain.contains(reason));
-            let why = [reason, ended["message"].as_str()].into_iter().flatten();
-            return Self::Ended(exited(code, &why.collect::<Vec<_>>().join(": ")));
-        }
-        if state["running"].is_object() {
-            return Self::Runs;
-        }
-        let why = reason(status);
-        match status["phase"].as_str() {
-            Some("Failed" | "Succeeded") => {
-                Self::Ended(failed(format!("the pod has ended: {why}")))
-            }
-            _ if is_initializing(pod) => Self::Initializes,
-            _ => Self::Waits(why),
-        }
-    }
-}
-
-/// Whether an init container runs. Sidecars do not count, since they run as long as the pod.
-fn is_initializing(pod: &Value) -> bool {
-    let is_sidecar = |name: &Value| {
-        let mut declared = all(&pod["spec"]["initContainers"]);
-        declared.any(|it| it["name"] == *name && it["restartPolicy"] == "Always")
-    };
-    let mut statuses = all(&pod["status"]["initContainerStatuses"]);
-    statuses.any(|it| it["state"]["running"].is_object() && !is_sidecar(&it["name"]))
-}
-
-/// Returns why a container has not started: the first reason that Kubernetes gives.
-fn reason(status: &Value) -> String {
-    let said = |of: &Value| {
-        let texts = [&of["reason"], &of["message"]].into_iter().filter_map(Value::as_str);
-        let text = texts.collect::<Vec<_>>().join(": ");
-        Some(text).filter(|text| !text.is_empty() && text != "PodInitializing")
-    };
-    let before = all(&status["initContainerStatuses"]).find_map(|it| {
-        let ended = &it["state"]["terminated"];
-        let code = ended["exitCode"].as_i64().filter(|code| *code != 0)?;
-        Some(format!("{} has not ended yet; its last exit code was {code}", it["name"]))
-    });
-    let containers = ["initContainerStatuses", "containerStatuses"].into_iter();
-    let mut waiting = containers.flat_map(|list| all(&status[list]));
-    let mut conditions = all(&status["conditions"]).filter(|it| it["status"] == "False");
-    before
-        .or_else(|| said(status))
-        .or_else(|| waiting.find_map(|it| said(&it["state"]["waiting"])))
-        .or_else(|| conditions.find_map(said))
-        .unwrap_or_else(|| "Kubernetes gives no reason".to_owned())
-}
-
-fn all(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
-}
-
-#[cfg(test)]
-mod tests {
-    use cronclave_core::jobs::execution::Outcome;
-    use serde_json::json;
-
-    use super::*;
-
-    fn of(status: Value) -> Stand {
-        Stand::of(&json!({ "status": status }), "job")
-    }
-
-    #[test]
-    fn the_end_of_one_container_counts() {
-        let other = json!({ "name": "proxy", "state": { "running": {} } });
-        let ended = |state: Value| {
-            let own = json!({ "name": "job", "state": { "terminated": state } });
-            match of(json!({ "phase": "Running", "containerStatuses": [other, own] })) {
-                Stand::Ended(result) => (result.outcome, result.exit_code, result.reason),
-                stand @ (Stand::Initializes | Stand::Runs | Stand::Waits(_)) => panic!("{stand:?}"),
-            }
-        };
-        let done = ended(json!({ "exitCode": 0, "reason": "Completed" }));
-        assert_eq!(done, (Outcome::Succeeded, Some(0), String::new()));
-        let failed = ended(json!({ "exitCode": 3, "reason": "Error" }));
-        assert_eq!(failed, (Outcome::Failed, Some(3), "exit code 3".to_owned()));
-        let killed = ended(json!({ "exitCode": 137, "reason": "OOMKilled" }));
-        assert_eq!(killed.2, "exit code 137: OOMKilled");
-        let running = json!([{ "name": "job", "state": { "running": {} } }]);
-        assert_eq!(of(json!({ "containerStatuses": running })), Stand::Runs);
-    }
-
-    #[test]
-    fn a_pod_that_does_not_begin_says_why() {
-        let waits = |status: Value| match of(status) {
-            Stand::Waits(why) => why,
-            stand @ (Stand::Initializes | Stand::Runs | Stand::Ended(_)) => panic!("{stand:?}"),
-        };
-        let full = json!({
-            "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
-            "message": "0/3 nodes are available",
-        });
-        let full = waits(json!({ "phase": "Pending", "conditions": [full] }));
-        assert_eq!(full, "Unschedulable: 0/3 nodes are available");
-        let waiting = json!({ "waiting": { "reason": "ErrImagePull", "message": "not found" } });
-        let no_image = json!([{ "name": "job", "state": waiting }]);
-        assert_eq!(waits(json!({ "containerStatuses": no_image })), "ErrImagePull: not found");
-        let prepare = json!([{ "name": "a", "state": { "terminated": { "exitCode": 2 } } }]);
-        let broken = of(json!({ "phase": "Failed", "initContainerStatuses": prepare }));
-        let Stand::Ended(result) = broken else { panic!("{broken:?}") };
-        assert!(
-            result.reason.contains("\"a\" has not ended yet; its last exit code was 2"),
-            "{result:?}"
-        );
     }
 }

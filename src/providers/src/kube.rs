@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cronclave_net::backoff::{Backoff, retry_after};
 use cronclave_net::outbound::{Clients, SendError};
 use cronclave_net::tls::ClientFiles;
@@ -28,6 +30,18 @@ pub struct Kube {
     api: Option<String>,
     account: PathBuf,
     clients: Clients,
+}
+
+/// The pod in which this node runs.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OwnPod {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its UID.
+    pub uid: String,
 }
 
 /// Reason why a call failed.
@@ -94,6 +108,19 @@ impl Kube {
     pub fn namespace(&self) -> Result<String, KubeError> {
         self.api()?;
         read(&self.account.join("namespace"))
+    }
+
+    /// Returns the pod of this node, if its token is bound to one, as those of the kubelet are.
+    pub fn own_pod(&self) -> Option<OwnPod> {
+        let token = read(&self.account.join("token")).ok()?;
+        let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
+        let claims: Value = serde_json::from_slice(&claims).ok()?;
+        let text = |path| Some(claims["kubernetes.io"].pointer(path)?.as_str()?.to_owned());
+        Some(OwnPod {
+            namespace: text("/namespace")?,
+            name: text("/pod/name")?,
+            uid: text("/pod/uid")?,
+        })
     }
 
     fn api(&self) -> Result<&str, KubeError> {
@@ -163,7 +190,9 @@ impl Kube {
     }
 }
 
-async fn in_time<T>(step: impl Future<Output = Result<T, impl Into<SendError>>>) -> Result<T, KubeError> {
+async fn in_time<T>(
+    step: impl Future<Output = Result<T, impl Into<SendError>>>,
+) -> Result<T, KubeError> {
     let late = |_| KubeError::Silent(format!("no complete answer within {TIMEOUT:?}"));
     let done = timeout(TIMEOUT, step).await.map_err(late)?;
     done.map_err(|error| KubeError::Silent(error.into().to_string()))

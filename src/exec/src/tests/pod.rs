@@ -15,6 +15,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use cronclave_core::dispatch::output::{Patience, Position};
 use cronclave_core::id::NodeId;
+use cronclave_net::trust::Vault;
 use cronclave_providers::kube::Kube;
 use futures_util::stream;
 use serde_json::{Value, json};
@@ -23,6 +24,11 @@ use tokio::process::Command;
 use tokio::sync::Notify;
 
 use super::*;
+
+mod soak;
+
+/// The value of the secret `db`.
+const SECRET: &str = "hunter$$2$(A)";
 
 /// Simulates Kubernetes: it runs the command of a pod's container as a process.
 struct Cluster {
@@ -44,13 +50,15 @@ impl Pod {
     }
 
     fn shown(&self) -> Value {
-        let state = match self.exit() {
+        let exit = self.exit();
+        let state = match exit {
             Some(code) => json!({ "terminated": { "exitCode": code, "reason": "Error" } }),
             None => json!({ "running": { "startedAt": "2026-01-01T00:00:00Z" } }),
         };
         let container = json!({ "name": "job", "state": state });
         let mut shown = self.manifest.clone();
-        shown["status"] = json!({ "phase": "Running", "containerStatuses": [container] });
+        let phase = exit.map_or("Running", |code| if code == 0 { "Succeeded" } else { "Failed" });
+        shown["status"] = json!({ "phase": phase, "containerStatuses": [container] });
         shown
     }
 }
@@ -362,11 +370,21 @@ async fn run_shown(config: &[(&str, &str)], shown: fn(usize) -> Value) -> RunRes
     let api = secret_stores::serve(Router::new().fallback(api)).await;
     let mut pods = Pods::new(Kube::at(api, account), "here");
     pods.start_timeout = Some(Duration::from_millis(600));
-    let (sender, events) = mpsc::channel(16);
-    let terms = Terms { pods: Arc::new(pods), ..Terms::default() };
-    let executor = Executor::with(sender, Handle::current(), terms, Outputs::default());
-    executor.launch(LaunchSpec { executor: "kubernetes".to_owned(), ..launch(config) });
+    let (_executor, events) = launch_with_secret(pods, config);
     finished(events).await.0
+}
+
+fn launch_with_secret(
+    pods: Pods,
+    config: &[(&str, &str)],
+) -> (Executor, mpsc::Receiver<ExecEvent>) {
+    let (vault, (sender, events)) = (Vault::draw(), mpsc::channel(16));
+    let secrets = BTreeMap::from([("db".to_owned(), vault.close("db", SECRET))]);
+    let sources = Secrets { vault: Some(vault), dir: None };
+    let terms = Terms { pods: Arc::new(pods), secrets: sources, ..Terms::default() };
+    let executor = Executor::with(sender, Handle::current(), terms, Outputs::default());
+    executor.launch(LaunchSpec { executor: "kubernetes".to_owned(), secrets, ..launch(config) });
+    (executor, events)
 }
 
 /// Returns the status of a container that runs, or has ended with `code`.
@@ -405,6 +423,66 @@ async fn an_init_container_may_outlast_the_start_timeout_but_a_sidecar_does_not_
     let (slow, stuck) = tokio::join!(run_shown(&image, slow), run_shown(&image, stuck));
     assert_eq!(slow.outcome, Outcome::Succeeded, "{slow:?}");
     assert!(stuck.reason.starts_with("the pod has not started within"), "{stuck:?}");
+}
+
+#[tokio::test]
+async fn the_output_is_the_log_of_an_init_container_that_fails_or_hangs() {
+    let fails = |_| {
+        let mut init = status("migrate", Some(2));
+        init["state"]["terminated"]["message"] = json!(SECRET);
+        json!({ "status": { "phase": "Failed", "initContainerStatuses": [init] } })
+    };
+    let result = run_shown(&[("image", "a"), ("env", "A=${secret:db}")], fails).await;
+    assert_eq!(
+        (&*result.reason, result.exit_code),
+        ("init container migrate: exit code 2: ***", Some(2))
+    );
+    assert_eq!(result.output, "==> init container migrate <==\nmigrate\n");
+    let hangs = |query| match query {
+        0 => json!({
+            "metadata": { "deletionTimestamp": "2026-01-01T00:00:00Z" },
+            "status": { "initContainerStatuses": [status("migrate", None)] },
+        }),
+        _ => json!({ "status": { "phase": "Failed" } }),
+    };
+    let evicted = run_shown(&[("image", "a")], hangs).await;
+    assert_eq!((&*evicted.reason, evicted.output), ("the pod was deleted", result.output));
+}
+
+#[tokio::test]
+async fn a_pod_shows_its_secrets_only_if_the_agent_may_not_create_a_secret() {
+    let created = async |for_secrets: StatusCode| {
+        let all = Arc::new(Mutex::new(Vec::<Value>::new()));
+        let created = Arc::clone(&all);
+        let api = move |uri: Uri, body: Bytes| async move {
+            if uri.query().is_none() {
+                all.lock().unwrap().extend(serde_json::from_slice(&body).ok());
+            }
+            let status = if uri.path().ends_with("secrets") { for_secrets } else { StatusCode::OK };
+            (status, Json(json!({ "metadata": { "uid": "7" }, "status": { "phase": "Failed" } })))
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let api = secret_stores::serve(Router::new().fallback(api)).await;
+        let pods = Pods::new(Kube::at(api, server(dir.path()).await.1), "here");
+        let config = [
+            ("image", "a"),
+            ("command", "a -p${secret:db}"),
+            ("env", "A=${secret:db}"),
+            ("timeout", "1h"),
+        ];
+        let (_executor, events) = launch_with_secret(pods, &config);
+        finished(events).await;
+        created.lock().unwrap().clone()
+    };
+    let [pod, secret] = &created(StatusCode::CREATED).await[..] else { panic!("no Secret") };
+    assert!(!pod.to_string().contains("hunter"), "{pod}");
+    assert_eq!(pod["spec"]["containers"][0]["command"][1], "-p$(CRONCLAVE_POD_SECRET_0)");
+    assert_eq!(pod["spec"]["activeDeadlineSeconds"], 3_610);
+    assert_eq!(secret["stringData"]["CRONCLAVE_POD_SECRET_0"], SECRET);
+    assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], "7");
+    let [pod] = &created(StatusCode::FORBIDDEN).await[..] else { panic!("no pod") };
+    assert_eq!(pod["spec"]["containers"][0]["command"][1], "-phunter$$$$2$$(A)");
+    assert!(created(StatusCode::BAD_GATEWAY).await.is_empty());
 }
 
 #[tokio::test]
