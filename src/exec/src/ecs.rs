@@ -438,6 +438,13 @@ fn result(task: &Value, container: &str) -> RunResult {
     let ended = all.iter().find(|it| it["name"] == container).or(all.first());
     let ended = ended.unwrap_or(&Value::Null);
     let code = ended["exitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
+    // Many programs exit with 0 on SIGTERM, as when Spot capacity is taken back.
+    let stop =
+        task["stopCode"].as_str().filter(|it| !["", "EssentialContainerExited"].contains(it));
+    if let (Some(0), Some(stop)) = (code, stop) {
+        let why = task["stoppedReason"].as_str().unwrap_or("no reason given");
+        return failed(format!("the task was stopped: {stop}: {why} (exit code 0)"));
+    }
     if let Some(code) = code {
         return exited(code, ended["reason"].as_str().unwrap_or_default());
     }
@@ -475,5 +482,8 @@ mod tests {
         assert_eq!((outcome, code), (Outcome::Failed, None));
         assert!(reason.starts_with("CannotPull"), "{reason}");
         assert_eq!(of(json!({ "stoppedReason": "Spot" })).2, "Spot");
+        let stopped = |code| of(json!({ "stopCode": code, "containers": [{ "exitCode": 0 }] })).0;
+        assert_eq!(stopped("EssentialContainerExited"), Outcome::Succeeded);
+        assert_eq!(stopped("SpotInterruption"), Outcome::Failed);
     }
 }
