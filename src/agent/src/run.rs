@@ -38,7 +38,7 @@ use cronclave_http::HttpConfig;
 use cronclave_net::tls;
 use cronclave_net::tls::HttpCert;
 use cronclave_net::trust::{Role, Trust, Vault};
-use cronclave_notify::Notifier;
+use cronclave_notify::{MailOAuth, Notifier};
 use cronclave_process::exit::ExitError;
 use cronclave_process::process_limits::{First, Inherited};
 use cronclave_process::{inherited_state, process_limits, unused_signals};
@@ -339,7 +339,17 @@ fn notifier(
     let more = config.integrations().clone();
     let notifier = notifier.map_err(ExitError::Environment)?;
     let is_tls_off = matches!(config.settings().mail_tls.get(), Ok(MailTls::Off));
-    let notifier = if is_tls_off { notifier.without_mail_tls() } else { notifier };
+    let mut notifier = if is_tls_off { notifier.without_mail_tls() } else { notifier };
+    let settings = config.settings();
+    if let Some(url) = settings.mail_oauth_token_url.optional() {
+        let mut oauth = MailOAuth::default();
+        oauth.token_url = url.to_owned();
+        oauth.client_id = settings.mail_oauth_client_id.text().to_owned();
+        oauth.client_secret = settings.mail_oauth_client_secret.text().to_owned();
+        oauth.scope = settings.mail_oauth_scope.text().to_owned();
+        oauth.refresh_token = settings.mail_oauth_refresh_token.text().to_owned();
+        notifier = notifier.with_mail_oauth(oauth).map_err(ExitError::Environment)?;
+    }
     Ok(notifier.with(more.page_url, more.secret_stores))
 }
 

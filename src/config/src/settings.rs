@@ -353,7 +353,8 @@ settings! {
     /// them.
     oidc_scopes: List;
     /// Claim with the groups of a user.
-    /// The claim can be a list of strings, or a string that is one group.
+    /// The claim can be a list of strings, or a string that is one group. Dots lead to a nested
+    /// claim, such as realm_access.roles.
     oidc_claim: Text = "groups";
     /// Separator of several groups in one string.
     /// One character, or the word space. No group may contain it.
@@ -387,14 +388,30 @@ settings! {
     mail_port: Port = "25", is_lenient = true;
     /// off, offered or required: when mail is sent over TLS.
     /// With offered, any certificate is accepted, and mail is sent unencrypted if TLS is missing or
-    /// fails. A trusted certificate is needed with required, and for mail-password.
+    /// fails. A trusted certificate is needed with required, and for a login.
     mail_tls: Word<MailTls> = "offered", is_lenient = true;
     /// User name for the mail server.
-    /// Needs mail-password.
+    /// Needs mail-password or mail-oauth-token-url.
     mail_username: Text;
     /// Password for the mail server.
     /// Needs mail-username.
     mail_password: Text, is_secret = true;
+    /// Token endpoint for a login to the mail server with OAuth 2.
+    /// Replaces mail-password. Needs mail-username, mail-oauth-client-id, and a client secret or a
+    /// refresh token. See notifications.md.
+    mail_oauth_token_url: Text;
+    /// Client id for the login to the mail server.
+    /// Required with mail-oauth-token-url.
+    mail_oauth_client_id: Text;
+    /// Client secret for the login to the mail server.
+    /// Belongs to mail-oauth-client-id.
+    mail_oauth_client_secret: Text, is_secret = true;
+    /// Scopes of the token for the mail server, separated by spaces.
+    /// For Microsoft 365: https://outlook.office365.com/.default.
+    mail_oauth_scope: Text;
+    /// Refresh token of mail-username, as for Gmail.
+    /// Without it, the client asks for tokens in its own name (client credentials).
+    mail_oauth_refresh_token: Text, is_secret = true;
     /// Sender address of mail.
     /// Without it, mail-username is used if it is an address, else cronclave@localhost.
     mail_from: Text;

@@ -8,6 +8,7 @@ mod fuzzing;
 mod mail;
 mod markup;
 mod message;
+mod oauth;
 mod post;
 mod released;
 mod remote_only;
@@ -41,6 +42,7 @@ pub use self::mail::MailConfig;
 use self::mail::{Mail, Recipients};
 use self::message::Message;
 pub use self::message::check as check_template;
+pub use self::oauth::MailOAuth;
 use self::post::Http;
 use self::template::Style;
 
@@ -112,6 +114,15 @@ impl Notifier {
     /// Sends mail without TLS and without a login, whatever the mail server offers.
     pub fn without_mail_tls(self) -> Self {
         Self { mail: self.mail.map(|mail| Arc::new(mail.without_tls())), ..self }
+    }
+
+    /// Logs in to the mail server with OAuth 2 instead of a password.
+    ///
+    /// # Errors
+    /// If TLS cannot be set up on this machine.
+    pub fn with_mail_oauth(self, oauth: MailOAuth) -> Result<Self, String> {
+        let mail = self.mail.map(|mail| mail.with_oauth(oauth)).transpose()?;
+        Ok(Self { mail: mail.map(Arc::new), ..self })
     }
 
     /// Sends a notification, and reports the result to the node.
@@ -190,8 +201,10 @@ impl Notifier {
             message.page = Some(url.trim().to_owned());
         }
         if telling.rule.channel == channel::MAIL {
-            let mail =
-                self.mail.as_ref().ok_or("this server has no valid mail-host or mail-tls")?;
+            let mail = self
+                .mail
+                .as_ref()
+                .ok_or("this server has no valid mail-host, mail-tls or mail-oauth-*")?;
             if let Reply::Status(status) = self.parts.node.request(Request::Status).await {
                 message.cluster = status.cluster;
             }

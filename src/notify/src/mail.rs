@@ -13,7 +13,8 @@ use lettre::transport::smtp::client::{Tls, TlsParameters};
 use lettre::{Address, Message as Letter};
 
 use super::message::Message;
-use super::smtp::Server;
+use super::oauth::{MailOAuth, Tokens};
+use super::smtp::{Login, Server};
 use super::template::Style;
 
 /// Port on which mail servers use TLS from the first byte.
@@ -120,9 +121,19 @@ impl Mail {
         Self::with(config, self.from.clone(), Tls::None)
     }
 
+    /// Returns a sender that logs in with tokens.
+    pub(super) fn with_oauth(&self, oauth: MailOAuth) -> Result<Self, String> {
+        let mut mail = Self::with(self.config.clone(), self.from.clone(), self.server.tls.clone());
+        // Without a login, the connection may lack TLS.
+        if let Some(login) = &mut mail.server.login {
+            *login = Login::OAuth(self.config.username.clone(), Box::new(Tokens::new(oauth)?));
+        }
+        Ok(mail)
+    }
+
     pub(super) fn with(config: MailConfig, from: Mailbox, tls: Tls) -> Self {
         let login = Credentials::new(config.username.clone(), config.password.clone());
-        let login = (!config.username.is_empty()).then_some(login);
+        let login = (!config.username.is_empty()).then_some(Login::Password(login));
         let (host, port) = (config.host.clone(), config.port);
         let server = Server { host, port, tls, login, from: from.email.clone() };
         Self { config, from, server }

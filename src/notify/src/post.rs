@@ -49,7 +49,8 @@ pub(super) fn client() -> Result<Http, String> {
 /// # Errors
 /// If TLS cannot be set up on this machine.
 pub(super) fn client_for_teams() -> Result<Http, String> {
-    let client = Client::new(tls::client(None)?, |it| it.timeout(TIMEOUT).dns_resolver(Arc::new(Resolver)))?;
+    let client =
+        Client::new(tls::client(None)?, |it| it.timeout(TIMEOUT).dns_resolver(Arc::new(Resolver)))?;
     Ok(Http { client, stays_on_host: true })
 }
 

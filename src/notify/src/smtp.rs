@@ -5,11 +5,13 @@ use std::time::Duration;
 use cronclave_core::state::delivery::RecipientError;
 use lettre::Address;
 use lettre::transport::smtp::Error;
-use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, Tls};
-use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::commands::{Auth, Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
 use tokio::time::timeout;
+
+use super::oauth::Tokens;
 
 /// Timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,8 +29,39 @@ pub(super) struct Server {
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) tls: Tls,
-    pub(super) login: Option<Credentials>,
+    pub(super) login: Option<Login>,
     pub(super) from: Address,
+}
+
+/// The proof of the sender's identity.
+#[derive(Debug)]
+pub(super) enum Login {
+    Password(Credentials),
+    /// A user name, and the source of its access tokens.
+    OAuth(String, Box<Tokens>),
+}
+
+/// Logs in with XOAUTH2.
+async fn log_in(
+    session: &mut AsyncSmtpConnection,
+    user: &str,
+    tokens: &Tokens,
+) -> Result<(), String> {
+    if !session.server_info().supports_auth_mechanism(Mechanism::Xoauth2) {
+        return Err("the mail server does not offer XOAUTH2: use mail-password".to_owned());
+    }
+    let token = tokens.get().await?;
+    let login = async {
+        let login = Credentials::new(user.to_owned(), token.clone());
+        // A challenge announces a failure. The reason follows after an empty line.
+        if session.command(Auth::new(Mechanism::Xoauth2, login, None)?).await?.has_code(334) {
+            session.command("\r\n").await?;
+        }
+        Ok::<_, Error>(())
+    };
+    let Err(error) = login.await else { return Ok(()) };
+    tokens.forget(&token).await;
+    Err(format!("the login of {user} with OAuth 2 failed: {error}"))
 }
 
 /// Returns the error of a recipient in a reply, or `None` if the reply concerns the session. After
@@ -71,7 +104,8 @@ impl Server {
             && let Err(error) = session.starttls(tls.clone(), &ClientId::default()).await
         {
             let needs = match (&self.login, &self.tls) {
-                (Some(_), _) => "mail-password",
+                (Some(Login::Password(_)), _) => "mail-password",
+                (Some(Login::OAuth(..)), _) => "the login with OAuth 2",
                 (None, Tls::Required(_)) => "mail-tls: required",
                 // An old or broken TLS, where none is needed.
                 (None, Tls::None | Tls::Opportunistic(_) | Tls::Wrapper(_)) => {
@@ -84,8 +118,12 @@ impl Server {
                 "{needs} needs TLS with a trusted certificate for {host}: {error}"
             ));
         }
-        if let Some(login) = &self.login {
-            session.auth(DEFAULT_MECHANISMS, login).await.map_err(|error| error.to_string())?;
+        match &self.login {
+            Some(Login::Password(login)) => {
+                session.auth(DEFAULT_MECHANISMS, login).await.map_err(|error| error.to_string())?;
+            }
+            Some(Login::OAuth(user, tokens)) => log_in(&mut session, user, tokens).await?,
+            None => {}
         }
         Ok(session)
     }

@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 use super::*;
 
 mod deliveries;
+mod oauth;
 mod recipients;
 mod texts;
 
@@ -267,18 +268,20 @@ async fn a_receiver_that_refuses_with_a_good_status_has_not_taken_the_message() 
 async fn a_message_follows_a_receiver_that_has_moved_on_its_host() {
     let got = Got::default();
     let keep = Arc::clone(&got);
+    let other = Recorder::start("", "HTTP/1.1 204 No Content\r\n\r\n").await;
+    let other = format!("http://{}/new", other.address);
     let take = move |uri: Uri, headers: HeaderMap, body: Bytes| async move {
         let place = match uri.path() {
             "/old" => "/new",
-            "/away" => "http://localhost:9/new",
+            "/away" => &other,
             "/ring" => "/ring",
             _ => {
                 let body = String::from_utf8_lossy(&body).into_owned();
                 keep.lock().unwrap().push((uri.to_string(), headers, body));
-                return (StatusCode::OK, [("location", "")], String::new());
+                return (StatusCode::OK, [("location", String::new())], String::new());
             }
         };
-        (StatusCode::MOVED_PERMANENTLY, [("location", place)], String::new())
+        (StatusCode::MOVED_PERMANENTLY, [("location", place.to_owned())], String::new())
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -290,7 +293,7 @@ async fn a_message_follows_a_receiver_that_has_moved_on_its_host() {
     assert_eq!((path.as_str(), body), ("/new", hook("http://a").body));
     assert!(headers["user-agent"].to_str().unwrap().starts_with("cronclave/"));
     let away = post(&format!("{url}/away")).await.unwrap_err();
-    assert!(away.contains("moved to another host"), "{away}");
+    assert!(away.contains("to another host"), "{away}");
     assert!(post(&format!("{url}/ring")).await.is_err());
     assert!(got.lock().unwrap().is_empty(), "nobody else has heard of it");
 }

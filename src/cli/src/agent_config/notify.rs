@@ -1,5 +1,6 @@
 //! Dkron's settings for notifications: mail, webhooks and Cronitor.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use cronclave_config::settings::{List, MailTls, Setting, Settings, Text};
 use cronclave_core::jobs::notifications::{Notify, Occasion};
 use cronclave_notify::{MailConfig, check, check_template};
 use cronclave_process::exit::ExitError;
+use reqwest::Url;
 
 /// Reads the settings of the mail server, if there is one. As in Dkron, wrong settings do not keep
 /// a node from starting: they cause a warning, and no mail is sent.
@@ -22,6 +24,7 @@ fn mail_server(settings: &Settings, warnings: &mut Vec<String>) -> Result<MailCo
         let right = "offered or required, since the login with mail-username needs TLS";
         return Err(settings.mail_tls.wrong(right));
     }
+    check_oauth(settings, warnings)?;
     let mut payload = settings.mail_payload.get()?;
     if let Err(cause) = check_template(&payload) {
         warnings.push(format!("mail-payload is ignored: invalid template: {cause}"));
@@ -38,6 +41,38 @@ fn mail_server(settings: &Settings, warnings: &mut Vec<String>) -> Result<MailCo
         prefix: settings.mail_subject_prefix.untrimmed().to_owned(),
         payload,
     })
+}
+
+/// Checks the settings `mail-oauth-*`, if there are any.
+fn check_oauth(settings: &Settings, warnings: &mut Vec<String>) -> Result<(), ExitError> {
+    let (url, id) = (&settings.mail_oauth_token_url, &settings.mail_oauth_client_id);
+    let (secret, refresh) =
+        (&settings.mail_oauth_client_secret, &settings.mail_oauth_refresh_token);
+    let is_set = |setting: &Setting<Text>| setting.optional().is_some();
+    if ![url, id, secret, refresh, &settings.mail_oauth_scope].into_iter().any(is_set) {
+        return Ok(());
+    }
+    let is_safe = Url::parse(url.text()).is_ok_and(|url| {
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        url.scheme() == "https" || url.scheme() == "http" && is_local
+    });
+    if !is_safe {
+        return Err(url.wrong("the token endpoint of the provider, with https://"));
+    }
+    if !is_set(&settings.mail_username) {
+        return Err(settings.mail_username.wrong("the mailbox for the login with OAuth 2"));
+    }
+    if !is_set(id) {
+        return Err(id.wrong("the client id that is registered with the provider"));
+    }
+    if !is_set(secret) && !is_set(refresh) {
+        return Err(secret.wrong("the secret of the client, or else mail-oauth-refresh-token"));
+    }
+    if is_set(&settings.mail_password) {
+        warnings.push("mail-password is ignored, since mail-oauth-token-url is set".to_owned());
+    }
+    Ok(())
 }
 
 /// Returns the notification rules for these settings, by name. As in Dkron, each run has its own

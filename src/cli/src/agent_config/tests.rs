@@ -658,6 +658,22 @@ fn mail_tls_can_be_off_unless_there_is_a_login() {
 }
 
 #[test]
+fn incomplete_oauth_settings_send_no_mail_and_name_what_is_missing() {
+    let all = "mail-host: mx\nmail-username: cron\nmail-oauth-token-url: https://id.example/token\n\
+               mail-oauth-client-id: a\nmail-oauth-client-secret: b";
+    let with = |text: &str| bench().server().file("dkron.yml", text).config();
+    assert!(with(all).services.mail.is_some());
+    assert!(with(&all.replace("https", "http")).services.mail.is_none());
+    for line in all.lines().skip(1) {
+        let (config, name) = (with(&all.replace(line, "")), line.split(':').next().unwrap());
+        assert!(
+            config.services.mail.is_none() && config.warnings.concat().contains(name),
+            "{name}"
+        );
+    }
+}
+
+#[test]
 fn agent_that_dials_out_has_no_address_and_no_other_way_in() {
     let dials = || bench().flag("connect", "cron.example.com");
     let config = Bench { interfaces: Vec::new(), ..dials() }.config();
