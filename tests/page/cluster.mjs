@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const binary = process.env.CRONCLAVE ?? new URL("../../target/debug/cronclave", import.meta.url).pathname;
+export const binary = process.env.CRONCLAVE ?? new URL("../../target/debug/cronclave", import.meta.url).pathname;
 
 /** Asks until `ask` gives something. */
 export const until = async (what, ask, patience = 40_000) => {

@@ -96,6 +96,7 @@ struct Places {
     token_endpoint: String,
     userinfo_endpoint: Option<String>,
     scopes_supported: Option<Vec<String>>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -125,7 +126,8 @@ impl Provider {
     pub fn new(config: ProviderConfig) -> Result<Self, String> {
         // Only TLS proves where an ID token comes from.
         let has_tls = config.issuer.starts_with("https:");
-        let http = Client::new(tls::client(None)?, move |it| it.https_only(has_tls).timeout(TIMEOUT))?;
+        let http =
+            Client::new(tls::client(None)?, move |it| it.https_only(has_tls).timeout(TIMEOUT))?;
         Ok(Self { config, http, scopes: Vec::new(), separator: None, places: Mutex::default() })
     }
 
@@ -145,7 +147,10 @@ impl Provider {
             Some(offered) => offered.iter().any(|it| it == scope),
             None => ["profile", "email"].contains(scope),
         };
-        let useful = ["profile", "email", "groups", &self.config.claim].into_iter();
+        let claim = self.config.claim.as_str();
+        // Keycloak has `realm_access.roles` in the scope `roles`.
+        let ends = claim.split('.').take(1).chain(claim.rsplit('.').take(1));
+        let useful = ["profile", "email", "groups", claim].into_iter().chain(ends);
         let useful = useful.filter(|scope| self.scopes.is_empty() && is_offered(scope));
         let mut all = vec!["openid"];
         for scope in useful.chain(self.scopes.iter().flat_map(|it| it.split_whitespace())) {
@@ -206,22 +211,18 @@ impl Provider {
     /// If the provider does not confirm the sign-in, or none of the user's groups has a role.
     pub async fn who(&self, trip: &Trip, code: &str) -> Result<Person, NotSignedIn> {
         let places = self.places().await?;
-        let mut form = Url::parse("https://form.invalid").expect("it is an address");
-        form.query_pairs_mut().extend_pairs([
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", &self.back()),
-            ("code_verifier", &trip.verifier),
-        ]);
-        let request = self
-            .http
-            .post(&places.token_endpoint)
-            .basic_auth(encoded(&self.config.client_id), Some(encoded(&self.config.client_secret)))
-            .header("content-type", "application/x-www-form-urlencoded")
-            .body(form.query().unwrap_or_default().to_owned());
-        let tokens: Tokens = self.ask(request).await?;
+        let tokens: Tokens = self.ask(self.token_request(&places, trip, code)).await?;
         let mut claims = self.claims(&places, trip, &tokens.id_token)?;
         let claim = self.config.claim.as_str();
+        claims[claim] = find(&claims, claim).cloned().unwrap_or_default();
+        // By default, Keycloak has its nested roles only in the access token.
+        if claims[claim].is_null()
+            && let Some(access) = payload(&tokens.access_token)
+            && access[claim].is_null()
+            && ["iss", "sub"].iter().all(|key| access[key] == claims[key])
+        {
+            claims[claim] = find(&access, claim).cloned().unwrap_or_default();
+        }
         let is_missing = claims[claim].is_null();
         let is_unconfirmed = claim == "email" && claims["email_verified"].is_null();
         if let Some(place) = places.userinfo_endpoint.filter(|_| is_missing || is_unconfirmed) {
@@ -235,10 +236,31 @@ impl Provider {
         self.person(&claims)
     }
 
+    /// Returns the request that exchanges a code for tokens.
+    fn token_request(&self, places: &Places, trip: &Trip, code: &str) -> reqwest::RequestBuilder {
+        let (ProviderConfig { client_id, client_secret, .. }, back) = (&self.config, self.back());
+        let mut form = vec![
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &back),
+            ("code_verifier", &trip.verifier),
+        ];
+        let methods = &places.token_endpoint_auth_methods_supported;
+        let offers = |method: &str| methods.iter().flatten().any(|it| it == method);
+        let mut request = self.http.post(&places.token_endpoint);
+        if client_secret.is_empty() {
+            form.push(("client_id", client_id));
+        } else if offers("client_secret_post") && !offers("client_secret_basic") {
+            form.extend([("client_id", &**client_id), ("client_secret", client_secret)]);
+        } else {
+            request = request.basic_auth(encoded(client_id), Some(encoded(client_secret)));
+        }
+        with_form(request, &form)
+    }
+
     fn claims(&self, places: &Places, trip: &Trip, token: &str) -> Result<Value, NotSignedIn> {
-        let claims = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-        let claims = claims.and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-        let claims = claims.ok_or_else(|| fail(format!("{} sent no ID token", self.name())))?;
+        let claims =
+            payload(token).ok_or_else(|| fail(format!("{} sent no ID token", self.name())))?;
         let id = &self.config.client_id;
         let aud = &claims["aud"];
         let all = aud.as_array().map_or(std::slice::from_ref(aud), Vec::as_slice);
@@ -293,6 +315,11 @@ impl Provider {
                 Ok(Person { name, role: all.join(",") })
             }
             Some((_, role)) => Ok(Person { name, role: role.clone() }),
+            None if claims[claim].is_null() => Err(fail(format!(
+                "{name} has no access: {} sent no claim {claim}. Check the groups of this user, \
+                 oidc-claim and oidc-scopes",
+                self.name()
+            ))),
             None => Err(fail(format!(
                 "{name} has no access: none of the groups {groups:?} is in oidc-role"
             ))),
@@ -343,6 +370,18 @@ impl Provider {
     }
 }
 
+/// Returns the claims in a JSON Web Token.
+fn payload(token: &str) -> Option<Value> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+}
+
+/// Returns the claim at a path such as `realm_access.roles`. Names can have dots themselves, as
+/// URLs and client IDs do, so the longest name comes first.
+fn find<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
+    let below = |(at, _)| find(claims.get(&path[..at])?, &path[at + 1..]);
+    claims.get(path).filter(|it| !it.is_null()).or_else(|| path.rmatch_indices('.').find_map(below))
+}
+
 /// Whether a role has the form of one in teams, such as `web:editor` or `web:editor,data:viewer`.
 fn is_in_teams(role: &str) -> bool {
     let rank = |part: &str| Rank::of(&part.split_once(':')?.1.trim().to_lowercase());
@@ -357,7 +396,7 @@ fn add_claims(claims: &mut Value, more: &Value, claim: &str) {
     }
     for key in [claim, "email", "preferred_username"] {
         if claims[key].is_null() {
-            claims[key] = more[key].clone();
+            claims[key] = find(more, key).cloned().unwrap_or_default();
         }
         if claims[key] == more[key] && is_unverified(more, key) {
             claims[format!("{key}_verified")] = false.into();
@@ -426,6 +465,7 @@ mod tests {
             token_endpoint: String::new(),
             userinfo_endpoint: None,
             scopes_supported: None,
+            token_endpoint_auth_methods_supported: None,
         };
         let good = json!({ "iss": places.issuer, "aud": ["cron"], "exp": 99_999_999_999_i64,
                            "nonce": trip.nonce, "sub": "7" });
@@ -498,6 +538,15 @@ mod tests {
         assert!(provider.person(&claims).unwrap_err().0.contains("left out the groups of 7"));
         provider.config.claim = "roles".to_owned();
         assert_eq!(provider.person(&claims).unwrap().role, "operator");
+    }
+
+    #[test]
+    fn dots_lead_to_a_nested_claim_unless_they_belong_to_a_name() {
+        let claims =
+            json!({ "a": { "b": 1, "c": 2, "d.e": { "f": 3 } }, "a.c": 4, "https://g.h": 5 });
+        let found = ["a.b", "a.c", "a.d.e.f", "https://g.h", "a.b.c", "a.", "b"]
+            .map(|path| find(&claims, path).and_then(Value::as_u64).unwrap_or_default());
+        assert_eq!(found, [1, 4, 3, 5, 0, 0, 0]);
     }
 
     #[test]
