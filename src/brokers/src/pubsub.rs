@@ -150,7 +150,7 @@ impl Google {
                     fail(&format_args!("no valid Google credentials, line {line} column {column}"))
                 });
                 let (url, form) = read?.form()?;
-with_form(client.post(url), &form)
+                with_form(client.post(url), &form)
             }
             None => {
                 let path = "computeMetadata/v1/instance/service-accounts/default/token";
@@ -158,8 +158,9 @@ with_form(client.post(url), &form)
                 client.get(url).header("metadata-flavor", "Google")
             }
         };
-        let token: Token =
-            ask(client, asked).await.map_err(|error| format!("cannot get a token from Google: {error}"))?;
+        let token: Token = ask(client, asked)
+            .await
+            .map_err(|error| format!("cannot get a token from Google: {error}"))?;
         let valid = Duration::from_secs(token.expires_in).saturating_sub(TOKEN_MARGIN);
         *known = Some((Instant::now() + valid, token.access_token.clone()));
         Ok(token.access_token)

@@ -477,7 +477,9 @@ mod tests {
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener, Router::new(), pending()));
         let whole = "GET / HTTP/1.1\r\nhost: a\r\n\r\n";
-        for (first, then, secs) in [("", "", 30..300), (whole, "GET", 30..300), (whole, "", 601..900)] {
+        for (first, then, secs) in
+            [("", "", 30..300), (whole, "GET", 30..300), (whole, "", 601..900)]
+        {
             let (begin, mut stream) = (Instant::now(), TcpStream::connect(address).await.unwrap());
             if !first.is_empty() {
                 stream.write_all(first.as_bytes()).await.unwrap();

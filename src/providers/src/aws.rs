@@ -260,7 +260,8 @@ impl HttpSend for Http {
             |error: reqwest::Error| Error::unexpected(Aws::SILENT).with_source(error.without_url());
         let call = reqwest::Request::try_from(call).map_err(failed)?;
         let answer = self.0.follow(call, Redirects::Service).await;
- let (answer, _) = answer.map_err(|error| Error::unexpected(Aws::SILENT).with_source(error))?;
+        let (answer, _) =
+            answer.map_err(|error| Error::unexpected(Aws::SILENT).with_source(error))?;
         let (status, headers) = (answer.status(), answer.headers().clone());
         let mut response = http::Response::new(answer.bytes().await.map_err(failed)?);
         (*response.status_mut(), *response.headers_mut()) = (status, headers);

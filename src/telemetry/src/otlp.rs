@@ -13,8 +13,8 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use prost_reflect::prost_types;
-use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::Url;
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request};
@@ -135,11 +135,13 @@ impl Collector {
     async fn attempt(&self, export: &Export) -> Result<Exported, Failure> {
         match &self.transport {
             Transport::Grpc(endpoint, open) => {
-let channel = {
-let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
-if open.0.elapsed() >= AGE_MAX { *open = (Instant::now(), endpoint.connect_lazy()); }
-open.1.clone()
-};
+                let channel = {
+                    let mut open = open.lock().unwrap_or_else(PoisonError::into_inner);
+                    if open.0.elapsed() >= AGE_MAX {
+                        *open = (Instant::now(), endpoint.connect_lazy());
+                    }
+                    open.1.clone()
+                };
                 let mut request = Request::new(export.clone());
                 *request.metadata_mut() = MetadataMap::from_headers(self.headers.clone());
                 let answer = TraceServiceClient::new(channel).export(request).await;
@@ -148,8 +150,10 @@ open.1.clone()
             Transport::Http(client, url) => {
                 let request = client.post(url.clone()).headers(self.headers.clone());
                 let request = request.header(CONTENT_TYPE, "application/x-protobuf");
-                let silent = |error| Failure { reason: String::from(error), pause: Some(Duration::ZERO) };
-                let answer = client.send(request.body(export.encode_to_vec())).await.map_err(silent)?;
+                let silent =
+                    |error| Failure { reason: String::from(error), pause: Some(Duration::ZERO) };
+                let answer =
+                    client.send(request.body(export.encode_to_vec())).await.map_err(silent)?;
                 let (status, pause) = (answer.status(), retry_after(answer.headers()));
                 let bytes = body(answer).await.unwrap_or_default();
                 if status.is_redirection() || status.is_success() && is_web_page(&bytes) {
@@ -189,8 +193,8 @@ fn grpc(url: String) -> Result<Transport, tonic::transport::Error> {
         _ => endpoint,
     };
     let endpoint = endpoint.connect_timeout(TIMEOUT).timeout(TIMEOUT);
-let open = Mutex::new((Instant::now(), endpoint.connect_lazy()));
-Ok(Transport::Grpc(Box::new(endpoint), open))
+    let open = Mutex::new((Instant::now(), endpoint.connect_lazy()));
+    Ok(Transport::Grpc(Box::new(endpoint), open))
 }
 
 fn http(url: &str) -> Result<Transport, String> {

@@ -32,7 +32,9 @@ impl Elasticsearch {
         let request = self.client.post(url).timeout(TIMEOUT).body(body);
         let answer = self.client.send(request.header("content-type", "application/x-ndjson")).await;
         let answer = match answer {
-            Ok(answer) if answer.status().is_success() => answer.json::<Value>().await.map_err(tell),
+            Ok(answer) if answer.status().is_success() => {
+                answer.json::<Value>().await.map_err(tell)
+            }
             Ok(answer) => {
                 self.urls.rotate_left(1);
                 let status = answer.status();

@@ -96,6 +96,21 @@ async fn a_sealed_or_busy_store_is_asked_again() {
 }
 
 #[tokio::test]
+async fn the_token_follows_the_redirect_of_a_standby_and_no_other() {
+    let active = serve(Router::new().fallback(|headers: HeaderMap| async move {
+        let has_token = headers.contains_key("x-vault-token").to_string();
+        Json(json!({ "data": { "data": { "value": has_token } } }))
+    }));
+    let active = active.await;
+    for (status, right) in [(StatusCode::TEMPORARY_REDIRECT, "true"), (StatusCode::FOUND, "false")]
+    {
+        let answer = (status, [("location", active.clone())]);
+        let standby = serve(Router::new().fallback(|| async { answer })).await;
+        assert_eq!(find(&vault(config(&standby, Auth::Token, "", "t")), "db").await, right);
+    }
+}
+
+#[tokio::test]
 #[ignore = "needs a server: make test-services"]
 async fn vault_is_read_with_each_auth_method() {
     let addr = std::env::var("CRONCLAVE_TEST_VAULT").expect("make test-services names it");

@@ -75,6 +75,7 @@ async fn each_part_says_what_is_wrong_with_it() {
 
 #[tokio::test]
 async fn metrics_may_have_a_listener_of_their_own() {
+    cronclave_net::tls::install();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let fake = Fake(Arc::new(Mutex::new(FakeNode::new())));

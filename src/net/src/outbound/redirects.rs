@@ -165,7 +165,8 @@ fn is_same_host(from: &Url, to: &Url) -> bool {
 fn is_public(name: &HeaderName) -> bool {
     let name = name.as_str();
     ["accept", "content-", "if-", "x-cronclave-"].iter().any(|prefix| name.starts_with(prefix))
-        || ["cache-control", "idempotency-key", "range", "traceparent", "user-agent"].contains(&name)
+        || ["cache-control", "idempotency-key", "range", "traceparent", "user-agent"]
+            .contains(&name)
 }
 
 /// Whether a redirect is that of Google Apps Script, which runs a script and then answers with 302
