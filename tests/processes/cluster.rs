@@ -13,6 +13,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use cronclave::fuzzing::zone_rules::tzif;
+use cronclave::schedule::TZ_VERSION;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use procfs::process::Process;
@@ -394,7 +396,8 @@ impl Node {
         let log = log.expect("the directory is ours");
         let tested = Path::new(env!("CARGO_BIN_EXE_cronclave"));
         let mut command = Command::new(self.binary.as_deref().unwrap_or(tested));
-        command.env_clear().env("HOME", &self.dir).envs(self.variables.iter().cloned());
+        command.env_clear().env("HOME", &self.dir).envs(self.zone_rules().map(|it| ("TZDIR", it)));
+        command.envs(self.variables.iter().cloned());
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         if let Some(id) = self.account {
             command.uid(id).gid(id);
@@ -402,6 +405,18 @@ impl Node {
         command.current_dir(&self.dir).args(&self.args).stdin(Stdio::null());
         command.stdout(log.try_clone().expect("the log is open")).stderr(log);
         command
+    }
+
+    /// Returns a folder that declares the built-in time zone rules to be of this year, if they are
+    /// older. Otherwise each cluster would have the problem `timezone_rules_old` some day.
+    fn zone_rules(&self) -> Option<PathBuf> {
+        let (folder, year) = (self.dir.join("zoneinfo"), this_year());
+        (year.as_str() > TZ_VERSION).then(|| {
+            fs::create_dir_all(&folder).expect("the directory is ours");
+            fs::write(folder.join("GMT0"), tzif(0)).expect("the directory is ours");
+            fs::write(folder.join("+VERSION"), year + "a").expect("the directory is ours");
+            folder
+        })
     }
 
     fn log_path(&self) -> PathBuf {
@@ -563,6 +578,10 @@ pub(crate) fn assert_every_second(dues: &[String]) {
     for (pair, texts) in micros.windows(2).zip(dues.windows(2)) {
         assert_eq!(pair[1] - pair[0], 1_000_000, "{} is followed by {}", texts[0], texts[1]);
     }
+}
+
+pub(crate) fn this_year() -> String {
+    chrono::Utc::now().format("%Y").to_string()
 }
 
 /// Microseconds since 1970 of an RFC 3339 time.

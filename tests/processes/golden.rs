@@ -25,6 +25,9 @@ const ANSWERS: [(&str, &str); 3] = [
     ("fails", "/v1/jobs/fails/executions?_sort=id&_order=ASC"),
 ];
 
+/// The flag with which stored executions do not expire.
+pub(crate) const KEEP_HISTORY: [&str; 2] = ["--history-age", "36500d"];
+
 fn golden(format: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format)
 }
@@ -47,6 +50,7 @@ fn start(format: &str, change: impl FnOnce(&Path)) -> Cluster {
     let mut cluster = Cluster::empty();
     let node = cluster.add("golden", Role::Server);
     cluster.nodes[node].args.extend(["--bootstrap-expect".into(), "1".into()]);
+    cluster.nodes[node].args.extend(KEEP_HISTORY.map(String::from));
     let data = cluster.nodes[node].dir.join("data");
     copy(&golden(format).join("data"), &data);
     change(&data);

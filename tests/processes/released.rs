@@ -3,12 +3,13 @@
 //!
 //! `tests/released/COMMIT.txt` holds them, one a line, as the binary of that commit gave them. The
 //! present one has to offer each, and what is gone is named. The files are never written anew; that
-//! of the latest release was written by `CRONCLAVE_RELEASED=b210241 CRONCLAVE_UPGRADE_FROM=BINARY
+//! of the latest release was written by `CRONCLAVE_RELEASED=736cc118 CRONCLAVE_UPGRADE_FROM=BINARY
 //! cargo test --test processes released`.
 
 mod data;
 mod interface;
 mod nights;
+mod under_way;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -29,10 +30,10 @@ const CORRECTED: [(&str, &str); 2] = [
 ];
 
 /// The commit of the latest release.
-const RELEASE: &str = "b210241";
+const RELEASE: &str = "736cc118";
 
-/// The commit of version 0.3.0.
-const EARLIER: &str = "2c699db";
+/// The commits of the versions 0.3.0 and 0.4.0.
+const EARLIER: [&str; 2] = ["2c699db", "b210241"];
 
 /// Every command of the first release that has flags of its own.
 const COMMANDS: [&[&str]; 9] = [
@@ -216,6 +217,6 @@ fn what_the_later_releases_offered_is_there() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
         return fs::write(path, lines.join("\n") + "\n").expect("the sources can be written");
     }
-    assert_offers(&offers, EARLIER);
+    EARLIER.iter().for_each(|release| assert_offers(&offers, release));
     assert_offers(&offers, RELEASE);
 }

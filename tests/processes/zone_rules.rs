@@ -9,16 +9,16 @@ use cronclave::schedule::TZ_VERSION;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, wait};
+use crate::cluster::{Cluster, this_year, wait};
 
 const VANCOUVER: &str = "America/Vancouver";
 
 /// A zone that only the invented releases have.
 const NEW_ZONE: &str = "America/New_Vancouver";
 
-/// Returns a release after the built-in one.
+/// Returns a release after the built-in one and that of this machine.
 fn release(letters: &str) -> String {
-    format!("{}{letters}", &TZ_VERSION[..4])
+    format!("{}{letters}", this_year().as_str().max(&TZ_VERSION[..4]))
 }
 
 /// Writes a release in which Vancouver is `hours` behind UTC.

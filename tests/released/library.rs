@@ -20,6 +20,10 @@ macro_rules! methods {
 
 #[path = "library_0_4.rs"]
 mod version_0_4;
+#[path = "library_0_5.rs"]
+mod version_0_5;
+#[path = "library_0_5_types.rs"]
+mod version_0_5_types;
 
 items! {
     cli { BOOTSTRAP_EXPECT_MAX JOIN_COUNT_MAX run }

@@ -12,9 +12,9 @@ use nix::sys::signal::Signal;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{EARLIER, RELEASE, nights, old_binary};
-use crate::cluster::{Cluster, Row, wait};
-use crate::golden::{copy, says_all_of};
+use super::{EARLIER, RELEASE, nights, old_binary, under_way};
+use crate::cluster::{Cluster, Node, Row, wait};
+use crate::golden::{KEEP_HISTORY, copy, says_all_of};
 
 const SERVERS: usize = 3;
 
@@ -101,6 +101,11 @@ const ANSWERS: [(&str, &str); 17] = [
     ("leader", "/v1"),
 ];
 
+fn answers(release: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let later = if EARLIER.contains(&release) { &[][..] } else { &under_way::ANSWERS };
+    ANSWERS.into_iter().chain(later.iter().copied())
+}
+
 fn golden(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release)
 }
@@ -108,7 +113,7 @@ fn golden(release: &str) -> PathBuf {
 /// Three servers, none of which is started yet.
 fn prepare() -> Cluster {
     let small = ["--encrypt", ENCRYPT, "--log-segment-size", "64KiB", "--snapshot-after", "64KiB"];
-    let mut cluster = Cluster::prepare(SERVERS, 0, &small);
+    let mut cluster = Cluster::prepare(SERVERS, 0, &[&small[..], &KEEP_HISTORY].concat());
     cluster.is_admin = true;
     for (seat, node) in cluster.nodes.iter_mut().enumerate() {
         node.args.extend(["--tag".to_owned(), format!("seat={seat}")]);
@@ -161,8 +166,17 @@ fn write(binary: &Path) {
     nights::store(&cluster);
     let owned = json!({ "limits": [{ "label": "db", "max": 1, "managed_by": "ops" }] });
     ask(&cluster, 0, &Method::POST, "/v1/apply", &owned);
+    under_way::store(&cluster);
     // Enough writes for a snapshot; what follows stands in the log alone.
-    for number in 0..60 {
+    let applied =
+        cluster.status(0).and_then(|it| it["raft"]["applied_index"].as_str()?.parse::<u64>().ok());
+    let least = format!("{:020}.snap", applied.expect("it has applied entries"));
+    let has_snapshot = |node: &Node| {
+        let files = fs::read_dir(node.dir.join("data/snapshots")).into_iter().flatten().flatten();
+        let mut names = files.filter_map(|file| file.file_name().into_string().ok());
+        names.any(|name| name.ends_with(".snap") && name > least)
+    };
+    for number in (0..2_000).take_while(|_| !cluster.nodes.iter().all(has_snapshot)) {
         let mut job = jobs().swap_remove(5);
         job["displayname"] = format!("{number} {}", "x".repeat(1_500)).into();
         ask(&cluster, 2, &Method::POST, "/v1/jobs", &job);
@@ -170,12 +184,12 @@ fn write(binary: &Path) {
     let mut job = jobs().swap_remove(1);
     job["displayname"] = "Extract".into();
     ask(&cluster, 2, &Method::POST, "/v1/jobs", &job);
-    run(&cluster, "extract");
+    nights::night(&cluster, false);
     ask(&cluster, 0, &Method::POST, "/v1/pause?label=team%3Dops&reason=move", &Value::Null);
     let token = json!({ "name": "ada", "role": "nights" });
     ask(&cluster, 0, &Method::POST, "/v1/tokens", &token);
     fs::create_dir_all(golden(RELEASE).join("answers")).expect("the sources can be written");
-    for (name, path) in ANSWERS {
+    for (name, path) in answers(RELEASE) {
         let text = ask(&cluster, 0, &Method::GET, path, &Value::Null);
         let value: Value = serde_json::from_str(&text).expect("it is JSON");
         let text = format!("{value:#}\n");
@@ -187,6 +201,7 @@ fn write(binary: &Path) {
         cluster.wait_exit(node);
         let (from, to) =
             (cluster.nodes[node].dir.join("data"), golden(RELEASE).join(format!("s{node}")));
+        drop(fs::remove_dir_all(from.join("supervisors")));
         copy(&from, &to);
         for name in ["lock", "local-url", "reserved-space"] {
             drop(fs::remove_file(to.join(name)));
@@ -199,6 +214,11 @@ fn without_the_moment(name: &str, mut value: Value) -> Value {
     if name == "leader" {
         let cluster = value["raft"]["cluster_id"].take();
         return json!({ "raft": { "cluster_id": cluster } });
+    }
+    if under_way::is_overdue()
+        && let Some(rows) = value.as_array_mut()
+    {
+        rows.retain(|row| name != "runs" && row["name"] != "flow");
     }
     if let Some(rows) = value.as_array_mut().filter(|_| name == "jobs") {
         rows.iter_mut().filter_map(Value::as_object_mut).for_each(|job| drop(job.remove("paused")));
@@ -217,16 +237,23 @@ fn without_the_moment(name: &str, mut value: Value) -> Value {
 #[test]
 fn three_servers_go_on_with_all_that_version_0_3_stored() {
     if old_binary().is_none() {
-        go_on_with(EARLIER);
+        go_on_with(EARLIER[0]);
     }
 }
 
 #[test]
 fn three_servers_go_on_with_all_that_version_0_4_stored_and_correct_its_schedules() {
+    if old_binary().is_none() {
+        nights::check(&mut go_on_with(EARLIER[1]));
+    }
+}
+
+#[test]
+fn three_servers_go_on_with_all_that_version_0_5_stored_and_finish_its_runs() {
     match old_binary() {
         Some(binary) if !golden(RELEASE).exists() => write(&binary),
         Some(_) => {}
-        None => nights::check(&mut go_on_with(RELEASE)),
+        None => drop(go_on_with(RELEASE)),
     }
 }
 
@@ -238,7 +265,7 @@ fn go_on_with(release: &str) -> Cluster {
         cluster.spawn(node);
     }
     cluster.settle(SERVERS, 0);
-    for (name, path) in ANSWERS {
+    for (name, path) in answers(release) {
         let text = fs::read_to_string(golden(release).join(format!("answers/{name}.json")));
         let text = text.expect("it is part of the sources");
         let before = without_the_moment(name, serde_json::from_str(&text).expect("it is JSON"));
@@ -247,6 +274,10 @@ fn go_on_with(release: &str) -> Cluster {
             let after = without_the_moment(name, serde_json::from_str(&text).expect("it is JSON"));
             assert!(says_all_of(&after, &before), "s{node} {path}: {after:#} and not {before:#}");
         }
+    }
+
+    if !EARLIER.contains(&release) {
+        under_way::finish(&cluster);
     }
 
     // Jobs run as before, with their secrets, limits and children.

@@ -52,7 +52,7 @@ fn rows(cluster: &Cluster, job: &str) -> Vec<Value> {
 }
 
 /// Runs the pipeline once. Returns the new executions of `slow` and of `join`.
-fn night(cluster: &Cluster, fails: bool) -> [Vec<Value>; 2] {
+pub(super) fn night(cluster: &Cluster, fails: bool) -> [Vec<Value>; 2] {
     match fails {
         true => fs::write(cluster.path(FAILS), "").expect("the directory is ours"),
         false => drop(fs::remove_file(cluster.path(FAILS))),
