@@ -1,5 +1,6 @@
 //! Scheduled times of a job: its schedule, within its start and expiry times, without its holidays.
 
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use chrono::{NaiveDate, NaiveTime};
 use chrono_tz::Tz;
 
 use crate::id::{JobName, Revision};
-use crate::jobs::calendars::Calendar;
+use crate::jobs::calendars::{Calendar, CalendarIndex};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::late_times::Span;
 use crate::planted::stress::{Limit, limit};
@@ -114,7 +115,12 @@ pub(super) fn local_text(state: &State, spec: &JobSpec, time: Wall) -> String {
 struct Rest<'a> {
     calendars: Vec<&'a Calendar>,
     zone: Zone,
+    lookups: Cell<u32>,
+    index: OnceCell<CalendarIndex>,
 }
+
+/// Number of days that are looked up in the calendars themselves, before an index pays off.
+const PLAIN_LOOKUPS_MAX: u32 = 4;
 
 /// Maximum number of holidays and ranges in a row. If there are more, the job is never due again.
 const REST_DAYS_MAX: usize = 5 * 366;
@@ -124,7 +130,8 @@ impl<'a> Rest<'a> {
         let names = spec.rules().calendars.iter();
         let calendars = names.filter_map(|name| state.calendar(name)).map(|it| &**it).collect();
         let zone = || own_zone(state, spec);
-        Self { calendars, zone: schedule.time_zone().cloned().unwrap_or_else(zone) }
+        let zone = schedule.time_zone().cloned().unwrap_or_else(zone);
+        Self { calendars, zone, lookups: Cell::new(0), index: OnceCell::new() }
     }
 
     fn next_after(
@@ -139,11 +146,7 @@ impl<'a> Rest<'a> {
             return Some(next);
         }
         for _ in 0..REST_DAYS_MAX {
-            let day = self.day_of(next)?;
-            if !self.rests(day) {
-                return Some(next);
-            }
-            let last = self.calendars.iter().map(|calendar| calendar.range_end(day)).max()?;
+            let Some(last) = self.holiday_end(self.day_of(next)?) else { return Some(next) };
             next = next_after(schedule, spec, self.end_of(last)?.max(next), anchor)?;
         }
         None
@@ -163,7 +166,16 @@ impl<'a> Rest<'a> {
     }
 
     fn rests(&self, day: NaiveDate) -> bool {
-        self.calendars.iter().any(|calendar| calendar.has(day))
+        self.holiday_end(day).is_some()
+    }
+
+    /// Returns the last day of the range of a holiday; `None` for other days.
+    fn holiday_end(&self, day: NaiveDate) -> Option<NaiveDate> {
+        if self.lookups.get() == PLAIN_LOOKUPS_MAX {
+            return self.index.get_or_init(|| CalendarIndex::of(&self.calendars)).holiday_end(day);
+        }
+        self.lookups.set(self.lookups.get() + 1);
+        self.calendars.iter().filter(|it| it.has(day)).map(|it| it.range_end(day)).max()
     }
 
     fn day_of(&self, at: Wall) -> Option<NaiveDate> {

@@ -3,6 +3,7 @@
 //! A day is counted in the time zone of the job's schedule. A time on such a day is not a scheduled
 //! time, so the history gets no record for it. Runs that are late already are not affected.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use chrono::{Datelike, NaiveDate, Weekday};
@@ -121,12 +122,63 @@ impl Calendar {
     }
 }
 
+/// The days of several calendars, sorted for many lookups.
+#[derive(Default)]
+pub(crate) struct CalendarIndex {
+    /// The first day of each range, and the last day of all ranges up to this one.
+    ranges: Vec<(i32, i32)>,
+    yearly: BTreeSet<(u32, u32)>,
+    weekly: BTreeSet<u32>,
+}
+
+impl CalendarIndex {
+    pub(crate) fn of(calendars: &[&Calendar]) -> Self {
+        let mut index = Self::default();
+        for days in calendars.iter().flat_map(|calendar| &calendar.days) {
+            match *days {
+                Days::Range { first, last } => index.ranges.push((first, last)),
+                Days::Yearly { month, day } => index.yearly.extend([(month.into(), day.into())]),
+                Days::Weekly(day) => index.weekly.extend([u32::from(day)]),
+            }
+        }
+        index.ranges.sort_by_key(|(first, _)| *first);
+        let mut latest = i32::MIN;
+        for (_, last) in &mut index.ranges {
+            latest = latest.max(*last);
+            *last = latest;
+        }
+        index
+    }
+
+    /// Returns the latest [`Calendar::range_end`] for a day, if a calendar has the day.
+    pub(crate) fn holiday_end(&self, day: NaiveDate) -> Option<NaiveDate> {
+        let number = day.num_days_from_ce();
+        let begun = &self.ranges[..self.ranges.partition_point(|(first, _)| *first <= number)];
+        if let Some((_, last)) = begun.last().filter(|(_, last)| *last >= number) {
+            return NaiveDate::from_num_days_from_ce_opt(*last).or(Some(day));
+        }
+        let is_weekly = self.weekly.contains(&day.weekday().num_days_from_monday());
+        (is_weekly || self.yearly.contains(&(day.month(), day.day()))).then_some(day)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn calendar(days: &[&str]) -> Calendar {
         Calendar { days: days.iter().map(|text| text.parse().unwrap()).collect() }
+    }
+
+    #[test]
+    fn index_agrees_with_its_calendars() {
+        let one = calendar(&["2026-03-05..2026-03-07", "2026-03-01..2026-03-20", "SUN", "05-01"]);
+        let two = calendar(&["2026-03-18..2026-03-25", "2026-03-26", "2026-01-01", "03-02"]);
+        let index = CalendarIndex::of(&[&one, &two]);
+        for day in NaiveDate::from_ymd_opt(2025, 12, 20).unwrap().iter_days().take(200) {
+            let end = one.range_end(day).max(two.range_end(day));
+            assert_eq!(index.holiday_end(day), (one.has(day) || two.has(day)).then_some(end));
+        }
     }
 
     #[test]

@@ -7,11 +7,12 @@
 //! **Invariants**
 //! - No prefix begins with another one, and no name of a node matches the patterns of two teams.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, NodeName};
@@ -92,6 +93,11 @@ impl Team {
         self.prefixes.iter().any(|prefix| name.starts_with(prefix.as_str()))
     }
 
+    /// Returns its prefixes, and the text before the first `*` of each pattern for nodes.
+    fn starts(&self) -> impl Iterator<Item = &str> {
+        self.prefixes.iter().chain(&self.nodes).filter_map(|it| it.split('*').next())
+    }
+
     /// Returns what this team and `other` would both have.
     fn shares_with(&self, other: &Self) -> Option<String> {
         let prefix = || {
@@ -155,20 +161,51 @@ impl fmt::Display for Team {
 #[serde(from = "Vec<(String, Arc<Team>)>", into = "Vec<(String, Arc<Team>)>")]
 pub struct Teams(Option<Arc<Index>>);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Index {
-    by_name: BTreeMap<String, Arc<Team>>,
+    by_name: OrdMap<String, Arc<Team>>,
     /// The name of the team of each prefix.
-    by_prefix: BTreeMap<String, String>,
+    by_prefix: OrdMap<String, String>,
+    /// The [`Team::starts`] of each team, with its name.
+    starts: OrdSet<(String, String)>,
+}
+
+impl Index {
+    fn set(&mut self, name: &str, team: Option<&Arc<Team>>) {
+        let entry = |start: &str| (start.to_owned(), name.to_owned());
+        if let Some(old) = self.by_name.remove(name) {
+            old.prefixes.iter().for_each(|prefix| drop(self.by_prefix.remove(prefix)));
+            old.starts().for_each(|start| drop(self.starts.remove(&entry(start))));
+        }
+        if let Some(team) = team {
+            self.by_prefix.extend(team.prefixes.iter().map(|prefix| entry(prefix)));
+            self.starts.extend(team.starts().map(entry));
+            self.by_name.insert(name.to_owned(), Arc::clone(team));
+        }
+    }
+
+    /// Returns the teams with a start that begins with one of `team`, or is the beginning of one.
+    fn similar_to(&self, team: &Team) -> BTreeSet<&str> {
+        let from = |start: &str| self.starts.range((start.to_owned(), String::new())..);
+        let own: BTreeSet<&str> = team.starts().collect();
+        let heads = own.iter().flat_map(|it| it.char_indices().map(|(at, _)| &it[..at]));
+        let heads: BTreeSet<&str> = heads.collect();
+        let longer =
+            own.iter().flat_map(|own| from(own).take_while(move |it| it.0.starts_with(own)));
+        let shorter = heads.iter().flat_map(|head| from(head).take_while(move |it| it.0 == *head));
+        longer.chain(shorter).map(|(_, name)| name.as_str()).collect()
+    }
+
+    fn into_teams(self) -> Teams {
+        Teams((!self.by_name.is_empty()).then(|| Arc::new(self)))
+    }
 }
 
 impl From<Vec<(String, Arc<Team>)>> for Teams {
     fn from(teams: Vec<(String, Arc<Team>)>) -> Self {
-        let prefixes = teams.iter().flat_map(|(name, team)| {
-            team.prefixes.iter().map(move |prefix| (prefix.clone(), name.clone()))
-        });
-        let index = Index { by_prefix: prefixes.collect(), by_name: teams.into_iter().collect() };
-        Self((!index.by_name.is_empty()).then(|| Arc::new(index)))
+        let mut index = Index::default();
+        teams.iter().for_each(|(name, team)| index.set(name, Some(team)));
+        index.into_teams()
     }
 }
 
@@ -213,19 +250,22 @@ impl Teams {
     /// Returns the prefix with which a name begins, and the name of its team.
     pub(crate) fn prefix_of(&self, name: &str) -> Option<(&str, &str)> {
         let up_to = (Bound::Unbounded, Bound::Included(name));
-        let (prefix, team) = self.0.as_ref()?.by_prefix.range::<str, _>(up_to).next_back()?;
+        let (prefix, team) = self.0.as_ref()?.by_prefix.range::<_, str>(up_to).next_back()?;
         name.starts_with(prefix.as_str()).then_some((prefix, team))
     }
 
     /// Returns the first prefix that sorts after `name`.
     pub(crate) fn prefix_after(&self, name: &str) -> Option<&str> {
         let after = (Bound::Excluded(name), Bound::Unbounded);
-        Some(self.0.as_ref()?.by_prefix.range::<str, _>(after).next()?.0)
+        Some(self.0.as_ref()?.by_prefix.range::<_, str>(after).next()?.0)
     }
 
     /// Returns why `team` cannot be saved as `name` beside the other teams.
     pub fn conflict(&self, name: &str, team: &Team) -> Option<String> {
-        self.iter().filter(|(other, _)| *other != name).find_map(|(other, its)| {
+        let similar = self.0.as_ref()?.similar_to(team);
+        let has_account = |its: &Team| !its.account.is_empty() && its.account == team.account;
+        let near = self.iter().filter(|(other, its)| similar.contains(other) || has_account(its));
+        near.filter(|(other, _)| *other != name).find_map(|(other, its)| {
             Some(format!("the team {other} already has {}", team.shares_with(its)?))
         })
     }
@@ -233,8 +273,9 @@ impl Teams {
     /// Returns the teams after `name` is saved as `team`, or deleted.
     #[must_use]
     pub fn with(&self, name: &str, team: Option<&Arc<Team>>) -> Self {
-        let all = self.iter().filter(|(other, _)| *other != name).chain(team.map(|it| (name, it)));
-        all.map(|(name, team)| (name.to_owned(), Arc::clone(team))).collect::<Vec<_>>().into()
+        let mut index = self.0.as_deref().cloned().unwrap_or_default();
+        index.set(name, team);
+        index.into_teams()
     }
 }
 
@@ -285,5 +326,27 @@ impl Audience {
     /// Returns the team of a job.
     pub(crate) fn team_of(&self, job: &JobName) -> Option<&str> {
         self.teams.owner_of(job.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn index_finds_each_conflict_and_forgets_a_replaced_team() {
+        let nodes = ["a", "ab", "a*", "ab*c", "*c", "b*", "n1", "n*"];
+        let all = ["a", "ab", "b", "c"].into_iter().flat_map(|prefix| {
+            let prefixes = move || vec![prefix.to_owned()];
+            nodes.map(|it| Team { prefixes: prefixes(), nodes: vec![it.into()], ..Team::default() })
+        });
+        let (all, mut teams) = (all.map(Arc::new).collect::<Vec<_>>(), Teams::default());
+        for old in &all {
+            teams = teams.with("old", Some(old));
+            assert_eq!(teams, Teams::default().with("old", Some(old)));
+            for new in &all {
+                assert_eq!(teams.conflict("new", new).is_some(), new.shares_with(old).is_some());
+            }
+        }
     }
 }
