@@ -23,6 +23,7 @@
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
 #   make test-systems                checks that the client commands compile for macOS and Windows
+#   make test-future                 the tests, with the clock three years ahead
 #   make test-rehearsal              a rehearsal, compared with the same faults of real servers
 #   make alerts                      the alerts for Prometheus, tried with its own tool
 #   make api                         requests made from the API's description, to three servers
@@ -36,6 +37,7 @@
 #   make bench-change                one change of 100,000 jobs and its undo, also while leaders are killed
 #   make bench-fleet AGENTS=200      what real agents cost the leader; KIND=gossip for those with open ports
 #   make bench-fleet-sim AGENTS=1000 the same in the simulator
+#   make bench-turns                 how long each kind of request holds up the leader
 #   make bench-reads                 how many reads a server answers
 #   make bench-runs N_JOBS=1000000   what jobs at rest cost, and how late jobs start
 #   make bench-many N_JOBS=10000000  snapshots, restarts and changes of settings with that many jobs
@@ -198,6 +200,13 @@ mutants-auto: N = 200
 mutants-auto:
 	$(AUTO) --count $(N) --jobs $(JOBS)
 
+# Cargo starts each test program with the clock three years ahead. Needs root.
+.PHONY: test-future
+FUTURE = $(TEST) --no-fail-fast --config 'target."cfg(unix)".runner = "$(CURDIR)/tests/future/run.sh"'
+test-future:
+	$(FUTURE) --tests
+	TZDATA=new $(FUTURE) --test processes -- golden:: released:: status:: zone_rules::
+
 # The tests of the core that take minutes.
 .PHONY: test-exhaustive
 test-exhaustive:
@@ -343,6 +352,11 @@ bench-peers:
 	  && go build -buildvcs=false -o ../../target/peers/etcd go.etcd.io/etcd/server/v3
 	PATH=$(CURDIR)/target/peers:$$PATH $(CARGO) bench --locked -p cronclave --bench writes -- \
 	  --peers --go $(CURDIR)/target/peers/peers
+
+# The longest turn of a leader for each kind of request at its limits.
+.PHONY: bench-turns
+bench-turns:
+	$(CARGO) bench --locked -p cronclave --bench turns
 
 # How long no write is taken after a leader was killed.
 bench-failover:
