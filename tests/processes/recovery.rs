@@ -1,6 +1,7 @@
 //! What an operator does when a server or a quorum is lost for good.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -8,6 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Role, wait};
+use crate::skip::skip;
 
 fn job(name: &str) -> Value {
     json!({
@@ -232,4 +234,36 @@ fn a_server_with_a_damaged_log_is_refused_repaired_and_comes_back_as_a_new_one()
         let status = cluster.status(leader)?;
         (!status.to_string().contains(before["id"].as_str()?)).then_some(())
     });
+}
+
+/// Returns a path, and all paths below it.
+fn tree(path: PathBuf) -> Vec<PathBuf> {
+    let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+    entries.flat_map(|entry| tree(entry.path())).chain([path]).collect()
+}
+
+#[test]
+fn offline_commands_of_root_leave_only_files_of_the_service() {
+    if !nix::unistd::geteuid().is_root() {
+        return skip("it needs root");
+    }
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/736cc118/s0");
+    for line in [
+        "raft show",
+        "raft recover --unsafe --yes s0",
+        "log repair --yes s0 --cluster 0123456789abcdef",
+        "log verify",
+        "log inspect",
+        "init --bind-addr 127.0.0.1 --data-dir",
+    ] {
+        let place = tempfile::tempdir().unwrap();
+        let dir = place.path().join("data");
+        crate::golden::copy(&golden, &dir);
+        tree(dir.clone()).iter().for_each(|path| chown(path, Some(61_234), Some(61_235)).unwrap());
+        expect(0, &line.split(' ').chain(dir.to_str()).collect::<Vec<_>>());
+        for path in tree(dir) {
+            let about = path.metadata().unwrap();
+            assert_eq!((about.uid(), about.gid()), (61_234, 61_235), "{line}: {path:?}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use super::{files, report, without_comment};
 const PORTABLE: [&str; 6] = ["core", "formats", "process", "handle", "net", "cli"];
 
 /// The beginnings of their paths that are built only for some systems.
-const SPECIFIC: [&str; 15] = [
+const SPECIFIC: [&str; 16] = [
     "process/src/system",
     "process/src/child_environment",
     "process/src/inherited_state",
@@ -16,6 +16,7 @@ const SPECIFIC: [&str; 15] = [
     "process/src/process_limits",
     "process/src/unused_signals",
     "cli/src/agent",
+    "cli/src/data_owner",
     "cli/src/demo",
     "cli/src/init",
     "cli/src/local_token",

@@ -10,6 +10,7 @@ use cronclave_net::trust::{Authority, JoinToken, Role};
 use cronclave_process::exit::ExitError;
 
 use crate::agent::AgentArgs;
+use crate::data_owner::AsOwner;
 use crate::{agent, complain, say};
 
 /// Longest time for which a join token can be valid.
@@ -53,6 +54,7 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
     })?;
     args.team.iter().try_for_each(|team| check_team(team, args.kind))?;
     let place = agent::place(args.settings)?;
+    let _owner = AsOwner::of(&place.data_dir)?;
     // A server with `encrypt` uses that key, whatever its data directory holds.
     let authority = match &place.key {
         Some(key) => Authority::of_key(key),

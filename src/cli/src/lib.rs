@@ -34,6 +34,7 @@
 //! | `backup` | `backup`, `restore` |
 //! | `cluster` | `status`, `pause`, `resume`, `schedule` |
 //! | `confirm` | asks for confirmation before data is changed |
+//! | `data_owner` | gives the files that root creates to the account of the node |
 //! | `demo` | `demo`: a cluster on this machine |
 //! | `import` | `import`: jobs from Dkron, a crontab, systemd or Kubernetes |
 //! | `init` | `init`, `keygen` |
@@ -92,6 +93,8 @@ mod cluster;
 mod cluster_client;
 mod config_file;
 mod confirm;
+#[cfg(target_os = "linux")]
+mod data_owner;
 #[cfg(target_os = "linux")]
 mod demo;
 pub mod fuzzing;

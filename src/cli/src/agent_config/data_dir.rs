@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use cronclave_config::settings::Settings;
 
 use crate::agent_config::Surroundings;
+use crate::data_owner::other_owner;
 
 /// A file that exists in every data directory that a node has used.
 const NODE_FILE: &str = "node.json";
@@ -20,7 +21,17 @@ pub(super) fn choose(
     let config_dir = settings.file.as_deref().and_then(Path::parent).map(Path::to_owned);
     let places: Vec<PathBuf> = around.places.iter().cloned().chain(config_dir).collect();
     warnings.extend(overlooked(written, &places));
-    whole(written)
+    let path = whole(written);
+    if path.join(NODE_FILE).exists()
+        && let Some((user, group)) = other_owner(&path)
+    {
+        warnings.push(format!(
+            "this node runs as root, but its data belongs to the user {user}: before it runs as \
+             that user again, run chown -R {user}:{group} {}",
+            path.display()
+        ));
+    }
+    path
 }
 
 /// Returns `written` as an absolute path, if the current directory is known.

@@ -8,6 +8,7 @@ use cronclave_core::id::ClusterId;
 use cronclave_disk::{Offline, RepairPlan, ToolError, parse_cluster};
 use cronclave_process::exit::ExitError;
 
+use crate::data_owner::AsOwner;
 use crate::{confirm, say};
 
 /// The arguments of `cronclave log repair`.
@@ -27,6 +28,7 @@ pub(crate) struct RepairArgs {
 
 /// Shows the planned changes, asks for confirmation, and carries them out.
 pub(crate) fn run(args: &RepairArgs) -> Result<(), ExitError> {
+    let _owner = AsOwner::of(&args.dir)?;
     let dir = Offline::open(&args.dir).map_err(ToolError::from)?;
     let plan = RepairPlan::new(&dir, args.cluster)?;
     say(&warning(&plan));

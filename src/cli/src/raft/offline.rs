@@ -11,6 +11,7 @@ use cronclave_disk::{Offline, RecoverPlan, ToolError};
 use cronclave_process::exit::ExitError;
 use serde_json::json;
 
+use crate::data_owner::AsOwner;
 use crate::{confirm, say};
 
 /// The arguments of `cronclave raft show`.
@@ -39,6 +40,7 @@ pub(crate) struct RecoverArgs {
 }
 
 pub(super) fn show(args: &ShowArgs) -> Result<(), ExitError> {
+    let _owner = AsOwner::of(&args.dir)?;
     let dir = Offline::open(&args.dir).map_err(ToolError::from)?;
     let (name, id, cluster, survey) = disk::show(&dir)?;
     say(&match args.json {
@@ -114,6 +116,7 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
                 .to_owned(),
         ));
     }
+    let _owner = AsOwner::of(&args.dir)?;
     let dir = Offline::open(&args.dir).map_err(ToolError::from)?;
     let plan = RecoverPlan::new(&dir)?;
     let (name, id) = (plan.name.clone(), plan.id);
