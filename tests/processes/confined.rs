@@ -1,6 +1,7 @@
 //! Jobs of teams and of restricted roles, which run without the rights of their nodes.
 
 mod nodes;
+mod programs;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
@@ -65,7 +66,9 @@ fn careless(as_root: bool, more: &[&str]) -> Cluster {
     if is_root() && !as_root {
         // The directory of the build may be closed to other accounts.
         let (built, copy) = (env!("CARGO_BIN_EXE_cronclave"), cluster.path("cronclave"));
-        let copied = fs::hard_link(built, &copy).or_else(|_| fs::copy(built, &copy).map(drop));
+        // Processes of other tests would inherit a file that this one writes, and keep it busy.
+        let cp = |_| std::process::Command::new("cp").arg(built).arg(&copy).status().map(drop);
+        let copied = fs::hard_link(built, &copy).or_else(cp);
         copied.expect("there is room for the program");
         chown(dir.join("data"), Some(UNPRIVILEGED), None).expect("root can give files away");
         (cluster.nodes[0].binary, cluster.nodes[0].account) = (Some(copy), Some(UNPRIVILEGED));

@@ -23,10 +23,11 @@ use tokio::process::{Child, Command};
 
 use super::confinement::{self, Confined, Failure, Sandbox};
 use super::environment::AGENT;
-use super::result_file::{self, ResultFile, WorkDir};
+use super::result_file::{self, ResultFile};
 use super::results::Results;
 use super::run_values::{self, Marked};
 use super::secrets::VARIABLE;
+use super::work_dir::{WorkDir, WorkDirSpec};
 use super::{Allowed, Task, environment, program_protocol, supplementary_groups};
 
 /// The command of an execution.
@@ -42,8 +43,8 @@ pub(super) struct ShellCommand {
     wanted: Option<WantedFile>,
     /// Whether the program is a plugin, which a node allows by its name and not by its account.
     is_plugin: bool,
-    /// Its confinement, and the beginning of the name of its temporary directory.
-    confined: Option<(Confined, String)>,
+    /// Its confinement, and its temporary directory.
+    confined: Option<(Confined, WorkDirSpec)>,
 }
 
 /// The file for results that a command gets.
@@ -158,8 +159,7 @@ impl ShellCommand {
             prefix: result_file::prefix(agent, Some(spec.execution)),
             is_needed: spec.run.is_step,
         });
-        let prefix = || result_file::prefix(agent, Some(spec.execution));
-        let confined = task.confined.clone().map(|confined| (confined, prefix()));
+        let confined = task.confined.clone().map(|it| (it, WorkDirSpec::of(agent, spec)));
         Ok(Self { settings, ours, inserted, wanted, is_plugin: false, confined })
     }
 
@@ -204,11 +204,11 @@ impl ShellCommand {
             }
         };
         let identity = identity.as_ref();
-        let Some((confined, prefix)) = &self.confined else {
+        let Some((confined, dir)) = &self.confined else {
             let command = self.command(identity, file.as_ref());
             return self.spawn(command, identity, limits, file, None).map_err(failed);
         };
-        let dir = WorkDir::create(prefix, user.as_raw()).map_err(StartError::WorkDir)?;
+        let dir = dir.open(user.as_raw()).map_err(StartError::WorkDir)?;
         let directory = settings.directory.clone().unwrap_or_else(|| dir.path());
         let own = file.iter().map(ResultFile::directory).chain([dir.path()]).collect();
         let ids = identity.map(|it| (&it.user, it.group, it.groups.as_slice()));

@@ -1,9 +1,9 @@
 //! Runs executions of teams and of restricted roles without the rights of the node: [`Confiner`].
 //!
 //! `account` chooses the account of a process, `sandbox` starts it, `files` says which files it can
-//! use, and `command_line` removes secrets from the list of processes. Executors and processors
-//! that act with the rights of the agent are refused, unless the setting `allow-confined` names
-//! them.
+//! use, `mounts` gives it directories of its own, and `command_line` removes secrets from the list
+//! of processes. Executors and processors that act with the rights of the agent are refused, unless
+//! the setting `allow-confined` names them.
 //!
 //! **Invariants**
 //! - An execution that cannot be confined fails before anything of its job runs.
@@ -14,6 +14,7 @@
 mod account;
 mod command_line;
 mod files;
+mod mounts;
 mod sandbox;
 
 use std::env;
@@ -23,8 +24,10 @@ use std::sync::Arc;
 
 use cronclave_core::dispatch::launch::{Confinement, LaunchSpec};
 use cronclave_core::executors::{Account, Executor, Named, Quoted, Service};
+use cronclave_core::jobs::execution::{Outcome, RunResult};
 use nix::unistd::{Gid, Uid, User};
 
+pub(super) use self::files::SHARED;
 pub use self::sandbox::start_confined_if_asked;
 pub(super) use self::sandbox::{Failure, Sandbox};
 use self::sandbox::{Ids, Plan};
@@ -134,6 +137,29 @@ impl Confiner {
 /// Checks that the list of processes shows no secret setting of this agent.
 pub(super) fn check_arguments() -> Result<(), String> {
     command_line::check()
+}
+
+/// Adds to the reason of a failed confined process that the sandbox may be the cause. The kernel
+/// reports a refusal only to the process, so its output is the evidence.
+pub(super) fn explain(result: &mut RunResult) {
+    if result.outcome != Outcome::Failed {
+        return;
+    }
+    let text = [result.reason.as_str(), &result.output].concat().to_ascii_lowercase();
+    let denials =
+        ["permission denied", "not permitted", "read-only file system", "accessdeniedexc"];
+    let rule = if text.contains("cross-device link") {
+        "Landlock can forbid moving a file to another directory, and always does before Linux 5.19"
+    } else if text.contains("no new privileges") {
+        "it cannot gain rights"
+    } else if !denials.iter().any(|denial| text.contains(denial)) {
+        return;
+    } else if Uid::effective().is_root() {
+        "it has an account without rights, and cannot use the files of its node"
+    } else {
+        "it cannot use the files of its node, and writes only to TMPDIR and paths in allow-confined"
+    };
+    result.reason += &format!(" (the job is confined: {rule}; see /docs/security#confined-jobs)");
 }
 
 /// Returns whether an executor acts with credentials or files of the agent.

@@ -54,6 +54,7 @@ mod sinks;
 mod supervisor;
 mod supplementary_groups;
 mod sweeps;
+mod work_dir;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

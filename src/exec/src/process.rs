@@ -50,7 +50,7 @@ use super::outputs::{Live, Outputs};
 use super::program_protocol::ProgramOutput;
 use super::result_file::{self, ResultFile};
 use super::results::Results;
-use super::{Allowed, Task, cancelled, failed, succeeded};
+use super::{Allowed, Task, cancelled, confinement, failed, succeeded, work_dir};
 
 /// How long the output of an ended process may stay open before it is abandoned.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -147,9 +147,13 @@ impl Machine {
     /// Removes the files for results that were left when this agent was killed: that of one
     /// execution, or all.
     pub(super) async fn remove_result_files(&self, execution: Option<ExecutionId>) {
-        let prefix = result_file::prefix(&self.agent, execution);
+        let agent = self.agent.clone();
+        let remove = move || {
+            result_file::remove_left(&result_file::prefix(&agent, execution));
+            work_dir::remove_expired(&agent);
+        };
         // It fails only during shutdown.
-        let _ = spawn_blocking(move || result_file::remove_left(&prefix)).await;
+        let _ = spawn_blocking(remove).await;
     }
 }
 
@@ -165,7 +169,7 @@ pub(super) async fn carry_out(
         Ok(command) => command,
         Err(error) => return failed(error.to_string()),
     };
-    match start(machine, &task, command, &mut killed).await {
+    let mut result = match start(machine, &task, command, &mut killed).await {
         Ok((mut started, settings)) => {
             let (file, work_dir) = (started.result_file.take(), started.work_dir.take());
             let (execution, live) = (task.spec.execution, machine.outputs.begin(&task));
@@ -181,10 +185,6 @@ pub(super) async fn carry_out(
             let ((), mut result) = tokio::join!(on_start, supervised);
             measured.exit_code = result.exit_code;
             drop(measured);
-            if let Some(dir) = work_dir {
-                // It fails only during shutdown.
-                let _ = spawn_blocking(move || drop(dir)).await;
-            }
             let results = match file {
                 Some(file) => results_in(file, &task).await,
                 None => {
@@ -195,13 +195,22 @@ pub(super) async fn carry_out(
             if let Some(results) = results {
                 result = results.given_to(result, &task.secrets);
             }
+            if let Some(mut dir) = work_dir {
+                dir.has_succeeded = result.outcome == Outcome::Succeeded;
+                // It fails only during shutdown.
+                let _ = spawn_blocking(move || drop(dir)).await;
+            }
             if task.executor == Executor::Shell {
                 exit_status::add(&mut result);
             }
             result
         }
         Err(reason) => failed(reason),
+    };
+    if task.confined.is_some() {
+        confinement::explain(&mut result);
     }
+    result
 }
 
 /// Reads the results in the file of an ended command, and removes it.

@@ -1,5 +1,4 @@
-//! The file to which a command writes its results: [`ResultFile`]. The temporary directory of a
-//! confined command is made in the same way: [`WorkDir`].
+//! The file to which a command writes its results: [`ResultFile`].
 //!
 //! It is in a directory of the job's account, so that the command can also replace it. That
 //! directory is in one of the agent, so that the command cannot change the way to it. The data
@@ -23,6 +22,9 @@ use super::results::SOURCE_LEN_MAX;
 /// Variable with the path of the file.
 pub(super) const VARIABLE: &str = "CRONCLAVE_RESULT";
 
+/// Name of the directory of the job's account, in that of the agent.
+pub(super) const INNER: &str = "job";
+
 /// Depth up to which the directories that a command has created are removed.
 const DEPTH_MAX: usize = 128;
 
@@ -38,19 +40,22 @@ pub(super) fn prefix(agent: &str, execution: Option<ExecutionId>) -> String {
     format!("{agent}-result-{}", execution.unwrap_or_default())
 }
 
-/// Removes the directories with this [`prefix`] that a killed agent has left. Blocks.
-pub(super) fn remove_left(prefix: &str) {
+/// Returns the directories of the agent's account whose names begin with `prefix`. Blocks.
+pub(super) fn find(prefix: &str) -> impl Iterator<Item = PathBuf> {
     let entries = places().into_iter().filter_map(|place| fs::read_dir(place).ok());
-    for entry in entries.flatten().flatten() {
-        let is_ours = entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes())
-            && entry.metadata().is_ok_and(|it| it.uid() == Uid::effective().as_raw());
-        if is_ours {
-            remove(&entry.path());
-        }
-    }
+    let ours = entries.flatten().flatten().filter(move |entry| {
+        entry.file_name().as_encoded_bytes().starts_with(prefix.as_bytes())
+            && entry.metadata().is_ok_and(|it| it.is_dir() && it.uid() == Uid::effective().as_raw())
+    });
+    ours.map(|entry| entry.path())
 }
 
-fn remove(dir: &Path) {
+/// Removes the directories with this [`prefix`] that a killed agent has left. Blocks.
+pub(super) fn remove_left(prefix: &str) {
+    find(prefix).for_each(|dir| remove(&dir));
+}
+
+pub(super) fn remove(dir: &Path) {
     if let Err(error) = remove_in(CWD, dir, DEPTH_MAX) {
         tracing::warn!(path = ?dir, %error, "cannot delete the temporary files of an execution");
     }
@@ -75,22 +80,6 @@ fn remove_in(dir: BorrowedFd<'_>, name: impl Arg + Copy, depth: usize) -> rustix
     unlinkat(dir, name, AtFlags::REMOVEDIR)
 }
 
-/// An empty directory of one attempt. Dropping it removes it, and blocks.
-#[derive(Debug)]
-pub(super) struct WorkDir(ResultFile);
-
-impl WorkDir {
-    /// Creates a directory that only `owner` can use. Blocks.
-    pub(super) fn create(prefix: &str, owner: u32) -> io::Result<Self> {
-        let file = ResultFile::create(prefix, Some(owner))?;
-        fs::remove_file(file.path()).map(|()| Self(file))
-    }
-
-    pub(super) fn path(&self) -> PathBuf {
-        self.0.directory()
-    }
-}
-
 /// The file of one attempt. Dropping it removes it, and blocks.
 #[derive(Debug)]
 pub(super) struct ResultFile {
@@ -101,7 +90,9 @@ pub(super) struct ResultFile {
 
 impl Drop for ResultFile {
     fn drop(&mut self) {
-        remove(&self.dir);
+        if !self.dir.as_os_str().is_empty() {
+            remove(&self.dir);
+        }
     }
 }
 
@@ -132,6 +123,11 @@ impl ResultFile {
         Ok(this)
     }
 
+    /// Removes the file alone, and returns the directory of the agent. Blocks.
+    pub(super) fn into_directory(mut self) -> io::Result<PathBuf> {
+        fs::remove_file(self.path()).map(|()| std::mem::take(&mut self.dir))
+    }
+
     /// Returns the path of the file.
     pub(super) fn path(&self) -> PathBuf {
         self.directory().join("result")
@@ -139,7 +135,7 @@ impl ResultFile {
 
     /// Returns the directory of the file, which belongs to the job's account.
     pub(super) fn directory(&self) -> PathBuf {
-        self.dir.join("job")
+        self.dir.join(INNER)
     }
 
     /// Returns the content, of which one byte more than allowed is read, and removes the file. One

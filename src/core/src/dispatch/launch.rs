@@ -1,6 +1,7 @@
 //! The instructions for one execution: [`LaunchSpec`].
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +66,21 @@ pub struct Confinement {
     pub reserved: Vec<String>,
     /// Whether the cluster has no tokens, so that servers accept local callers as admins.
     pub lacks_tokens: bool,
+    /// Set for a step that has one temporary directory with other steps of its run.
+    #[serde(default, rename = "shared_files@2")]
+    pub shared_files: Option<SharedFiles>,
+}
+
+/// The temporary directory of the confined steps of a run that `same_node_as` connects.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SharedFiles {
+    /// The run.
+    pub run: ExecutionId,
+    /// How long the directory is kept after this execution, for later steps and for a rerun.
+    pub keep: Duration,
+    /// Whether no step needs the directory once this execution has succeeded.
+    pub is_last: bool,
 }
 
 /// The values of a run, as one of its executions gets them.

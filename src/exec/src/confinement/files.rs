@@ -4,17 +4,23 @@
 //! directory above it. These directories themselves cannot be listed, and get no new files.
 
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use landlock::{
-    ABI, Access as _, AccessFs, BitFlags, LandlockStatus, PathBeneath, Ruleset, RulesetAttr as _,
-    RulesetCreated, RulesetCreatedAttr as _, RulesetError, RulesetStatus, Scope,
+    ABI, Access as _, AccessFs, BitFlags, CompatLevel, Compatible as _, PathBeneath, Ruleset,
+    RulesetAttr as _, RulesetCreated, RulesetCreatedAttr as _, RulesetError, RulesetStatus, Scope,
 };
 use nix::unistd::Uid;
 use procfs::process::{MountInfo, Process};
 use rustix::fs::{Access, Mode, OFlags};
 use serde::{Deserialize, Serialize};
+
+use super::mounts::{Mounts, SHARED_MEMORY, cover_for};
+
+/// What follows the name of the agent in the name of a directory that steps share.
+pub(crate) const SHARED: &str = "-shared-";
 
 /// Directories with files of other executions, terminals and disks, which a process under the
 /// account of the agent cannot read.
@@ -58,6 +64,9 @@ pub(super) struct Rules<'a> {
     hidden: Vec<PathBuf>,
     /// The account of the process; `None` for that of the agent.
     account: Option<&'a str>,
+    /// The owners of the hidden paths, some of which mounts have covered since.
+    owners: Vec<(PathBuf, u32)>,
+    abi: ABI,
 }
 
 impl<'a> Rules<'a> {
@@ -65,40 +74,51 @@ impl<'a> Rules<'a> {
     /// permissions protect nothing, and it can write only where that is allowed explicitly.
     pub(super) fn new(paths: &'a Paths, account: Option<&'a str>) -> Result<Self, String> {
         let hidden = with_aliases(paths.private.iter().flat_map(|path| targets(path)).collect())?;
-        let ruleset = match account {
-            Some(_) => for_other_account(paths, &hidden),
-            None => for_own_account(paths, &hidden),
-        };
-        Ok(Self { ruleset: ruleset.map_err(failed)?, paths, hidden, account })
-    }
-
-    /// Puts the rules in force for this process, which has its account by now, and checks their
-    /// effect.
-    pub(super) fn enforce(self) -> Result<(), String> {
-        let Self { ruleset, paths, hidden, account } = self;
-        let status = ruleset.restrict_self().map_err(failed)?;
-        let abi = match status.landlock {
-            LandlockStatus::Available { effective_abi, .. }
-                if status.ruleset != RulesetStatus::NotEnforced =>
-            {
-                effective_abi
-            }
-            LandlockStatus::Available { .. }
-            | LandlockStatus::NotEnabled
-            | LandlockStatus::NotImplemented => ABI::Unsupported,
-        };
-        match account {
-            Some(account) => check_permissions(paths, &hidden, account, abi)?,
+        let abi = landlock_version();
+        if account.is_none() {
             // Before that, a process can truncate every file of its account.
-            None if abi < ABI::V3 => {
+            if abi < ABI::V3 {
                 return Err(
                     "this node cannot confine a job: its agent is not root, and its kernel \
                             lacks the Landlock of Linux 6.2; run the agent as root"
                         .to_owned(),
                 );
             }
-            None if abi < ABI::V9 => check_sockets(paths, abi)?,
-            None => {}
+            if abi < ABI::V9 {
+                check_sockets(paths, abi)?;
+            }
+        }
+        let owner = |path: &PathBuf| Some((path.clone(), path.metadata().ok()?.uid()));
+        let owners = hidden.iter().filter_map(owner).collect();
+        let mut view = View { visible: hidden.clone(), own: paths.own.clone() };
+        if abi >= ABI::V2 {
+            let covers = with_aliases(hidden.iter().filter_map(|it| cover_for(it)).collect())?;
+            let mounted = view.mount(paths, &covers, account.is_none());
+            mounted.map_err(|error| format!("cannot confine the job with mounts: {error}"))?;
+        }
+        let ruleset = match account {
+            Some(_) => for_other_account(&view),
+            None => for_own_account(paths, &view),
+        };
+        Ok(Self { ruleset: ruleset.map_err(failed)?, paths, hidden, owners, account, abi })
+    }
+
+    /// Puts the rules in force for this process, which has its account by now, and checks their
+    /// effect.
+    pub(super) fn enforce(self) -> Result<(), String> {
+        let Self { ruleset, paths, hidden, owners, account, abi } = self;
+        let check = |has_landlock| {
+            account
+                .map_or(Ok(()), |it| check_permissions(paths, (&hidden, &owners), it, has_landlock))
+        };
+        // Version 1 forbids each rename into another directory, so it is the last resort.
+        if abi >= ABI::V2 || check(false).is_err() {
+            let status = ruleset.restrict_self().map_err(failed)?;
+            let has_landlock = status.ruleset != RulesetStatus::NotEnforced;
+            if abi >= ABI::V2 && !has_landlock {
+                return Err("cannot confine the job: Landlock has no effect".to_owned());
+            }
+            check(has_landlock)?;
         }
         let is_open = |path: &&PathBuf| open(path, OFlags::RDONLY | OFlags::NONBLOCK).is_some();
         match hidden.iter().find(is_open) {
@@ -111,20 +131,70 @@ impl<'a> Rules<'a> {
     }
 }
 
+/// What the rules have to hide and to allow, given the mounts of a process.
+struct View {
+    /// The private paths that no mount covers.
+    visible: Vec<PathBuf>,
+    /// Directories of this execution alone.
+    own: Vec<PathBuf>,
+}
+
+impl View {
+    /// Mounts what helps the process, if the machine allows it. `covers` are sorted.
+    fn mount(&mut self, paths: &Paths, covers: &[PathBuf], keeps_account: bool) -> io::Result<()> {
+        let memory = Path::new(SHARED_MEMORY);
+        let mut usable = paths.own.iter().chain(&paths.allowed);
+        let lacks_memory = keeps_account
+            && memory.is_dir()
+            && !usable.any(|it| it.starts_with(memory) || memory.starts_with(it));
+        if covers.is_empty() && !lacks_memory {
+            return Ok(());
+        }
+        let Some(mounts) = Mounts::enter()? else { return Ok(()) };
+        if keeps_account {
+            mounts.copy_ssh_settings(&self.visible)?;
+        }
+        covers
+            .iter()
+            .filter(|it| it.is_dir())
+            .try_for_each(|it| mounts.cover(it, &self.visible))?;
+        self.visible.retain(|path| !path.ancestors().take(2).any(|it| covers.contains(&it.into())));
+        if lacks_memory {
+            mounts.add_shared_memory()?;
+            self.own.push(memory.to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Returns the newest version of Landlock that the kernel has, of those that make a difference
+/// here. A kernel without Landlock counts as version 1.
+fn landlock_version() -> ABI {
+    let is_supported = |abi: &ABI| {
+        let strict = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
+        match *abi == ABI::V6 {
+            true => strict.scope(Scope::from_all(*abi)).is_ok(),
+            false => strict.handle_access(AccessFs::from_all(*abi)).is_ok(),
+        }
+    };
+    let known = [ABI::V2, ABI::V3, ABI::V6, ABI::V9];
+    known.into_iter().take_while(is_supported).last().unwrap_or(ABI::V1)
+}
+
 fn failed(error: RulesetError) -> String {
     format!("cannot confine the job with Landlock: {error}")
 }
 
-fn for_other_account(paths: &Paths, hidden: &[PathBuf]) -> Result<RulesetCreated, RulesetError> {
+fn for_other_account(view: &View) -> Result<RulesetCreated, RulesetError> {
     let all = AccessFs::from_all(ABI::V3);
     let mut ruleset = Ruleset::default().handle_access(all)?.create()?;
-    allow(&mut ruleset, Path::new("/"), all, hidden)?;
-    paths.own.iter().try_for_each(|dir| allow(&mut ruleset, dir, all, &[]))?;
+    allow(&mut ruleset, Path::new("/"), all, &view.visible)?;
+    view.own.iter().try_for_each(|dir| allow(&mut ruleset, dir, all, &[]))?;
     Ok(ruleset)
 }
 
-fn for_own_account(paths: &Paths, hidden: &[PathBuf]) -> Result<RulesetCreated, RulesetError> {
-    let all = AccessFs::from_all(ABI::V9);
+fn for_own_account(paths: &Paths, view: &View) -> Result<RulesetCreated, RulesetError> {
+    let (all, hidden) = (AccessFs::from_all(ABI::V9), &view.visible[..]);
     let ruleset = Ruleset::default().handle_access(all)?.scope(Scope::from_all(ABI::V6))?;
     let mut ruleset = ruleset.create()?;
     let of_account = OF_ACCOUNT.into_iter().map(Path::new).chain([paths.temporary.as_path()]);
@@ -143,7 +213,7 @@ fn for_own_account(paths: &Paths, hidden: &[PathBuf]) -> Result<RulesetCreated, 
     for path in paths.allowed.iter().filter(|path| !path.is_file() && !is_inner(path)) {
         allow(&mut ruleset, &resolve(path), all, hidden)?;
     }
-    paths.own.iter().try_for_each(|dir| allow(&mut ruleset, dir, all, &[]))?;
+    view.own.iter().try_for_each(|dir| allow(&mut ruleset, dir, all, &[]))?;
     Ok(ruleset)
 }
 
@@ -225,9 +295,9 @@ fn with_aliases(mut paths: Vec<PathBuf>) -> Result<Vec<PathBuf>, String> {
 /// Checks what only permissions keep from a process of another account.
 fn check_permissions(
     paths: &Paths,
-    hidden: &[PathBuf],
+    (hidden, owners): (&[PathBuf], &[(PathBuf, u32)]),
     account: &str,
-    abi: ABI,
+    has_landlock: bool,
 ) -> Result<(), String> {
     let can = |path: &Path, access| rustix::fs::access(path, access).is_ok();
     let owns = |path: &&Path| path.metadata().is_ok_and(|it| it.uid() == Uid::current().as_raw());
@@ -235,14 +305,15 @@ fn check_permissions(
         let path = path.display();
         Err(format!("a confined job cannot run as {account}, which {what} {path}: {remedy}"))
     };
-    let has_landlock = abi != ABI::Unsupported;
-    for path in hidden {
-        let depth = if has_landlock { 1 } else { usize::MAX };
-        if let Some(path) = path.ancestors().take(depth).find(owns) {
+    if let Some((path, _)) = owners.iter().find(|(_, owner)| *owner == Uid::current().as_raw()) {
+        return refuse("owns", path, "use another account");
+    }
+    for path in if has_landlock { &[] } else { hidden } {
+        if let Some(path) = path.ancestors().find(owns) {
             return refuse("owns", path, "use another account");
         }
         let needed = if path.is_dir() { Access::EXEC_OK } else { Access::WRITE_OK };
-        if !has_landlock && (can(path, needed) || can(path, Access::READ_OK)) {
+        if can(path, needed) || can(path, Access::READ_OK) {
             return refuse("can use", path, "close it with chmod, or enable Landlock on this node");
         }
     }
@@ -284,5 +355,6 @@ fn check_sockets(paths: &Paths, abi: ABI) -> Result<(), String> {
 /// executions from starting.
 fn is_of_execution(path: &Path, paths: &Paths) -> bool {
     let name = path.strip_prefix(&paths.temporary).ok().and_then(|rest| rest.iter().next());
-    name.and_then(|name| name.to_str()).is_some_and(|name| name.contains("-result-"))
+    name.and_then(|name| name.to_str())
+        .is_some_and(|name| name.contains("-result-") || name.contains(SHARED))
 }

@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
 use super::files::{Paths, Rules};
+use super::mounts;
 
 /// The name under which the program is started to confine a job.
 const NAME: &str = "cronclave-confine";
@@ -119,7 +120,11 @@ fn refused(cause: impl fmt::Display) -> Failure {
 ///
 /// A program that runs a node has to call this first in `main`. Otherwise confined jobs fail on it.
 pub fn start_confined_if_asked() -> Option<ExitCode> {
-    if env::args_os().next().is_none_or(|name| name != NAME) {
+    let name = env::args_os().next().unwrap_or_default();
+    if name == mounts::PROBE {
+        return Some(if mounts::probe() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+    }
+    if name != NAME {
         IS_SUPPORTED.store(true, Ordering::Relaxed);
         return None;
     }

@@ -3,16 +3,21 @@
 //! Teams can change between the choice of a node and the order, so the order is checked again.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::NodeView;
-use crate::dispatch::launch::Confinement;
+use crate::dispatch::launch::{Confinement, SharedFiles};
 use crate::executors::secret_refs::names;
 use crate::id::{JobName, NodeName};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
+use crate::jobs::workflow_run::StepStatus;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::level::Level;
+
+/// How long a node keeps the files of steps for later ones, beside the time for approvals.
+const FILES_KEPT_FOR: Duration = Duration::from_secs(7 * 86_400);
 
 /// Returns how an execution with the settings `config` is confined on a node, or why it must not
 /// run there.
@@ -33,7 +38,8 @@ pub(super) fn of(
         return Err(too_old(&node.name));
     }
     let lacks_tokens = !state.access().is_closed || state.access().tokens.is_empty();
-    let mut confinement = Confinement { lacks_tokens, ..Confinement::default() };
+    let shared_files = shared_files(state, execution);
+    let mut confinement = Confinement { lacks_tokens, shared_files, ..Confinement::default() };
     if let Some((name, team)) = state.teams().of_job(&spec.name) {
         (confinement.team, confinement.account) = (name.to_owned(), team.account.clone());
         confinement.is_shared = node.audience.team().is_none();
@@ -42,6 +48,27 @@ pub(super) fn of(
         confinement.reserved = accounts.filter(|account| !account.is_empty()).collect();
     }
     Ok(Some(Box::new(confinement)))
+}
+
+/// Returns the directory of a step that has `same_node_as`, or that another step names there.
+fn shared_files(state: &State, execution: &Execution) -> Option<SharedFiles> {
+    let own = execution.course.step.as_ref()?;
+    let run = state.workflow_run(own.run)?;
+    let pairs = run.iter().enumerate().filter_map(|(at, (step, _))| Some([at, step.same_node_as?]));
+    let sharing: Vec<usize> = pairs.flatten().collect();
+    if !sharing.contains(&own.position) {
+        return None;
+    }
+    let is_done = |status| matches!(status, StepStatus::Succeeded | StepStatus::LeftOut);
+    let is_last = sharing.iter().all(|at| {
+        run.step(*at).is_some_and(|(_, progress)| match *at == own.position {
+            true => progress.parts.iter().filter(|part| !is_done(part.status)).count() <= 1,
+            false => is_done(progress.status),
+        })
+    });
+    let approvals = run.iter().filter_map(|(step, _)| Some(step.approval()?.timeout));
+    let keep = approvals.fold(FILES_KEPT_FOR, Duration::saturating_add);
+    Some(SharedFiles { run: own.run, keep, is_last })
 }
 
 /// Returns the reason why a confined job does not run on a node of an older version.
