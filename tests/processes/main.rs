@@ -50,6 +50,7 @@ mod streams;
 mod sudden;
 mod team_calls;
 mod teams;
+mod threads;
 mod trust;
 mod upgrade;
 mod voters;

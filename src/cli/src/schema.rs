@@ -171,7 +171,7 @@ fn hook() -> Value {
         "signature": described(proof.clone(), "The header has the HMAC-SHA256 of the body."),
         "token": described(proof, "The header has the secret itself."),
         "delivery_header": described(text(), "The header with the id of a delivery."),
-        "only": described(map_of(&json!({})), "JSON pointers, and the values that start a run."),
+        "only": described(map_of(&json!({})), "Values of JSON pointers or headers for a run."),
         "params": described(map_of(&text()), "The JSON pointer for each parameter."),
         "per_minute": described(number(), "The most runs in a minute. Default: 60."),
     }));

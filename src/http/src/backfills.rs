@@ -28,9 +28,9 @@ use cronclave_core::values;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::computing::compute;
 use super::error::{ApiError, rejected};
 use super::job_in_path::{find, named};
 use super::query::invalid;
@@ -294,7 +294,7 @@ async fn plan(
     })??;
     let (view, job, now) = (Arc::clone(view), Arc::clone(job), asked.begun);
     // This can take long, so it does not run on a thread that handles the node's messages.
-    let work = spawn_blocking(move || match begun {
+    let work = compute(move || match begun {
         Some(backfill) => backfills::plan_rest(&view.state, &job, &backfill, &history, now),
         None => backfills::plan(&view.state, &job, options, &history, now),
     });

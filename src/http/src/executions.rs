@@ -14,8 +14,8 @@ use cronclave_core::jobs::view::{ExecutionView, JobView};
 use cronclave_core::node::request::Write;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_handle::dkron_metrics::DKRON;
-use tokio::task::spawn_blocking;
 
+use super::computing::compute;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::named;
 use super::query::{self, Params, invalid};
@@ -40,7 +40,7 @@ pub(super) async fn list(
     let mut page = asked.executions(ApiCall::deadline(), &name, select).await?;
     // Long outputs take time to write, so this does not run on a thread that handles the node's
     // messages.
-    let work = spawn_blocking(move || {
+    let work = compute(move || {
         slot_waits::add_reasons(&view.state, &mut page.rows, asked.api.now());
         let views: Vec<_> = page.rows.iter().map(|row| ExecutionView::from(&**row)).collect();
         let total = usize::try_from(page.total).unwrap_or(usize::MAX);
@@ -133,7 +133,7 @@ pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     let rows = view.state.open().filter(|row| has_waiting || row.outcome == Outcome::Running);
     let rows = rows.filter(|row| node.is_none_or(|node| nodes::is_on(row, node)));
     let mut rows: Vec<Arc<Execution>> = rows.cloned().collect();
-    let work = spawn_blocking(move || {
+    let work = compute(move || {
         rows.sort_by_key(|row| (row.outcome != Outcome::Running, row.started_at, row.id));
         slot_waits::add_reasons(&view.state, &mut rows, asked.api.now());
         let views: Vec<_> = rows.iter().map(|row| ExecutionView::from(&**row)).collect();

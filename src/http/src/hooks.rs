@@ -14,30 +14,45 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cronclave_core::codec::text_encoding;
 use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::options::hook::{Hook, Proof};
 use cronclave_core::node::request::{RunOptions, Write};
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Fate, Rows};
+use cronclave_handle::counters::REFUSALS;
 use cronclave_handle::http_auth::Caller;
+use percent_encoding::percent_decode;
 use ring::hmac;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::authorization::Remote;
 use super::error::{ApiError, refused, rejected};
+use super::run_options::checked;
 use super::{ApiCall, BODY_TIMEOUT, read_body};
 
-/// The answer to a delivery that has a run.
+/// The answer to a delivery.
 #[derive(JsonSchema, Serialize)]
-pub(super) struct Delivered {
-    /// The id of the run.
-    run: String,
+#[serde(untagged)]
+pub(super) enum Delivered {
+    /// It has a run.
+    Run {
+        /// The id of the run.
+        run: String,
+    },
+    /// It is from GitLab, and was refused.
+    Refused {
+        /// Description of the error, for users.
+        error: String,
+        /// Code of the error, for programs.
+        code: &'static str,
+    },
 }
 
 /// Starts the run for a delivery. The status is 202 for a new run, 200 if an earlier delivery with
-/// the same id has one, and 204 if `only` excludes the delivery.
+/// the same id has one, and 204 if the hook excludes the delivery.
 pub(super) async fn deliver(
     path: Result<Path<String>, PathRejection>,
     mut asked: ApiCall,
@@ -54,32 +69,59 @@ pub(super) async fn deliver(
     asked.caller = Caller::nobody();
     let until = ApiCall::deadline();
     let view = asked.view(until).await?;
-    let hook =
-        view.state.job(&name).and_then(|job| job.spec.rules().hook.clone()).ok_or_else(unknown)?;
-    let header =
-        |name: &str| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default().trim();
-    let secret = secret_of(&asked, &view.state, &name, &hook).ok_or_else(unknown)?;
-    if !is_proven(hook.proof, &secret, header(&hook.header), &body) {
+    let job = view.state.job(&name).ok_or_else(unknown)?;
+    let hook = job.spec.rules().hook.as_ref().ok_or_else(unknown)?;
+    let secret = secret_of(&asked, &view.state, &name, hook).ok_or_else(unknown)?;
+    let proves = |text| is_proven(hook.proof, &secret, text, &body);
+    if !hook.proof_headers().filter_map(|name| header(&headers, name)).any(proves) {
         return Err(unknown());
     }
-    let Some(params) = hook.params_of(&content(&body)?) else {
-        return Ok(StatusCode::NO_CONTENT.into_response());
-    };
-    let mut options = RunOptions::default();
-    (options.params, options.is_hook) = (params, true);
-    header(&hook.delivery_header).clone_into(&mut options.id);
     (asked.caller.name, asked.caller.credential) = ("(hook)".to_owned(), None);
     asked.caller.from = remote.map(|remote| remote.addr);
+    match start(&asked, until, (job, hook), &headers, &body).await {
+        // GitLab disables a hook after four failures in a row, such as four pushes during a pause.
+        Err(error)
+            if headers.contains_key("X-Gitlab-Event") && error.class().0.is_client_error() =>
+        {
+            let (code, error) = (error.class().1, error.to_string());
+            REFUSALS.count_call(code);
+            tracing::warn!(job = %name, error, "a delivery from GitLab has started no run");
+            Ok(asked.answer(StatusCode::OK, &Delivered::Refused { error, code }))
+        }
+        answer => answer,
+    }
+}
+
+fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    Some(headers.get(name)?.to_str().ok()?.trim()).filter(|text| !text.is_empty())
+}
+
+/// Starts the run for a delivery whose sender knows the secret.
+async fn start(
+    asked: &ApiCall,
+    until: Instant,
+    (job, hook): (&Arc<Job>, &Hook),
+    headers: &HeaderMap,
+    body: &[u8],
+) -> Result<Response, ApiError> {
+    let Some(params) = hook.params_of_delivery(|name| header(headers, name), &content(body)?)
+    else {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    };
+    let (name, mut options) = (&job.spec.name, RunOptions::default());
+    (options.params, options.is_hook) = (params, true);
+    options.id.extend(hook.delivery_headers().find_map(|name| header(headers, name)));
+    let options = checked(options, job).await?;
     let applied = asked.write(until, Write::RunAs(name.clone(), Arc::new(options))).await?;
-    let Applied::Claimed(claims) = &applied else { return Err(refused(&name, &applied)) };
+    let Applied::Claimed(claims) = &applied else { return Err(refused(name, &applied)) };
     let rows = claims.first().ok_or(ApiError::Mismatch)?;
-    let Rows { first, fate, .. } = rows.map_err(|reject| rejected(&name, reject))?;
+    let Rows { first, fate, .. } = rows.map_err(|reject| rejected(name, reject))?;
     let status = match fate {
         Fate::Starts | Fate::Waits => StatusCode::ACCEPTED,
         Fate::Known => StatusCode::OK,
         Fate::Ends => return Err(ApiError::Skipped(format!("see the execution {first}"))),
     };
-    Ok(asked.answer(status, &Delivered { run: first.to_string() }))
+    Ok(asked.answer(status, &Delivered::Run { run: first.to_string() }))
 }
 
 /// Returns the value of a hook's secret, if the cluster has it for this job.
@@ -110,9 +152,15 @@ fn is_proven(proof: Proof, secret: &str, header: &str, body: &[u8]) -> bool {
     hmac::verify(&key, body, &bytes).is_ok()
 }
 
-/// Reads a body as JSON. An empty one has no fields.
+/// Reads a body as JSON, or as a form with JSON in `payload`, which is GitHub's default. An empty
+/// one has no fields.
 fn content(body: &[u8]) -> Result<Value, ApiError> {
-    let text = text_encoding::plain(body);
+    let of_form = body.strip_prefix(b"payload=").map(|rest| {
+        let field = rest.iter().take_while(|byte| **byte != b'&');
+        let field: Vec<u8> = field.map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+        percent_decode(&field).collect::<Vec<u8>>()
+    });
+    let text = text_encoding::plain(of_form.as_deref().unwrap_or(body));
     if text.trim_ascii().is_empty() {
         return Ok(Value::Null);
     }

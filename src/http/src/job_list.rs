@@ -4,7 +4,6 @@
 //! serialized while it is sent, so it needs no more memory than a short one.
 
 use std::cmp::Ordering;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
@@ -19,11 +18,10 @@ use cronclave_core::jobs::view::JobView;
 use cronclave_core::node::request::Member;
 use cronclave_core::state::State;
 use cronclave_net::url::escape;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use serde::{Serialize, Serializer};
-use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
+use super::computing::compute;
 use super::error::ApiError;
 use super::job_warnings::steps_of;
 use super::query::{Order, Page, Params, invalid};
@@ -39,9 +37,6 @@ const BRIEF_MAX: usize = 250;
 /// Number of jobs in each piece of a long list.
 const PIECE: usize = 200;
 
-/// Maximum number of pieces that wait for the client.
-const PIECES_MAX: usize = 4;
-
 /// `GET /v1/jobs`: returns one page of the jobs that match the filters, sorted.
 pub(super) async fn list(mut asked: ApiCall) -> Result<Response, ApiError> {
     let wanted = Wanted::read(&asked.params)?;
@@ -51,7 +46,7 @@ pub(super) async fn list(mut asked: ApiCall) -> Result<Response, ApiError> {
         return Ok(answer(&asked, &wanted, &view.state));
     }
     // This runs on another thread, because other calls wait for the current one.
-    let work = spawn_blocking(move || answer(&asked, &wanted, &view.state));
+    let work = compute(move || answer(&asked, &wanted, &view.state));
     Ok(work.await.expect("a list is only ever read"))
 }
 
@@ -100,28 +95,23 @@ impl Serialize for Shown<'_> {
 
 /// Returns the list as JSON, one job on each line. It is serialized as fast as the client reads it.
 fn in_pieces(state: State, jobs: Vec<Arc<Job>>) -> Body {
-    let (pieces, sent) = mpsc::channel(PIECES_MAX);
-    spawn_blocking(move || {
-        let mut sign = b'[';
-        for part in jobs.chunks(PIECE) {
-            let mut piece = Vec::new();
-            for job in part {
-                piece.extend([sign, b'\n']);
-                sign = b',';
-                let view = JobView::within(job, &state);
+    let starts = stream::iter((0..jobs.len()).step_by(PIECE));
+    let all = Arc::new((state, jobs));
+    let pieces = starts.map(move |start| {
+        let all = Arc::clone(&all);
+        compute(move || {
+            let ((state, jobs), mut piece) = (&*all, Vec::new());
+            for (at, job) in jobs.iter().enumerate().skip(start).take(PIECE) {
+                piece.extend(if at == 0 { b"[\n" } else { b",\n" });
+                let view = JobView::within(job, state);
                 serde_json::to_writer(&mut piece, &view).expect("views have text keys");
             }
-            if pieces.blocking_send(Bytes::from(piece)).is_err() {
-                // The client has disconnected.
-                return;
-            }
-        }
-        let _ = pieces.blocking_send(Bytes::from_static(b"\n]"));
+            Bytes::from(piece)
+        })
     });
-    Body::from_stream(stream::unfold(sent, |mut sent| async move {
-        let piece = sent.recv().await?;
-        Some((Ok::<_, Infallible>(piece), sent))
-    }))
+    // A task finishes its piece, so a client that stops reading keeps no place among the threads.
+    let pieces = pieces.then(|piece| async { tokio::spawn(piece).await? });
+    Body::from_stream(pieces.chain(stream::iter([Ok(Bytes::from_static(b"\n]"))])))
 }
 
 /// A condition that a job meets or not.

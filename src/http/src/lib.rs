@@ -38,6 +38,7 @@ mod backup;
 mod calls;
 mod changes;
 mod cluster;
+mod computing;
 mod connect;
 mod debug_vars;
 mod error;

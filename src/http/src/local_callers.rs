@@ -5,16 +5,17 @@
 //! defaults, and all that pass on TCP. They are recognized by the process that has opened the
 //! connection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{Version, header};
 use procfs::process::{FDTarget, Process};
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::task::spawn_blocking;
 
 /// Headers that only proxies add, by the beginning of their names.
@@ -48,27 +49,48 @@ const PROGRAMS: [&str; 11] = [
 /// other sockets open and close.
 const LOOKUPS_MAX: usize = 3;
 
+/// The latest scan. One runs at a time, and serves all connections that were accepted before it.
+static LATEST: Mutex<Option<Scan>> = Mutex::const_new(None);
+
 /// The two ends of a connection. The listener adds it to each call.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     from: SocketAddr,
     to: SocketAddr,
+    accepted: Instant,
     is_proxy: Arc<OnceCell<bool>>,
 }
 
 impl Peer {
     pub(super) fn new(from: SocketAddr, to: SocketAddr) -> Self {
-        Self { from: canonical(from), to: canonical(to), is_proxy: Arc::default() }
+        let (from, to) = (canonical(from), canonical(to));
+        Self { from, to, accepted: Instant::now(), is_proxy: Arc::default() }
     }
 
-    /// Whether a known proxy on this machine has opened the connection. The first call for a
-    /// connection reads the list of processes.
+    /// Whether a known proxy on this machine has opened the connection.
     pub(super) async fn is_proxy(&self) -> bool {
-        let (from, to) = (self.from, self.to);
-        let look = || async move {
-            spawn_blocking(move || proxies().have_opened(from, to)).await.unwrap_or(true)
-        };
-        *self.is_proxy.get_or_init(look).await
+        // A socket that was closed has no owner any more. A local caller waits for its answer.
+        *self.is_proxy.get_or_init(|| async { self.look_up().await.unwrap_or(true) }).await
+    }
+
+    async fn look_up(&self) -> Option<bool> {
+        let (mut after, port) = (self.accepted, self.to.port());
+        for _ in 0..LOOKUPS_MAX {
+            let mut latest = LATEST.lock().await;
+            if !latest.as_ref().is_some_and(|scan| scan.began > after && scan.port == port) {
+                let scan = spawn_blocking(move || {
+                    *latest = Some(Scan::new(Instant::now(), proxies(), port));
+                    latest
+                });
+                latest = scan.await.ok()?;
+            }
+            let scan = latest.as_ref()?;
+            match scan.is_of_proxy(self.from, self.to) {
+                None => after = scan.began,
+                known => return known,
+            }
+        }
+        None
     }
 }
 
@@ -136,28 +158,36 @@ impl Proxies {
             self.accounts.insert(status.fuid);
         }
     }
-
-    fn have_opened(&self, from: SocketAddr, to: SocketAddr) -> bool {
-        if self.sockets.is_empty() && self.accounts.is_empty() {
-            return false;
-        }
-        // A socket that was closed has no owner any more. A local caller waits for its answer.
-        let socket = (0..LOOKUPS_MAX).find_map(|_| open_socket(from, to));
-        socket.is_none_or(|(inode, account)| {
-            self.sockets.contains(&inode) || self.accounts.contains(&account)
-        })
-    }
 }
 
-/// Returns the inode and the account of a socket on this machine that a process has open.
-fn open_socket(from: SocketAddr, to: SocketAddr) -> Option<(u64, u32)> {
-    let own = Process::myself().ok()?;
-    let tables = [Process::tcp, Process::tcp6].into_iter();
-    let mut sockets = tables.filter_map(|table| table(&own).ok()).flatten();
-    let socket = sockets.find(|it| {
-        it.inode != 0 && (canonical(it.local_address), canonical(it.remote_address)) == (from, to)
-    })?;
-    Some((socket.inode, socket.uid))
+/// The connections from this machine to one port, at one time.
+#[derive(Debug)]
+struct Scan {
+    began: Instant,
+    port: u16,
+    /// Whether a proxy has opened each one, by its two ends; `None` if no proxy runs.
+    connections: Option<BTreeMap<(SocketAddr, SocketAddr), bool>>,
+}
+
+impl Scan {
+    fn new(began: Instant, Proxies { sockets, accounts }: Proxies, port: u16) -> Self {
+        let read = || {
+            let tables = [Process::tcp, Process::tcp6].into_iter();
+            let all = tables.filter_map(|table| table(&Process::myself().ok()?).ok()).flatten();
+            let open = all.filter(|it| it.inode != 0 && it.remote_address.port() == port);
+            let judged = open.map(|it| {
+                let ends = (canonical(it.local_address), canonical(it.remote_address));
+                (ends, sockets.contains(&it.inode) || accounts.contains(&it.uid))
+            });
+            judged.collect()
+        };
+        Self { began, port, connections: (!sockets.is_empty() || !accounts.is_empty()).then(read) }
+    }
+
+    /// Returns whether a proxy has opened a connection; `None` if its owner is unknown.
+    fn is_of_proxy(&self, from: SocketAddr, to: SocketAddr) -> Option<bool> {
+        self.connections.as_ref().map_or(Some(false), |all| all.get(&(from, to)).copied())
+    }
 }
 
 #[cfg(test)]
@@ -194,19 +224,24 @@ mod tests {
         let to = listener.local_addr().unwrap();
         let stream = TcpStream::connect(to).unwrap();
         let from = stream.local_addr().unwrap();
-        let (_, account) = open_socket(from, to).unwrap();
+        let account = Process::myself().unwrap().status().unwrap().fuid;
+        let judge = |proxies| Scan::new(Instant::now(), proxies, to.port()).is_of_proxy(from, to);
         let under = |account| Proxies { accounts: [account].into(), ..Proxies::default() };
-        let mut own = Proxies::default();
-        assert!(!own.have_opened(from, to));
-        own.add(&Process::myself().unwrap());
-        assert!(own.have_opened(from, to) && own.accounts.is_empty());
-        assert!(under(account).have_opened(from, to));
-        assert!(!under(account + 1).have_opened(from, to));
+        let own = || {
+            let mut own = Proxies::default();
+            own.add(&Process::myself().unwrap());
+            assert!(own.accounts.is_empty());
+            own
+        };
+        let found = |proxies: &dyn Fn() -> Proxies| (0..LOOKUPS_MAX).find_map(|_| judge(proxies()));
+        assert_eq!([found(&Proxies::default), found(&|| under(account + 1))], [Some(false); 2]);
+        assert_eq!([found(&own), found(&|| under(account))], [Some(true); 2]);
     }
 
     #[test]
     fn connection_without_an_owner_is_not_local_while_a_proxy_runs() {
         let addr = "127.0.0.1:0".parse().unwrap();
-        assert!(Proxies { sockets: [1].into(), ..Proxies::default() }.have_opened(addr, addr));
+        let proxies = Proxies { sockets: [1].into(), ..Proxies::default() };
+        assert_eq!(Scan::new(Instant::now(), proxies, 0).is_of_proxy(addr, addr), None);
     }
 }

@@ -16,9 +16,9 @@ use cronclave_core::jobs::wildcard::matches;
 use cronclave_core::state::State;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
 
 use super::ApiCall;
+use super::computing::compute;
 
 /// Maximum number of entries of one selection that get a warning. Each takes a search through all
 /// labels or names.
@@ -194,7 +194,7 @@ impl ApiCall {
     pub(super) async fn matches(&self, selector: Selector) -> Option<Matches> {
         let view = self.view(Self::deadline()).await.ok()?;
         let role = Arc::clone(&self.caller.role);
-        spawn_blocking(move || selector.matches(&view.state, &role)).await.ok()
+        compute(move || selector.matches(&view.state, &role)).await.ok()
     }
 
     /// Adds to the answer for a saved setting the jobs that it selects. The setting is saved, so a

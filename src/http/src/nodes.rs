@@ -19,10 +19,10 @@ use cronclave_core::state::level::Level;
 use cronclave_core::values;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
 
 use super::ApiCall;
 use super::cluster::{Done, fetch_members};
+use super::computing::compute;
 use super::error::ApiError;
 use super::job_warnings::hint;
 use super::query::{Params, invalid};
@@ -146,7 +146,7 @@ pub(super) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
             (until, view) = (until.and(stored).or(until), after);
         }
     }
-    let work = spawn_blocking(move || {
+    let work = compute(move || {
         let (state, is_here) = (&view.state, |row: &&Arc<Execution>| is_on(row, name.as_str()));
         let stranded = stranded_by(state, &members, &name);
         let mut rows: Vec<_> = state.open().filter(is_here).take(LISTED_MAX).cloned().collect();

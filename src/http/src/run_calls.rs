@@ -21,8 +21,8 @@ use cronclave_core::state::run_command::RunCommand;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
+use super::computing::compute;
 use super::error::{ApiError, rejected};
 use super::job_in_path::{find, named};
 use super::query::invalid;
@@ -108,7 +108,7 @@ pub(super) async fn list(
     let view = asked.view(ApiCall::deadline()).await?;
     let zone = zone_of(&view.state, &name)?;
     let mut runs = run_records::newest(&asked, &name, skip.saturating_add(count)).await?;
-    let work = spawn_blocking(move || {
+    let work = compute(move || {
         slot_waits::add_reasons(
             &view.state,
             runs.iter_mut().flat_map(Run::all_mut),
@@ -345,8 +345,7 @@ async fn after_write(asked: &ApiCall, job: &JobName, before: Run) -> Run {
 /// Returns a run as the answer. Thousands of executions take time to write, so this does not run on
 /// a thread that handles the node's messages.
 async fn show(asked: ApiCall, status: StatusCode, run: Run, zone: Zone) -> Response {
-    let work =
-        spawn_blocking(move || asked.as_read(asked.answer(status, &RunView::new(&run, &zone))));
+    let work = compute(move || asked.as_read(asked.answer(status, &RunView::new(&run, &zone))));
     work.await.expect("a run is only ever read")
 }
 

@@ -20,6 +20,7 @@ use cronclave_formats::json;
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
 
+use super::computing::compute;
 use super::error::ApiError;
 use super::{ApiCall, run_records};
 
@@ -118,8 +119,18 @@ impl Given {
         if let Some(earlier) = earlier {
             keep_values(&mut options, &earlier, (state, job), asked);
         }
-        Ok((options, None))
+        Ok((checked(options, job).await?, None))
     }
+}
+
+/// Checks the settings and parameters of a run on another thread, so that the leader need not.
+pub(super) async fn checked(mut options: RunOptions, job: &Job) -> Result<RunOptions, ApiError> {
+    if options.params.is_empty() && options.settings.is_none() {
+        return Ok(options);
+    }
+    let job = job.clone();
+    let checked = compute(move || options.check(&job).map(|()| options)).await;
+    checked.expect("a check only reads").map_err(ApiError::BadRequest)
 }
 
 /// Returns the error for something that a cluster with older servers cannot do.

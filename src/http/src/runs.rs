@@ -136,7 +136,7 @@ pub(super) async fn claim(
     // Older leaders do not know `RunAs`.
     let is_plain = options.params.is_empty() && options.time.is_empty() && options.id.is_empty();
     let write = match (options.settings.clone(), options.is_forced) {
-        _ if !is_plain => Write::RunAs(name_of, Arc::new(options)),
+        _ if !is_plain || options.is_checked() => Write::RunAs(name_of, Arc::new(options)),
         (Some(settings), is_forced) => Write::RunWith { name: name_of, is_forced, settings },
         (None, true) => Write::ForceJob(name_of),
         (None, false) => Write::RunJob(name_of),

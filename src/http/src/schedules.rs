@@ -14,10 +14,10 @@ use cronclave_core::schedule::{Schedule, Upcoming, Zone};
 use cronclave_core::time::Wall;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::task::spawn_blocking;
 
 use super::ApiCall;
 use super::cluster::fetch_members;
+use super::computing::compute;
 use super::error::ApiError;
 use super::job_in_path::{find, named};
 
@@ -144,7 +144,7 @@ pub(super) async fn forecast(asked: ApiCall) -> Result<Response, ApiError> {
     let view = asked.view(ApiCall::deadline()).await?;
     // Many schedules may have to be evaluated, so this does not run on a thread that handles the
     // node's messages.
-    let work = spawn_blocking(move || {
+    let work = compute(move || {
         let (due, to) = forecast::forecast(&view.state, from, to, limit);
         let shown = |due: forecast::Due| DueView {
             job: due.job.to_string(),

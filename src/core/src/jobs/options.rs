@@ -13,6 +13,7 @@ use crate::jobs::run_status::JobStatus;
 pub mod hook;
 mod macros;
 pub mod parameters;
+mod pattern;
 pub mod steps;
 pub(super) mod table;
 #[cfg(test)]

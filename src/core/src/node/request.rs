@@ -14,13 +14,14 @@ use crate::collections::string_map::StringMap;
 use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
 use crate::history::query::{Page, Select};
-use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Term};
+use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision, Term};
 use crate::jobs::access::{AccessChange, Denial, Rank, Role};
 use crate::jobs::definitions::Edit;
-use crate::jobs::job::JobSpec;
+use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::nodes::{Avoidance, Drain, NodeChange};
 use crate::jobs::run_values::Values;
 use crate::jobs::teams::Audience;
+use crate::jobs::valid;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::acknowledgements::Acknowledge;
@@ -191,6 +192,41 @@ pub struct RunOptions {
     pub id: String,
     /// Whether the request has come by the job's [hook](crate::jobs::options::hook).
     pub is_hook: bool,
+    /// The revision of the job that [`RunOptions::check`] has used, and the resulting parameters.
+    #[serde(default, rename = "checked@2")]
+    pub(super) checked: Option<(Revision, Values)>,
+}
+
+impl RunOptions {
+    /// Checks the settings and parameters, which must not change afterwards. That can take long, so
+    /// the leader repeats it only if the job has changed.
+    ///
+    /// # Errors
+    /// If the job cannot run with them.
+    pub fn check(&mut self, job: &Job) -> Result<(), String> {
+        self.checked = None;
+        self.checked = Some((job.revision, self.params_for(job)?));
+        Ok(())
+    }
+
+    /// Returns whether [`RunOptions::check`] has succeeded.
+    pub fn is_checked(&self) -> bool {
+        self.checked.is_some()
+    }
+
+    /// Returns the parameters of the run, if it has valid ones and valid settings.
+    pub(super) fn params_for(&self, job: &Job) -> Result<Values, String> {
+        if let Some((_, params)) = self.checked.as_ref().filter(|it| it.0 == job.revision) {
+            return Ok(params.clone());
+        }
+        if let Some(settings) = &self.settings {
+            let mut config = BTreeMap::from(&job.spec.executor_config);
+            config.append(&mut BTreeMap::from(&**settings));
+            let executor_config = config.into_iter().collect();
+            valid::check_run(&job.spec, &JobSpec { executor_config, ..(*job.spec).clone() })?;
+        }
+        job.spec.rules().params.of_run(&self.params)
+    }
 }
 
 /// The effect of a [`Write`] on one job, on which the leader's rules depend.

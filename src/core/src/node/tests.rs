@@ -37,6 +37,7 @@ use crate::time::Wall;
 mod outputs;
 mod peers;
 mod results;
+mod run_options;
 mod stop;
 
 /// 2026-01-01T00:00:00Z.

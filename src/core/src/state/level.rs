@@ -138,6 +138,12 @@ impl Level {
     /// slots and drains, and at which a run goes to the least busy ones.
     pub const FLEET: Self = Self(9);
 
+    /// The first level at which the pattern of a parameter can have many repetitions.
+    const LARGE_PATTERNS: Self = Self(10);
+
+    /// The first level at which a hook can test headers, and remembers its deliveries for a week.
+    pub(super) const HOOK_EVENTS: Self = Self(10);
+
     /// The first level at which problems can be acknowledged, and have the line with the error.
     pub const ACKNOWLEDGEMENTS: Self = Self(9);
 
@@ -165,6 +171,10 @@ impl Level {
         } else {
             Self::RULES
         };
+        let is_large = spec.rules().params.iter().any(|(_, param)| param.has_large_pattern);
+        let level = if is_large { level.max(Self::LARGE_PATTERNS) } else { level };
+        let tests_headers = spec.rules().hook.as_ref().is_some_and(|hook| hook.tests_headers());
+        let level = if tests_headers { level.max(Self::HOOK_EVENTS) } else { level };
         let level = if waits_for_pod(spec) { level.max(Self::WHOLE_POD) } else { level };
         let level = if spec.kill_grace().is_some() { level.max(Self::KILL_GRACE) } else { level };
         let level = if spec.uses_run_values() { level.max(Self::STEPS) } else { level };
@@ -242,6 +252,10 @@ mod tests {
             (r#""processors":{"log":{}}"#, Level::EXECUTORS),
             (r#""processors":{"log":{"type":"log"}}"#, Level::LOST),
             (r#""processors":{"own":{}}"#, Level::LOST),
+            (r#""params":{"a":{"default":"a","pattern":"\\w{1,2}"}}"#, Level::STEPS),
+            (r#""params":{"a":{"default":"a","pattern":"\\w{1,32}"}}"#, Level::LARGE_PATTERNS),
+            (r#""hook":{"token":{"secret":"a"},"only":{"/a":1}}"#, Level::STEPS),
+            (r#""hook":{"token":{"secret":"a"},"only":{"X-Event":1}}"#, Level::HOOK_EVENTS),
             (r#""executor":"own""#, Level::LOST),
             (
                 r#""executor":"kubernetes","executor_config":{"image":"a","wait_for":"pod"}"#,
@@ -260,9 +274,13 @@ mod tests {
     #[test]
     fn released_levels_gain_no_options() {
         let count = |level| JobOption::all().filter(|it| Level(it.level) == level).count();
-        assert_eq!((count(Level::RULES), count(Level::LOST)), (14, 3));
-        let later = (9..=Level::KNOWN.0).map(Level).map(count).sum::<usize>();
-        assert_eq!(JobOption::all().count(), 14 + 3 + later, "a new option needs Level::KNOWN");
+        assert_eq!([Level::RULES, Level::LOST, Level::STEPS].map(count), [14, 3, 11]);
+        let later = (10..=Level::KNOWN.0).map(Level).map(count).sum::<usize>();
+        assert_eq!(
+            JobOption::all().count(),
+            14 + 3 + 11 + later,
+            "a new option needs Level::KNOWN"
+        );
     }
 
     #[test]

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::late_runs::Timeliness;
+use super::level::Level;
+use super::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
 use super::turn::{Cause, REASON_LEN_MAX, Turn};
 use super::waiting_runs::{Verdict, in_turn};
 use crate::collections::string_map::StringMap;
@@ -72,7 +74,9 @@ impl State {
         self.deliveries.extend(deliveries.map(|count| (claim.job.clone(), count)));
         // A request whose run was skipped can be sent again.
         if !id.is_empty() && rows.fate != Fate::Ends && !is_planted(Fault::RequestIdForgotten) {
-            self.request_ids.remember(key, rows.first, turn.stamp);
+            let is_long = *is_hook && self.level() >= Level::HOOK_EVENTS;
+            let lasts = if is_long { DELIVERY_REMEMBERED_FOR } else { REMEMBERED_FOR };
+            self.request_ids.remember(key, rows.first, turn.stamp, lasts);
         }
         Ok(rows)
     }

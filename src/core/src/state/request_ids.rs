@@ -11,6 +11,9 @@ use crate::time::Wall;
 /// How long an id is remembered.
 pub const REMEMBERED_FOR: Duration = Duration::from_secs(86_400);
 
+/// How long the id of a delivery to a hook is remembered. GitHub can repeat one after days.
+pub(super) const DELIVERY_REMEMBERED_FOR: Duration = Duration::from_secs(7 * 86_400);
+
 /// The most ids that are remembered. Beyond it the oldest are forgotten.
 pub const IDS_MAX: usize = 100_000;
 
@@ -24,23 +27,24 @@ type Key = (LogIndex, String);
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(ExecutionId, (Key, Wall))>", into = "Vec<(ExecutionId, (Key, Wall))>")]
 pub(super) struct RequestIds {
+    /// Each id counts until [`REMEMBERED_FOR`] after its time, which can be in the future.
     by_run: OrdMap<ExecutionId, (Key, Wall)>,
     by_key: OrdMap<Key, ExecutionId>,
 }
 
 impl RequestIds {
-    /// Returns the run that a request with this id has created within [`REMEMBERED_FOR`].
+    /// Returns the run that a request with this id has created, while the id is remembered.
     pub(super) fn run_of(&self, key: &Key, now: Wall) -> Option<ExecutionId> {
         let run = self.by_key.get(key)?;
         let (_, at) = self.by_run.get(run)?;
         (now.saturating_since(*at) < REMEMBERED_FOR).then_some(*run)
     }
 
-    pub(super) fn remember(&mut self, key: Key, run: ExecutionId, now: Wall) {
+    pub(super) fn remember(&mut self, key: Key, run: ExecutionId, now: Wall, lasts: Duration) {
         if let Some(earlier) = self.by_key.insert(key.clone(), run) {
             self.by_run.remove(&earlier);
         }
-        self.by_run.insert(run, (key, now));
+        self.by_run.insert(run, (key, now + lasts.saturating_sub(REMEMBERED_FOR)));
         while let Some((oldest, (key, at))) = self.by_run.get_min().cloned()
             && (self.by_run.len() > IDS_MAX || now.saturating_since(at) >= REMEMBERED_FOR)
         {
@@ -60,5 +64,20 @@ impl From<Vec<(ExecutionId, (Key, Wall))>> for RequestIds {
 impl From<RequestIds> for Vec<(ExecutionId, (Key, Wall))> {
     fn from(ids: RequestIds) -> Self {
         ids.by_run.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delivery_is_remembered_for_a_week_among_ids_that_last_a_day() {
+        let (mut ids, day) = (RequestIds::default(), |day: i64| Wall::from_secs(day * 86_400));
+        let key = |id: &str| (LogIndex(1), id.to_owned());
+        ids.remember(key("hook"), "1-0".parse().unwrap(), day(0), DELIVERY_REMEMBERED_FOR);
+        ids.remember(key("api"), "2-0".parse().unwrap(), day(2), REMEMBERED_FOR);
+        let known = |at| ["hook", "api"].map(|id| ids.run_of(&key(id), day(at)).is_some());
+        assert_eq!([2, 6, 7].map(known), [[true, true], [true, false], [false, false]]);
     }
 }

@@ -352,5 +352,5 @@ fn page(template: &impl Template) -> Result<Response, ApiError> {
 
 /// Does work that grows with the number of jobs on another thread, so that no other call waits.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    tokio::task::spawn_blocking(work).await.expect("pages only read")
+    crate::computing::compute(work).await.expect("pages only read")
 }

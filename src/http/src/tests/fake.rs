@@ -1,5 +1,6 @@
 //! The test node's replies: it applies writes at once.
 
+use cronclave_core::collections::string_map::StringMap;
 use cronclave_core::dispatch::moved_runs;
 use cronclave_core::dispatch::plan::edits::with_timings;
 use cronclave_core::history::audit_entry::Author;
@@ -141,16 +142,23 @@ impl FakeNode {
             Write::Run(command) => Command::Run(command),
             Write::Node(name, change) => Command::Node(name, change),
             Write::Acknowledge(it) => Command::Acknowledge(it),
-            Write::RunAs(..) => panic!("only a leader can check the options of a run"),
-            Write::RunWith { name: job, is_forced, settings } => {
-                let revision = self.jobs.job(&job).map(|job| job.revision).unwrap_or_default();
-                let targets = vec![Target { id: NodeId(1), name: node_name() }];
-                let plan = Plan::With { targets, is_forced, settings };
-                let (trigger, due) = (Trigger::Manual, self.stamp());
-                Command::Claim(vec![Claim { job, revision, trigger, due, next: None, plan }])
+            Write::RunAs(job, options) => {
+                let settings = options.settings.clone().expect("only a leader knows other options");
+                self.claim_with(job, options.is_forced, settings)
+            }
+            Write::RunWith { name, is_forced, settings } => {
+                self.claim_with(name, is_forced, settings)
             }
         };
         self.apply_by(command, by)
+    }
+
+    fn claim_with(&self, job: JobName, is_forced: bool, settings: Arc<StringMap>) -> Command {
+        let revision = self.jobs.job(&job).map(|job| job.revision).unwrap_or_default();
+        let targets = vec![Target { id: NodeId(1), name: node_name() }];
+        let plan = Plan::With { targets, is_forced, settings };
+        let (trigger, due) = (Trigger::Manual, self.stamp());
+        Command::Claim(vec![Claim { job, revision, trigger, due, next: None, plan }])
     }
 
     pub(super) fn apply(&mut self, command: Command) -> Applied {

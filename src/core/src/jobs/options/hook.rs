@@ -19,6 +19,9 @@ pub const DELIVERIES_PER_MINUTE: u32 = 60;
 /// The header with the id of a delivery, unless the hook names another.
 const DELIVERY_HEADER: &str = "Idempotency-Key";
 
+/// The header in which GitHub and Gitea name the kind of event.
+const GITHUB_EVENT: &str = "X-GitHub-Event";
+
 /// How a sender shows that it knows the secret of a hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -51,7 +54,7 @@ pub struct Hook {
     pub secret: String,
     /// The header with the id that a repeated delivery has too.
     pub delivery_header: String,
-    /// For JSON pointers into the body, the values of which it has to have one.
+    /// For JSON pointers into the body and for headers, the values of which each has to have one.
     only: BTreeMap<String, Vec<Datum>>,
     /// The JSON pointer for each parameter that the body sets.
     params: BTreeMap<String, String>,
@@ -60,15 +63,52 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// Returns the parameters that a delivery sets, or `None` if `only` excludes it.
+    /// As [`Hook::params_of_delivery`], for a delivery without headers.
     pub fn params_of(&self, body: &Value) -> Option<Values> {
+        self.params_of_delivery(|_| None, body)
+    }
+
+    /// Returns the parameters that a delivery sets, or `None` if `only` excludes it. `header` looks
+    /// up its headers. GitHub's ping is excluded unless `only` asks for it.
+    pub fn params_of_delivery<'a>(
+        &self,
+        header: impl Fn(&str) -> Option<&'a str>,
+        body: &Value,
+    ) -> Option<Values> {
+        let tests_event = self.only.keys().any(|key| key.eq_ignore_ascii_case(GITHUB_EVENT));
+        if header(GITHUB_EVENT) == Some("ping") && !tests_event {
+            return None;
+        }
         let at = |pointer: &str| body.pointer(pointer).map(Datum::from);
-        let holds = |(pointer, wanted): (&String, &Vec<Datum>)| {
-            at(pointer).is_some_and(|found| wanted.iter().any(|it| it.text() == found.text()))
+        let holds = |(key, wanted): (&String, &Vec<Datum>)| {
+            let mut wanted = wanted.iter().map(Datum::text);
+            match key.starts_with('/') {
+                true => at(key).map(|it| it.text()).is_some_and(|text| wanted.any(|it| it == text)),
+                false => {
+                    header(key).is_some_and(|text| wanted.any(|it| it.eq_ignore_ascii_case(text)))
+                }
+            }
         };
         let params =
             self.params.iter().filter_map(|(name, pointer)| Some((name.clone(), at(pointer)?)));
         self.only.iter().all(holds).then(|| params.collect())
+    }
+
+    /// Returns the headers of which one has to have the proof.
+    pub fn proof_headers(&self) -> impl Iterator<Item = &str> {
+        let is_usual = self.proof == Proof::Token && self.header == self.proof.names().1;
+        [self.header.as_str()].into_iter().chain(is_usual.then_some("X-Gitlab-Token"))
+    }
+
+    /// Returns the headers of which the first that a delivery has is its id.
+    pub fn delivery_headers(&self) -> impl Iterator<Item = &str> {
+        let is_usual = self.delivery_header == DELIVERY_HEADER;
+        [self.delivery_header.as_str()].into_iter().chain(is_usual.then_some("X-GitHub-Delivery"))
+    }
+
+    /// Returns whether `only` names a header.
+    pub(crate) fn tests_headers(&self) -> bool {
+        self.only.keys().any(|key| !key.starts_with('/'))
     }
 
     /// Returns its secret as a setting would refer to it.
@@ -109,7 +149,7 @@ impl Hook {
             fields.take("only").map(|it| object("only", it)).transpose()?.unwrap_or_default();
         let only = only.into_iter().map(|(at, wanted)| {
             let wanted = wanted.as_array().map_or(std::slice::from_ref(&wanted), Vec::as_slice);
-            Ok((pointer(&at)?, wanted.iter().map(Datum::from).collect()))
+            Ok((pointer_or_header(&at)?, wanted.iter().map(Datum::from).collect()))
         });
         let params = fields.texts("params")?;
         let params = params
@@ -172,12 +212,25 @@ fn pointer(text: &str) -> Result<String, SpecError> {
     }
 }
 
+/// Reads a key of `only`. A single word is more likely a pointer that lacks its slash.
+fn pointer_or_header(text: &str) -> Result<String, SpecError> {
+    match text.trim() {
+        key if key.starts_with('/') || (is_header(key) && key.contains('-')) => Ok(key.to_owned()),
+        key => Err(invalid(format!(
+            "{} is not a JSON pointer such as /ref, or a header such as {GITHUB_EVENT}",
+            Quoted::new(key)
+        ))),
+    }
+}
+
+fn is_header(name: &str) -> bool {
+    name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
+}
+
 fn header(fields: &mut Fields, field: &str, usual: &str) -> Result<String, SpecError> {
     match fields.text(field)?.trim() {
         "" => Ok(usual.to_owned()),
-        name if name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_') => {
-            Ok(name.to_owned())
-        }
+        name if is_header(name) => Ok(name.to_owned()),
         name => Err(invalid(format!("{field} {} is not the name of a header", Quoted::new(name)))),
     }
 }

@@ -1,13 +1,14 @@
 //! Typed parameters of a job: [`Params`].
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chrono_tz::Tz;
-use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::macros::choice;
+use super::pattern::{Pattern, Steps};
 use super::value::{self, Choice, OptionValue};
 use super::{JobOption, OptionKind};
 use crate::executors::Quoted;
@@ -20,9 +21,6 @@ pub const PARAMS_MAX: usize = 64;
 
 /// The most bytes of the parameters of a run.
 pub const PARAMS_LEN_MAX: usize = 16 << 10;
-
-/// The most bytes of a compiled pattern. The leader compiles it for each run by hand.
-const PATTERN_SIZE_MAX: usize = 1 << 20;
 
 choice! {
     /// The type of a parameter.
@@ -62,6 +60,9 @@ pub struct Param {
     pub min: Option<i64>,
     /// The greatest value of an integer, or the greatest length of a text or list.
     pub max: Option<i64>,
+    /// Whether the pattern is too large for version 0.5.0. Finding that out is slow.
+    #[serde(default, rename = "has_large_pattern@2")]
+    pub(crate) has_large_pattern: bool,
 }
 
 /// The parameters of a job, by name.
@@ -107,7 +108,7 @@ impl Params {
     /// If a name is unknown, a value is not suitable, or a required one is missing.
     pub fn of_run(&self, given: &Values) -> Result<Values, String> {
         check_len(given)?;
-        let mut values = Values::new();
+        let (mut values, mut steps) = (Values::new(), Steps::default());
         for (name, datum) in given {
             let name = name.trim().to_ascii_lowercase();
             let (param, value) = (self.get(&name)?, datum.value());
@@ -116,7 +117,8 @@ impl Params {
             if value.is_null() || is_empty {
                 continue;
             }
-            let datum = param.read(&value).map_err(|why| format!("the parameter {name} {why}"))?;
+            let datum = param.read_within(&value, &mut steps);
+            let datum = datum.map_err(|why| format!("the parameter {name} {why}"))?;
             if values.insert(name.clone(), datum).is_some() {
                 return Err(format!("the parameter {name} is given twice"));
             }
@@ -141,6 +143,10 @@ fn check_len(values: &Values) -> Result<(), String> {
 impl Param {
     /// Reads a value as people write it. The error continues a sentence about the parameter.
     pub(super) fn read(&self, value: &Value) -> Result<Datum, String> {
+        self.read_within(value, &mut Steps::default())
+    }
+
+    fn read_within(&self, value: &Value, steps: &mut Steps) -> Result<Datum, String> {
         let wrong = |what: &str| {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             format!("must be {what}, not {}", Quoted::new(&text))
@@ -148,7 +154,7 @@ impl Param {
         let text = || values::text_of(value).ok_or_else(|| wrong("a text"));
         let read = match self.kind {
             ParamType::Text | ParamType::Choice => {
-                let text = self.read_text(&text()?)?;
+                let text = self.read_texts(vec![text()?], steps)?.concat();
                 self.check_range(text.chars().count(), " characters long")?;
                 json!(text)
             }
@@ -167,34 +173,52 @@ impl Param {
             ParamType::List => {
                 let elements = elements(value).ok_or_else(|| wrong("a list of texts"))?;
                 self.check_range(elements.len(), " elements long")?;
-                let read = elements.iter().map(|text| self.read_text(text));
-                json!(read.collect::<Result<Vec<_>, _>>()?)
+                json!(self.read_texts(elements, steps)?)
             }
         };
         Ok(Datum::from(&read))
     }
 
-    /// Checks a text, or an element of a list. A choice gets the spelling of its declaration.
-    fn read_text(&self, text: &str) -> Result<String, String> {
-        let quoted = Quoted::new(text);
+    /// Checks a text, or the elements of a list.
+    fn read_texts(&self, texts: Vec<String>, steps: &mut Steps) -> Result<Vec<String>, String> {
         if !self.of.is_empty() {
-            let similar = || self.of.iter().find(|it| it.eq_ignore_ascii_case(text.trim()));
-            let known = self.of.iter().find(|it| *it == text).or_else(similar).cloned();
-            return known
-                .ok_or_else(|| format!("must be one of {}, not {quoted}", self.of.join(", ")));
+            return self.choose(&texts);
         }
-        if text.contains('\0') {
-            return Err("must not have a NUL character".to_owned());
-        }
-        match self.pattern.as_str() {
-            "" if text.starts_with('-') => Err(format!(
-                "{quoted} begins with -, which a command could take for an option: allow that \
-                 with a pattern"
-            )),
-            "" => Ok(text.to_owned()),
-            pattern if compile(pattern)?.is_match(text) => Ok(text.to_owned()),
-            pattern => Err(format!("must match {}, which {quoted} does not", Quoted::new(pattern))),
-        }
+        let pattern = (!self.pattern.is_empty()).then(|| Pattern::parse(&self.pattern));
+        let (pattern, shown) = (pattern.transpose()?, Quoted::new(&self.pattern));
+        let checked = texts.iter().try_for_each(|text| {
+            let quoted = Quoted::new(text);
+            if text.contains('\0') {
+                return Err("must not have a NUL character".to_owned());
+            }
+            match pattern.as_ref().map(|pattern| pattern.matches(text, steps)) {
+                None if text.starts_with('-') => Err(format!(
+                    "{quoted} begins with -, which a command could take for an option: allow that \
+                     with a pattern"
+                )),
+                None | Some(Some(true)) => Ok(()),
+                Some(Some(false)) => Err(format!("must match {shown}, which {quoted} does not")),
+                Some(None) => Err(format!(
+                    "takes too long to compare with {shown}: shorten it, or simplify the pattern"
+                )),
+            }
+        });
+        checked.map(|()| texts)
+    }
+
+    /// Returns the texts in the spelling that they have in `of`.
+    fn choose(&self, texts: &[String]) -> Result<Vec<String>, String> {
+        let exact: BTreeSet<&String> = self.of.iter().collect();
+        let similar: LazyCell<BTreeMap<String, &String>, _> = LazyCell::new(|| {
+            self.of.iter().rev().map(|it| (it.to_ascii_lowercase(), it)).collect()
+        });
+        let known = |text: &String| {
+            let found = exact.get(text).or_else(|| similar.get(&text.trim().to_ascii_lowercase()));
+            found.map(|it| (*it).clone()).ok_or_else(|| {
+                format!("must be one of {}, not {}", self.of.join(", "), Quoted::new(text))
+            })
+        };
+        texts.iter().map(known).collect()
     }
 
     fn check_range(&self, number: impl TryInto<i64>, unit: &str) -> Result<(), String> {
@@ -240,11 +264,11 @@ impl Param {
         let (min, max) = (bound("min")?, bound("max")?);
         let (description, pattern) = (fields.text("description")?, fields.text("pattern")?);
         fields.check_rest("type, default, description, of, pattern, min, max")?;
-        let param = Self { kind, default: None, description, of, pattern, min, max };
+        let param = Self { kind, description, of, pattern, min, max, ..Self::default() };
         param.check().map_err(SpecError::Invalid)?;
         let default = default.map(|value| param.read(&value)).transpose();
         let default = default.map_err(|why| SpecError::Invalid(format!("the default {why}")))?;
-        Ok(Self { default, ..param })
+        Ok(Self { default, has_large_pattern: Pattern::is_after_0_5(&param.pattern), ..param })
     }
 
     /// Checks that the restrictions fit the type and each other.
@@ -268,7 +292,7 @@ impl Param {
         if self.min.zip(self.max).is_some_and(|(min, max)| min > max) {
             return Err("min is greater than max".to_owned());
         }
-        compile(&self.pattern).map(drop)
+        Pattern::check(&self.pattern)
     }
 
     fn shown(&self) -> Value {
@@ -283,16 +307,6 @@ impl Param {
         ];
         value::object(fields)
     }
-}
-
-fn compile(pattern: &str) -> Result<regex::Regex, String> {
-    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_SIZE_MAX).build();
-    // Alone first, so that its brackets cannot close those that are put around it.
-    build(pattern).and_then(|_| build(&format!("^(?:{pattern})$"))).map_err(|error| {
-        let error = error.to_string();
-        let why = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("the pattern {} is not valid: {why}", Quoted::new(pattern))
-    })
 }
 
 /// Reads a day in any spelling of [`values`], and returns it as `2026-12-24`.

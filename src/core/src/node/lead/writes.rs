@@ -18,7 +18,6 @@ use super::levels::{awaits_level, check_level};
 use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading};
 use crate::codec::encode;
-use crate::collections::string_map::StringMap;
 use crate::dispatch::leader::{fits, in_entries};
 use crate::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 use crate::dispatch::{moved_runs, run_times, timing};
@@ -30,7 +29,6 @@ use crate::jobs::definitions::Edit;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::run_details::RunRequest;
-use crate::jobs::valid;
 use crate::node::peers::Peer;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::problems;
@@ -317,8 +315,10 @@ impl Lead {
         };
         if let Plan::Run(targets) = &mut claim.plan {
             let targets = std::mem::take(targets);
-            let RunOptions { is_forced, settings, id, is_hook, .. } = options;
-            claim.plan = match (request.filter(|_| matches!(write, Write::RunAs(..))), settings) {
+            let RunOptions { is_forced, settings, params, time, id, is_hook, .. } = options;
+            let has_more = is_hook || !(params.is_empty() && time.is_empty() && id.is_empty());
+            let is_asked = matches!(write, Write::RunAs(..)) && (has_more || settings.is_none());
+            claim.plan = match (request.filter(|_| is_asked), settings) {
                 (Some(request), settings) => {
                     let request = Arc::new(request);
                     Plan::Asked(Box::new(Asked {
@@ -358,15 +358,12 @@ fn request_of(
     options: &RunOptions,
     now: Wall,
 ) -> Result<RunRequest, String> {
-    if let Some(settings) = &options.settings {
-        valid::check_run(&job.spec, &with_settings(&job.spec, settings))?;
-    }
     if options.id.len() > ID_LEN_MAX {
         return Err(format!("the id of the request is longer than {ID_LEN_MAX} bytes"));
     }
     let time = Some(options.time.trim()).filter(|text| !text.is_empty());
     let time = time.map(|text| run_times::meant_by(state, job, text, now)).transpose()?;
-    let params = job.spec.rules().params.of_run(&options.params)?;
+    let params = options.params_for(job)?;
     Ok(RunRequest { time, params, ..RunRequest::default() })
 }
 
@@ -429,15 +426,6 @@ fn ends_times(job: &Job, spec: Option<&JobSpec>) -> bool {
     let goes_on =
         |spec: &JobSpec| *job.spec == *spec || (job.spec.has_times_of(spec) && !spec.disabled);
     !job.spec.disabled && !spec.is_some_and(goes_on)
-}
-
-/// Returns the job with `settings` added to its executor settings or replacing them.
-fn with_settings(spec: &JobSpec, settings: &StringMap) -> JobSpec {
-    let mut spec = spec.clone();
-    for (key, value) in settings {
-        spec.executor_config.insert(key.to_owned(), value.to_owned());
-    }
-    spec
 }
 
 /// Returns the next scheduled time of a stored job that is saved again with the same schedule, time
