@@ -15,13 +15,13 @@ fi
 dir=$2
 shift 2
 mount -t tmpfs -o mode=755 tmpfs "$dir"
+mkdir -m 755 "$dir/etc"
 ahead=$((${YEARS:-3} * 366 * 86400))
-cc -shared -fPIC -O -DAHEAD=$ahead -o "$dir/clock.so" "$here/clock.c"
+cc -shared -fPIC -O -DAHEAD=$ahead -o "$dir/etc/clock.so" "$here/clock.c"
 wanted=$(($(date +%s) + ahead))
 # Tests clear the environment of what they start, and LD_PRELOAD with it. In containers the two files are mounts.
-mkdir -m 755 "$dir/etc"
 cp /etc/hosts /etc/resolv.conf "$dir/etc"
-echo "$dir/clock.so" > "$dir/etc/ld.so.preload"
+echo /etc/clock.so > "$dir/etc/ld.so.preload"
 mount -t overlay -o "lowerdir=$dir/etc:/etc" overlay /etc
 [ "$(env -i date +%s)" -ge $wanted ] || { echo "future: the clock has not moved" >&2; exit 1; }
 if [ "${TZDATA:-}" = new ]; then
