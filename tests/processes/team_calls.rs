@@ -190,6 +190,8 @@ fn files_and_backups_of_a_member_have_nothing_of_other_teams() {
     admin.apply(&job("old-a", ""), true, "up to date");
     admin.apply(&job("old-a", "confined: false"), true, "- confined: true");
     let said = old.ok("backup").replace("metadata", "");
+    // Rules that are newer than the built-in ones are in base64, which has any short word.
+    let said: String = said.lines().filter(|it| !it.starts_with("{\"timezone_rules\"")).collect();
     assert!(["web", "data", "holidays"].iter().all(|it| !said.contains(it)), "{said}");
     admin.ok("backup all.jsonl");
     let other = Cluster::start_with(1, 0, &["--encrypt", KEY]);
