@@ -177,6 +177,27 @@ fn the_cluster_is_looked_at_paused_and_left_for_another() {
 }
 
 #[test]
+fn directory_of_crontabs_is_imported_as_its_files_would_be() {
+    let cluster = Cluster::start(1, 0);
+    let (shell, dir) = (Shell::of(&cluster), cluster.path("copied"));
+    for name in ["a", "A", "b", "b.dpkg-old", ".placeholder"] {
+        write(&dir, name, "@yearly root /bin/true\n");
+    }
+    let import = |path: &str, flags: &[&str], expected: &str| {
+        let path = dir.join(path).display().to_string();
+        let said = shell.say(&[&["import", "crontab", &path], flags].concat());
+        assert!(said.contains(expected), "{said}");
+    };
+    import("a", &[], "looks like a system crontab");
+    import("b", &["--system", "--apply"], "1 job imported");
+    import("", &["--system", "--apply"], "2 jobs imported, 1 unchanged, 0 left out");
+    fs::remove_file(dir.join("b")).unwrap();
+    import("", &["--system"], "b-true was imported earlier");
+    write(&dir, "README", "Our jobs\n");
+    import("", &["--system"], "2 jobs can be imported, 1 cannot");
+}
+
+#[test]
 fn an_import_keeps_the_status_and_fails_if_it_leaves_out_a_job() {
     let cluster = Cluster::start(1, 0);
     let shell = Shell::of(&cluster);

@@ -20,11 +20,11 @@ use serde_json::{Value, json};
 use self::crontab::{Cron, Kind, Origin};
 use self::differences::Accepted;
 use self::files::{LIST_LEN_MAX, TEXT_LEN_MAX};
-use self::found::{Found, Machine};
+use self::found::{Found, Machine, slug};
 use self::kubernetes::Way;
 use self::plan::{Fate, Plan, Source};
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, Format, plain, table, text};
-use crate::job_definitions::{check_owner, store, stored};
+use crate::job_definitions::{check_owner, owner, store, stored};
 use crate::{complain, machine_timezone, say};
 
 mod crontab;
@@ -47,9 +47,9 @@ const CELL_LEN_MAX: usize = 100;
 /// The subcommands of `cronclave import`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ImportCommand {
-    /// Import from a running Dkron, or from a saved answer of its `GET /v1/jobs`
+    /// Import from a running Dkron, or from files with its jobs
     Dkron {
-        /// The address of Dkron, such as http://HOST:8080, or a file
+        /// The address of Dkron, such as http://HOST:8080, a file, or a directory of JSON files
         from: String,
         /// Run commands that contain >, <, |, & or ; in a shell (default: without the setting
         /// `shell` they end at that sign, as in Dkron)
@@ -60,7 +60,7 @@ pub(crate) enum ImportCommand {
     },
     /// Import a crontab of a user or of the system, or an anacrontab
     Crontab {
-        /// The crontab
+        /// The crontab, or a directory of them such as /etc/cron.d
         file: PathBuf,
         /// The lines have a column for the user (default for /etc/crontab and files in cron.d)
         #[arg(long, group = "kind")]
@@ -195,6 +195,15 @@ pub fn read_with_each_importer(bytes: &[u8]) -> Vec<Result<Vec<Value>, String>> 
 /// Runs a subcommand of `cronclave import`.
 pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(), ExitError> {
     match command {
+        ImportCommand::Dkron { from, shell, how } if Path::new(from).is_dir() => {
+            let mut found = Vec::new();
+            for file in files::in_directory(Path::new(from), &[".json", ".JSON", ".yml", ".yaml"])?
+            {
+                let jobs = dkron::read(&files::read(&file, LIST_LEN_MAX)?, *shell);
+                found.extend(jobs.map_err(error_in(file.display()))?);
+            }
+            take(found, source("dkron", &place(Path::new(from), &[]), false, &[]), how, asking)
+        }
         ImportCommand::Dkron { from, shell, how } => {
             let (bytes, place) = match from.contains("://") {
                 true => (files::download_jobs(from)?, without_password(from).to_string()),
@@ -210,13 +219,7 @@ pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(),
                 (None, false, true) => Some(Kind::Anacron),
                 (None, false, false) => None,
             };
-            let origin = origin(file, kind, *cron)?;
-            let stem = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-            let (stem, bytes) = (user.as_deref().unwrap_or(stem), files::read(file, TEXT_LEN_MAX)?);
-            let found = crontab::read(&bytes, stem, &origin, &placement.machine());
-            let place = of_user(place(file, &placement.tag), user.as_deref());
-            let source = source("crontab", &place, true, crontab::TRAITS);
-            take(found.map_err(error_in(file.display()))?, source, how, asking)
+            take_crontabs(file, (kind, *cron), placement, how, asking)
         }
         ImportCommand::Systemd { directories, timer, user, placement, how } => {
             let is_of_user = |path: &&PathBuf| files::absolute(path).ends_with("systemd/user");
@@ -241,17 +244,73 @@ pub(crate) fn run(command: &ImportCommand, asking: &ClusterClient) -> Result<(),
     }
 }
 
-/// Returns the origin of a crontab: what the flags say, and else what its place shows.
-fn origin(file: &Path, kind: Option<Kind>, cron: Option<Cron>) -> Result<Origin, ExitError> {
-    let origin = Origin::of_file(&files::absolute(file), kind, cron);
-    if origin.kind == Kind::System && origin.cron == Some(Cron::Busybox) {
-        let text = "the crontabs of busybox have no column for the user: add --user NAME";
-        return Err(ExitError::Usage(text.to_owned()));
+/// Imports a crontab, or a directory of them. `kind` and `cron` are what the flags say.
+fn take_crontabs(
+    path: &Path,
+    (kind, cron): (Option<Kind>, Option<Cron>),
+    placement: &Placement,
+    how: &How,
+    asking: &ClusterClient,
+) -> Result<(), ExitError> {
+    let user = if let Some(Kind::User(user)) = &kind { user.as_deref() } else { None };
+    let source_of = |path: &Path| {
+        source("crontab", &of_user(place(path, &placement.tag), user), true, crontab::TRAITS)
+    };
+    let files = if path.is_dir() { crontabs_in(path)? } else { vec![path.to_owned()] };
+    let (machine, mut parts, mut is_guessed) = (placement.machine(), Vec::new(), false);
+    for file in &files {
+        let origin = Origin::of_file(&files::absolute(file), kind.clone(), cron);
+        if origin.kind == Kind::System && origin.cron == Some(Cron::Busybox) {
+            let text = "the crontabs of busybox have no column for the user: add --user NAME";
+            return Err(ExitError::Usage(text.to_owned()));
+        }
+        is_guessed |= origin.cron.is_none() && origin.kind != Kind::Anacron;
+        let stem = user.or_else(|| file.file_stem()?.to_str()).unwrap_or_default();
+        let found = files::read(file, TEXT_LEN_MAX).and_then(|bytes| {
+            crontab::read(&bytes, stem, &origin, &machine).map_err(error_in(file.display()))
+        });
+        // Each file is the owner of its jobs, so it can also be imported alone.
+        parts.push(match found {
+            Ok(found) => (found, source_of(file)),
+            Err(error) if file == path => return Err(error),
+            Err(error) => {
+                let (job, refusal) = (json!({ "name": slug(stem) }), Some(error.to_string()));
+                let source = Source { is_whole: false, ..source_of(file) };
+                (vec![Found { job, refusal, ..Found::default() }], source)
+            }
+        });
     }
-    if origin.cron.is_none() && origin.kind != Kind::Anacron {
+    if is_guessed {
         complain("reading the file as cronie does; for another cron, add --cron NAME\n");
     }
-    Ok(origin)
+    let of_deleted_file = |owner: &str| {
+        let directory = path.canonicalize().ok()?;
+        let (_, rest) = owner.split_once(directory.join("").to_str()?)?;
+        let file = directory.join(rest.split(' ').next()?);
+        Some(source_of(&file)).filter(|source| source.owner == owner && !file.exists())
+    };
+    take_all(parts, source_of(path), &of_deleted_file, how, asking)
+}
+
+/// Returns the crontabs in a directory, without the copies that editors and packages leave.
+fn crontabs_in(directory: &Path) -> Result<Vec<PathBuf>, ExitError> {
+    let periods = ["cron.hourly", "cron.daily", "cron.weekly", "cron.monthly", "cron.yearly"];
+    if periods.iter().any(|name| files::absolute(directory).ends_with(name)) {
+        return Err(ExitError::Usage(format!(
+            "{} has scripts, not crontabs: import /etc/crontab or /etc/anacrontab, which runs them",
+            directory.display()
+        )));
+    }
+    let mut files = files::in_directory(directory, &[""])?;
+    let is_copy = |file: &mut PathBuf| {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        let marks = [".dpkg-", ".ucf-", ".rpmnew", ".rpmorig", ".rpmsave"];
+        name.ends_with(['~', '#']) || marks.iter().any(|mark| name.contains(mark))
+    };
+    for copy in files.extract_if(.., is_copy) {
+        complain(&(plain(&format!("skipping the backup file {}", copy.display())) + "\n"));
+    }
+    Ok(files)
 }
 
 /// Returns a function that puts the name of a source before an error in it.
@@ -303,16 +362,29 @@ fn start(asking: &ClusterClient) -> Result<(), ExitError> {
     Ok(())
 }
 
+/// Imports the jobs of one source.
 fn take(
     found: Vec<Found>,
+    source: Source,
+    how: &How,
+    asking: &ClusterClient,
+) -> Result<(), ExitError> {
+    take_all(vec![(found, source.clone())], source, &|_| None, how, asking)
+}
+
+/// Imports the parts of `source`. `lost_part` recognizes the owner of one that no longer exists.
+fn take_all(
+    mut parts: Vec<(Vec<Found>, Source)>,
     mut source: Source,
+    lost_part: &dyn Fn(&str) -> Option<Source>,
     how: &How,
     asking: &ClusterClient,
 ) -> Result<(), ExitError> {
     if let Some(owner) = &how.owner {
         check_owner(owner)?.clone_into(&mut source.owner);
+        source.is_whole = parts.iter().all(|(_, part)| part.is_whole);
+        parts = vec![(parts.into_iter().flat_map(|(found, _)| found).collect(), source.clone())];
     }
-    source.accepted = Accepted(how.accept.clone());
     let stored = match stored(asking) {
         Ok(stored) => Some(stored),
         // A dry run works without a cluster.
@@ -326,17 +398,27 @@ fn take(
     if has_server {
         source.plugins = super::job_definitions::plugins(asking)?;
     }
+    let stored = stored.unwrap_or_default();
+    let owners: BTreeSet<&str> = stored.values().map(owner).collect();
+    parts.extend(owners.into_iter().filter_map(lost_part).map(|part| (Vec::new(), part)));
+    for (_, part) in &mut parts {
+        (part.accepted, part.plugins) = (Accepted(how.accept.clone()), source.plugins.clone());
+    }
     // Each import has its own label value, so jobs of earlier imports that were started keep
     // running.
     let label = how.paused.then(|| chrono::Utc::now().format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string());
-    let plan = Plan::new(found, &source, &stored.unwrap_or_default(), label.as_deref());
+    let plan = Plan::of_all(parts, stored, label.as_deref());
     let report = report(&plan);
     asking.show(&report, || report_text(&report, &source));
     let sum_up = if asking.format() == Format::Table { say } else { complain };
     let (left_out, jobs) = (plan.left_out(), plan.jobs().cloned().collect::<Vec<_>>());
     let taken = plan.entries.len() - left_out;
     let open: BTreeSet<&String> = plan.entries.iter().flat_map(|it| &it.unaccepted).collect();
-    if !open.is_empty() {
+    if open.iter().any(|name| *name == crontab::NO_USER_COLUMN) {
+        sum_up(
+            "\nthis looks like a system crontab, with a user before each command: add --system\n",
+        );
+    } else if !open.is_empty() {
         let flag = plain(&differences::flag(&Vec::from_iter(open.into_iter().cloned())));
         sum_up(&format!("\nto accept all differences that the notes name, add {flag}\n"));
     }

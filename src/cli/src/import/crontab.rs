@@ -32,6 +32,9 @@ const BUSYBOX_LINES: usize = 255;
 /// The name by which the user accepts lines that cron ignores.
 const IGNORED: &str = "ignored-by-cron";
 
+/// The name by which the user confirms that the lines have no column for the user.
+pub(super) const NO_USER_COLUMN: &str = "no-user-column";
+
 /// Commands that often begin a line, and are not the name of an account.
 const COMMANDS: &str = "bash cat cd chronic cp curl date echo env exec export find flock for \
     if ionice java mv nice nohup perl php pwd python python3 rm rsync ruby run-parts sh sleep \
@@ -279,7 +282,7 @@ impl<'a> Reader<'a> {
         let may_be_user = !self.has_no_users || is_among(first, "root www-data nobody");
         if self.origin.kind == Kind::User(None) && may_be_user {
             let why = format!("{first} is run as the program; if it is a user, add --system");
-            found.differences.add("no-user-column", why);
+            found.differences.add(NO_USER_COLUMN, why);
         }
     }
 }

@@ -8,14 +8,24 @@ use super::decode;
 use super::found::Found;
 use crate::cluster_client::text;
 
-/// Reads a list of jobs. With `adds_shell`, commands with shell operators get a shell.
+/// Reads jobs or lists of them. With `adds_shell`, commands with shell operators get a shell.
 ///
 /// # Errors
-/// If `bytes` is not a list of jobs.
+/// If `bytes` has anything else.
 pub(super) fn read(bytes: &[u8], adds_shell: bool) -> Result<Vec<Found>, String> {
-    let Ok([Value::Array(jobs)]) = <[Value; 1]>::try_from(decode::documents(bytes)?) else {
-        return Err("expected a list of jobs, as GET /v1/jobs returns it".to_owned());
-    };
+    let wrong = || "expected a job, or a list of jobs as GET /v1/jobs returns it".to_owned();
+    let (documents, mut jobs) = (decode::documents(bytes)?, Vec::new());
+    if documents.is_empty() {
+        return Err(wrong());
+    }
+    for mut document in documents {
+        let is_job = ["name", "executor"].iter().any(|key| document.get(key).is_some());
+        match document.as_array_mut() {
+            Some(list) => jobs.append(list),
+            None if is_job => jobs.push(document),
+            None => return Err(wrong()),
+        }
+    }
     if let Some(at) = jobs.iter().position(|job| !job.is_object() && !job.is_null()) {
         return Err(format!("entry {} of the list is not a job", at + 1));
     }
@@ -189,6 +199,14 @@ mod tests {
             assert_eq!(config("", true)["command"], command);
             assert_eq!(config("", true)["shell"] == "true", command != ran);
         }
+    }
+
+    #[test]
+    fn file_can_have_single_jobs() {
+        let count = |text: &str| read(text.as_bytes(), false).ok().map(|jobs| jobs.len());
+        assert_eq!(count("\u{feff}{\"name\": \"a\"}\r\n"), Some(1));
+        assert_eq!(count(r#"{"name": "a"} {"name": "b"} [{}]"#), Some(3));
+        assert_eq!([count(r#"{"error": "denied"}"#), count("")], [None, None]);
     }
 
     #[test]

@@ -23,6 +23,9 @@ const UNIT_LEN_MAX: u64 = 64 << 10;
 /// Maximum number of unit files, drop-ins and links in one import. A machine has some hundred.
 const UNITS_MAX: usize = 10_000;
 
+/// Maximum number of crontabs or files with jobs in a directory.
+const FILES_MAX: usize = 10_000;
+
 /// The directories whose `systemd/system` or `systemd/user` has units, the one that counts first.
 const SEARCH_PATH: [&str; 5] = ["etc", "run", "usr/local/lib", "usr/lib", "lib"];
 
@@ -45,6 +48,21 @@ fn unreadable(path: &Path, cause: &io::Error) -> ExitError {
 /// wherever it leads.
 pub(super) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+/// Returns the files in a directory that have one of `endings` and are not hidden, sorted by name.
+pub(super) fn in_directory(directory: &Path, endings: &[&str]) -> Result<Vec<PathBuf>, ExitError> {
+    let mut files = Vec::from_iter(entries(directory, endings)?.into_iter().map(|(_, path)| path));
+    // A broken link stays, so that it is reported.
+    files.retain(|path| path.is_file() || !path.exists());
+    files.sort();
+    let len: u64 = files.iter().filter_map(|path| Some(path.metadata().ok()?.len())).sum();
+    let why = match files.len() {
+        0 => "no files to import".to_owned(),
+        1..=FILES_MAX if len <= LIST_LEN_MAX => return Ok(files),
+        _ => format!("more than {FILES_MAX} files or {LIST_LEN_MAX} bytes: import it in parts"),
+    };
+    Err(ExitError::Environment(format!("{} has {why}", directory.display())))
 }
 
 /// Reads timers and services, their drop-ins, and the links that enable them. For a directory of

@@ -99,6 +99,22 @@ impl Plan {
         plan
     }
 
+    /// As [`new`](Self::new), for several sources. Each sees the names that those before it take.
+    pub(super) fn of_all(
+        parts: Vec<(Vec<Found>, Source)>,
+        mut stored: BTreeMap<String, Value>,
+        label: Option<&str>,
+    ) -> Self {
+        let mut all = Self { entries: Vec::new(), gone: Vec::new() };
+        for (found, source) in parts {
+            let plan = Self::new(found, &source, &stored, label);
+            stored.extend(plan.jobs().map(|job| (name_of(job), job.clone())));
+            all.entries.extend(plan.entries);
+            all.gone.extend(plan.gone);
+        }
+        all
+    }
+
     /// The jobs that are new or updated.
     pub(super) fn jobs(&self) -> impl Iterator<Item = &Value> {
         let is_stored = |entry: &&Entry| matches!(entry.fate, Fate::New | Fate::Updated);

@@ -14,6 +14,7 @@ mod command;
 mod conditions;
 mod directories;
 mod environment;
+mod resource_limits;
 mod service;
 mod settings;
 #[cfg(test)]

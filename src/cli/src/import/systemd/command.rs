@@ -1,6 +1,7 @@
 //! Converts the command lines of a service to lines of a shell script.
 
 use super::environment::Environment;
+use super::resource_limits::{self, PRLIMIT};
 use super::unit::Unit;
 use super::words::{self, Dollar};
 use crate::import::differences::Differences;
@@ -79,6 +80,8 @@ pub(super) struct Context {
     pub(super) environment: Environment,
     /// The program that sets the priority of a command, with its arguments.
     nice: Option<String>,
+    /// The lines that prepare the resource limits of the commands.
+    pub(super) limits: String,
     /// The program that changes from root to the user of the service, with its arguments.
     pub(super) run_as: Option<String>,
     /// The exit codes that also count as success, as a pattern for `case`.
@@ -92,7 +95,7 @@ pub(super) struct Context {
 }
 
 impl Context {
-    /// Takes the settings for priority, exit codes, input and output.
+    /// Takes the settings for priority, limits, exit codes, input and output.
     pub(super) fn take(service: &mut Unit, differences: &mut Differences) -> Result<Self, String> {
         let nice = service.take_as("Nice", |it| it.parse::<i8>().ok());
         let mut codes = Vec::new();
@@ -105,6 +108,7 @@ impl Context {
         }
         let mut context = Self {
             nice: nice.map(|it| format!("nice -n {it}")),
+            limits: resource_limits::take(service),
             successes: (!codes.is_empty()).then(|| codes.join("|")),
             ..Self::default()
         };
@@ -153,7 +157,9 @@ impl Context {
     /// Returns the lines that run a command, and that end the script if it fails.
     pub(super) fn lines(&self, command: &Command, service: &Unit) -> Result<String, String> {
         let run_as = self.run_as.as_ref().filter(|_| !command.flags.contains('+'));
-        let wrappers: String = self.nice.iter().chain(run_as).map(|it| format!("{it} ")).collect();
+        let limits = (!self.limits.is_empty()).then(|| PRLIMIT.to_owned());
+        let wrappers = limits.iter().chain(&self.nice).chain(run_as);
+        let wrappers: String = wrappers.map(|it| format!("{it} ")).collect();
         let (before, words) = self.words(command, service)?;
         // An earlier command may have written an environment file.
         let load = if self.environment.is_late { "_set=$(variables) || exit 1; " } else { "" };

@@ -52,7 +52,9 @@ pub(super) fn convert(
             context.environment.check(word, command.step, command.dollar(), all);
         }
     }
+    let mounts = conditions::take_mounts([timer, service])?;
     let needs_root = context.opens_files
+        || !(mounts.is_empty() && context.limits.is_empty())
         || !directories.creation.is_empty()
         || commands.iter().any(|command| command.flags.contains('+'));
     let is_other = service.user.is_none() && account.user != "root";
@@ -70,12 +72,13 @@ pub(super) fn convert(
         found.notes.push(format!("{} has to be able to read its EnvironmentFile", account.user));
     }
     let checks_access = is_other && !needs_root;
-    let tests =
-        conditions::take(timer, checks_access)? + &conditions::take(service, checks_access)?;
+    let tests = conditions::take(timer, checks_access)?
+        + &mounts
+        + &conditions::take(service, checks_access)?;
     if checks_access && (!tests.is_empty() || context.environment.has_optional_files()) {
         push(&mut script, VISIBLE)?;
     }
-    push(&mut script, &tests)?;
+    push(&mut script, &(tests + &context.limits))?;
     if !directories.creation.is_empty() {
         let (owner, creation) = (account.ids(), &directories.creation);
         push(&mut script, &format!("{CREATE}umask 022; _owner={owner}\n{creation}"))?;

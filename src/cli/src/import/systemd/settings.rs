@@ -77,7 +77,6 @@ pub(super) fn judge(timer: &Unit, service: &Unit, files: &Files, found: &mut Fou
                 }
                 "Restart" => Some("not restarted: give the job retries".to_owned()),
                 "RemainAfterExit" => Some("runs at each time, not only once".to_owned()),
-                "RequiresMountsFor" => Some("runs even if the mount is missing".to_owned()),
                 _ if key.starts_with("Condition") || key.starts_with("Assert") => {
                     Some("not checked, so the job always runs".to_owned())
                 }

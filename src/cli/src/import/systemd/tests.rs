@@ -163,7 +163,7 @@ fn only_what_is_reproduced_or_harmless_needs_no_acceptance() {
         ("SettingOfTomorrow=1\nProtectHome=read-only", "ProtectHome SettingOfTomorrow"),
         ("CapabilityBoundingSet=\nRemainAfterExit=1", "CapabilityBoundingSet RemainAfterExit"),
         ("[Unit]\nUser=anna\nRequires=db.service\nRequires=", "Requires User"),
-        ("[Unit]\nConditionACPower=true\nOnFailure=mail.service", "ConditionACPower OnFailure"),
+        ("[Unit]\nConditionMemory=1G\nOnFailure=mail.service", "ConditionMemory OnFailure"),
         ("ConditionPathExists=/a\nType=forking", "ConditionPathExists Type"),
         ("RuntimeMaxSec=5\nKillMode=process\nExecStop=a", "ExecStop KillMode"),
         ("ExecStart=b\nExecStartPost=c", "ExecStart ExecStartPost"),
@@ -309,4 +309,69 @@ fn timers_that_are_enabled_in_etc_are_found_in_usr_lib() {
     let on = json!(["on", "anna", null, false]);
     assert_eq!(import(&etc), json!([on, ["removed", null, null, true]]));
     assert_eq!(import(&lib), json!([["off", "root", true, false], on]));
+}
+
+#[test]
+fn commands_get_the_resource_limits() {
+    let show = "ExecStart=prlimit --raw --noheadings -o SOFT,HARD";
+    for (setting, option, expected) in [
+        ("LimitNOFILE=100:200", "nofile", "100 200"),
+        ("LimitFSIZE=1.5K:2G\nEnvironment=PATH=/none", "fsize", "1536 2147483648"),
+        ("LimitCPU=1min 500ms", "cpu", "61 61"),
+        ("LimitRTTIME=7:20ms", "rttime", "7 20000"),
+    ] {
+        let text = format!("{setting}\n{show} --{option}");
+        assert_eq!(differences(&service(&text)), "");
+        assert_eq!(run(&text), format!("{expected}\n0"));
+    }
+    assert!(run(&format!("LimitNOFILE=99:infinity\n{show} --nofile")).starts_with("99 "));
+    let wrong = service("LimitNOFILE=2:1\nLimitNPROC=1K\nExecStart=true");
+    assert_eq!(differences(&wrong), "LimitNOFILE LimitNPROC");
+}
+
+#[test]
+fn machine_is_on_ac_power_unless_only_a_battery_feeds_it() {
+    let battery = "b/type=Battery b/status=Discharging";
+    for (files, is_on) in [
+        (String::new(), true),
+        ("a/type=Mains a/online=0".to_owned(), true),
+        (format!("{battery} a/type=Mains a/online=0"), false),
+        (format!("{battery} c/type=USB c/online=2"), true),
+        (format!("{battery} c/type=USB c/online=1 c/device/typec/p/power_role=[source]"), false),
+        (format!("{battery} b/scope=Device"), true),
+        (format!("{battery} b/status=Full"), true),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        for (path, text) in files.split(' ').filter_map(|it| it.split_once('=')) {
+            fs::create_dir_all(dir.path().join(path).parent().unwrap()).unwrap();
+            fs::write(dir.path().join(path), format!("{text}\n")).unwrap();
+        }
+        for (value, runs) in [("true", is_on), ("no", !is_on), ("!false", is_on)] {
+            let script = script(&format!("ExecStart=echo ran\n[Unit]\nConditionACPower={value}"));
+            let script = script.replace("/sys/class/power_supply", dir.path().to_str().unwrap());
+            assert_eq!(run_script(&script) == "ran\n0", runs, "{files}: {value}");
+        }
+    }
+}
+
+#[test]
+fn required_mount_is_mounted_or_fails_the_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let fstab = dir.path().join("fstab");
+    fs::write(&fstab, "none /no\\040disk tmpfs noauto\n").unwrap();
+    for (setting, status, expected) in [
+        ("RequiresMountsFor=/var/log /other", 1, "ran\n0"),
+        ("RequiresMountsFor=/ \"/no disk/%p\"", 0, "/no disk\nran\n0"),
+        ("RequiresMountsFor='/no disk/%p'", 1, "a mount is missing for /no disk/a\n1"),
+        ("WantsMountsFor='/no disk'", 1, "is missing for /no disk\nran\n0"),
+    ] {
+        let text = format!("ExecStart=echo ran\n[Unit]\n{setting}");
+        assert_eq!(differences(&service(&text)), "");
+        let output = run_script(&format!(
+            "export LIBMOUNT_FSTAB={}; mount() {{ echo \"$2\"; return {status}; }}\n{}",
+            fstab.display(),
+            script(&text).replace("/run/systemd/system", "/no/systemd")
+        ));
+        assert!(output.ends_with(expected), "{setting}: {output}");
+    }
 }

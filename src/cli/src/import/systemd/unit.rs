@@ -10,7 +10,8 @@ pub(in crate::import) type Files = BTreeMap<String, Result<Vec<u8>, String>>;
 
 /// The settings of the section `[Unit]` that are read or judged by name, apart from conditions and
 /// assertions.
-const OF_UNIT: &str = "After Before BindsTo Conflicts Description Requires Requisite Wants";
+const OF_UNIT: &str = "After Before BindsTo Conflicts Description Requires RequiresMountsFor \
+    Requisite Wants WantsMountsFor";
 
 /// The units of time spans, with their lengths in seconds.
 const SPANS: [(&[&str], f64); 9] = [
@@ -203,16 +204,22 @@ pub(super) fn seconds(key: &str, text: &str) -> Result<Option<u32>, String> {
         return Ok(None);
     }
     let wrong = || format!("{key}={text}: expected a time span such as 1h 30min");
+    let sum = span(text).ok_or_else(wrong)?;
+    Ok(Some(f64::ceil(sum) as u32))
+}
+
+/// Reads a time span as seconds.
+pub(super) fn span(text: &str) -> Option<f64> {
     let (mut rest, mut sum) = (text, 0.0);
     while !rest.is_empty() {
         let after = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-        let number: f64 = rest[..rest.len() - after.len()].parse().map_err(|_| wrong())?;
+        let number: f64 = rest[..rest.len() - after.len()].parse().ok()?;
         let after = after.trim_start();
         let (unit, more) =
             after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
-        let (_, secs) = SPANS.iter().find(|(names, _)| names.contains(&unit)).ok_or_else(wrong)?;
+        let (_, secs) = SPANS.iter().find(|(names, _)| names.contains(&unit))?;
         sum += number * secs;
         rest = more.trim_start();
     }
-    Ok(Some(f64::ceil(sum) as u32))
+    Some(sum)
 }
