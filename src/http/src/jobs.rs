@@ -142,7 +142,10 @@ struct Gone<'a> {
 
 /// Parses the job in `body`. Returns it with warnings for the client. If the path has a name, the
 /// body must have the same name or none.
-fn parse(body: &[u8], named: Option<&JobName>) -> Result<(JobSpec, Vec<String>), ApiError> {
+pub(super) fn parse(
+    body: &[u8],
+    named: Option<&JobName>,
+) -> Result<(JobSpec, Vec<String>), ApiError> {
     let check = |spec: &JobSpec| check(spec, named);
     let read = match named {
         Some(name) => json::parse_job_with_plugins(&with_name(body, name), &Plugins::Any, &check),
@@ -157,6 +160,20 @@ fn parse(body: &[u8], named: Option<&JobName>) -> Result<(JobSpec, Vec<String>),
         warnings.extend(json::time_warnings(&serde_json::from_slice(body).unwrap_or_default()));
     }
     Ok((spec, warnings))
+}
+
+/// Keeps a job confined unless its entry says otherwise. The cluster sets that option, so the
+/// files of a restricted role lack it, also when somebody else applies them.
+pub(super) fn keep_confined(state: &State, spec: &mut JobSpec, entry: &Value) {
+    let mut fields = entry.as_object().into_iter().flatten();
+    let was_confined = state.job(&spec.name).is_some_and(|job| job.spec.rules().confined);
+    if was_confined
+        && !fields.any(|(key, it)| key.eq_ignore_ascii_case("confined") && !it.is_null())
+    {
+        let mut rules = spec.rules().clone();
+        rules.confined = true;
+        spec.set_rules(rules);
+    }
 }
 
 /// Adds the name to a `body` without one. A body that is not an object is returned unchanged.
@@ -198,7 +215,7 @@ pub(super) struct Stored<'a> {
 }
 
 /// Saves `spec`, runs the job if the call asks for it, and returns the saved job.
-async fn put(
+pub(super) async fn put(
     asked: ApiCall,
     until: tokio::time::Instant,
     spec: JobSpec,

@@ -88,6 +88,7 @@ const FOR_ALL: &[(&str, &str)] = &[
     ("/editor/convert", "POST"),
     ("/editor/jobs", "POST"),
     ("/editor/matches", "POST"),
+    ("/editor/test-run", "POST"),
     ("/history", "GET"),
     ("/jobs", "GET"),
     ("/jobs/{job}", "GET"),

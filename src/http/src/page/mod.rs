@@ -47,6 +47,7 @@ mod static_files;
 mod step_details;
 mod step_graph;
 mod step_grid;
+mod test_run;
 mod timeline;
 mod trend;
 mod versions;
@@ -95,10 +96,11 @@ const ERROR_LEN_MAX: usize = 64 << 10;
 /// Maximum number of pauses that the banner lists.
 const BANNER_PAUSES_MAX: usize = 10;
 
-/// Returns the role for the routes that only read, although their method is POST.
-pub(super) fn needs() -> [((&'static str, Method), Option<Rank>); 3] {
-    ["/editor/jobs", "/editor/convert", "/editor/matches"]
-        .map(|path| ((path, Method::POST), Some(Rank::Viewer)))
+/// Returns the roles for the routes of the editor. Most only read, although their method is POST.
+pub(super) fn needs() -> impl Iterator<Item = ((&'static str, Method), Option<Rank>)> {
+    let reads = ["/editor/jobs", "/editor/convert", "/editor/matches"].map(|it| (it, Rank::Viewer));
+    let all = reads.into_iter().chain([("/editor/test-run", Rank::Editor)]);
+    all.map(|(path, rank)| ((path, Method::POST), Some(rank)))
 }
 
 /// Returns the routes of all pages. `provider` is the display name of the OpenID Connect provider.
@@ -136,6 +138,7 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/editor/jobs", post(definitions::list))
         .route("/editor/convert", post(definitions::convert))
         .route("/editor/matches", post(definitions::matches))
+        .route("/editor/test-run", post(test_run::create))
 }
 
 /// Returns the routes that need no token and no leader: the manual, and the static files.

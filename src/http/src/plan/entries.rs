@@ -25,6 +25,7 @@ use serde_json::{Value, json};
 
 use crate::audit::written;
 use crate::error::ApiError;
+use crate::jobs::keep_confined;
 use crate::query::invalid;
 use crate::selection::typed;
 use crate::{job_warnings, notifications, rules, secrets, teams, tokens};
@@ -51,20 +52,6 @@ impl Reader<'_> {
         if stored.as_ref() == Some(&text) { Ok(stored) } else { Err(wrong(text)) }
     }
 
-    /// Keeps a job confined unless its entry says otherwise. The cluster sets that option, so the
-    /// files of a restricted role lack it, also when somebody else applies them.
-    fn keep_confined(&self, spec: &mut JobSpec, entry: &Value) {
-        let mut fields = entry.as_object().into_iter().flatten();
-        let was_confined = self.state.job(&spec.name).is_some_and(|job| job.spec.rules().confined);
-        if was_confined
-            && !fields.any(|(key, it)| key.eq_ignore_ascii_case("confined") && !it.is_null())
-        {
-            let mut rules = spec.rules().clone();
-            rules.confined = true;
-            spec.set_rules(rules);
-        }
-    }
-
     /// Returns the job or setting of an entry, with warnings.
     pub(super) fn read(
         &self,
@@ -88,7 +75,7 @@ impl Reader<'_> {
                     valid::check_schedule_in(spec, self.state.zones())
                 });
                 let (mut spec, unknown) = read.map_err(of_spec)?;
-                self.keep_confined(&mut spec, entry);
+                keep_confined(self.state, &mut spec, entry);
                 let mut warnings = job_warnings::of(&spec, &unknown);
                 warnings.extend(self.old_ambiguity(&spec)?);
                 warnings.extend(time_warnings(entry).into_iter().chain(repeated));

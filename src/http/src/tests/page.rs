@@ -118,3 +118,24 @@ async fn pages_are_compressed_unless_another_site_asks_for_them() {
         assert_eq!(answer.text.starts_with('\x1f'), is_compressed, "{site}");
     }
 }
+
+#[tokio::test]
+async fn test_run_has_the_whole_definition_except_for_what_starts_it() {
+    let bench = Bench::start().await;
+    bench.put("boxed", json!({ "confined": true })).await;
+    for (name, confined, is_confined) in
+        [("", Some(true), true), ("boxed", None, true), ("boxed", Some(false), false)]
+    {
+        let definition = json!({
+            "name": name, "confined": confined, "slots": 3, "tags": { "dc": "dc1" }, "retries": 2,
+            "parents": ["other"], "disabled": true, "hook": { "token": { "secret": "s" } },
+            "executor": "shell", "executor_config": { "command": "id" },
+        });
+        let job = bench.post("/editor/test-run", definition.to_string()).await.json();
+        assert!(job["name"].as_str().is_some_and(|it| it.contains("-test-")), "{job}");
+        assert_eq!(job["confined"] == true, is_confined, "{job}");
+        assert_eq!(job["tags"], json!({ "dc": "dc1", "role": "cronclave:1" }));
+        let fields = ["slots", "schedule", "retries", "parents", "disabled", "hook"];
+        assert_eq!(json!(fields.map(|it| &job[it])), json!([3, "@manually", 0, null, false, null]));
+    }
+}

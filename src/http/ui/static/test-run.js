@@ -8,10 +8,6 @@ import { Terminal } from "./terminal.js";
 const dialog = document.getElementById("trial");
 const [status, output] = [dialog.querySelector("[role=status]"), dialog.querySelector("pre")];
 
-/** Tags for one of the nodes that match. Every node has the role `cronclave`. */
-const oneNode = (tags) => Object.fromEntries(Object.entries({ role: "cronclave", ...tags })
-  .map(([key, value]) => [key, `${String(value).split(":")[0]}:1`]));
-
 const follow = (execution) => {
   const terminal = new Terminal(output);
   status.replaceChildren(make("span.mark.mark-running", {}, "running"));
@@ -25,14 +21,8 @@ const follow = (execution) => {
 
 /** Runs the action of a job once, and shows its output until the dialog is closed. */
 export const testRun = async (job) => {
-  if (job.steps) throw new Error("A job with steps has no test run. Save it with the schedule @manually, and run it.");
-  // Roles and secrets that go by the beginning of a name or by a label cover this job too.
-  const name = `${(job.name || "job").slice(0, 60)}-test-${Math.random().toString(36).slice(2, 10)}`;
+  const { name } = await call("POST", "editor/test-run", job);
   const path = `v1/${jobPath(name)}`;
-  const { executor, executor_config: config, metadata, timezone, params } = job;
-  await call("PUT", path, {
-    displayname: "Temporary job of a test run", schedule: "@manually", tags: oneNode(job.tags), executor, executor_config: config, metadata, timezone, params,
-  });
   let execution;
   // These calls are sent even if the tab is closing.
   const cancel = () => execution && fetch(`${execution}/cancel`, { method: "POST", keepalive: true }).catch(() => undefined);

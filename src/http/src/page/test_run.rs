@@ -1,0 +1,77 @@
+//! `POST /editor/test-run`: saves the temporary job with which the editor tries a definition.
+
+use axum::body::Body;
+use axum::response::Response;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::options::{Expect, Rules, RunOn};
+use cronclave_core::state::State;
+use serde_json::{Map, Value};
+
+use crate::error::ApiError;
+use crate::{ApiCall, jobs, selection};
+
+/// Number of bytes of a job's name that the temporary job keeps.
+const STEM_LEN: usize = 240;
+
+/// Saves the temporary job for the definition in the body, as `POST /v1/jobs` would.
+pub(super) async fn create(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
+    let mut fields: Map<String, Value> = selection::parse(&asked.payload(body).await?)?;
+    // A form can be tried before it has a name and a schedule.
+    if fields.get("name").is_none_or(|name| name.is_null() || name == "") {
+        fields.insert("name".to_owned(), "job".into());
+    }
+    fields.insert("schedule".to_owned(), "@manually".into());
+    let definition = Value::Object(fields);
+    let (mut spec, _) = jobs::parse(definition.to_string().as_bytes(), None)?;
+    if spec.is_workflow() {
+        let text = "a job with steps has no test run: save it as @manually, and run it";
+        return Err(ApiError::BadRequest(text.to_owned()));
+    }
+    let until = ApiCall::deadline();
+    let view = asked.view(until).await?;
+    jobs::keep_confined(&view.state, &mut spec, &definition);
+    let name = temporary_name(&view.state, spec.name.as_str())?;
+    jobs::put(asked, until, temporary(name, spec), Vec::new()).await
+}
+
+/// Returns a new name of the same team. Roles and secrets for the beginning of `name` cover it too.
+fn temporary_name(state: &State, name: &str) -> Result<JobName, ApiError> {
+    let (stem, random) = (&name[..name.floor_char_boundary(STEM_LEN)], rand::random::<u32>());
+    let names = ['-', '_'].map(|sign| format!("{stem}{sign}test-{random:08x}"));
+    let own = names.iter().find(|it| state.teams().owner_of(it) == state.teams().owner_of(name));
+    own.and_then(|it| JobName::new(it).ok()).ok_or_else(|| {
+        ApiError::BadRequest(format!("the test run {} would belong to another team", names[0]))
+    })
+}
+
+/// Returns a job that runs as `spec` does, but only by hand, once, and on one node. It keeps every
+/// option that is not named here.
+fn temporary(name: JobName, mut spec: JobSpec) -> JobSpec {
+    spec.set_rules(Rules {
+        parents: Vec::new(),
+        run_on: RunOn::default(),
+        calendars: Vec::new(),
+        hook: None,
+        expect: Expect::default(),
+        managed_by: String::new(),
+        shared_with: Vec::new(),
+        pause_after_failures: None,
+        at_once: None,
+        ..spec.rules().clone()
+    });
+    // Every node has the role `cronclave`.
+    let role = spec.tags.get("role").and_then(|it| it.split(':').next()).unwrap_or("cronclave");
+    spec.tags.insert("role".to_owned(), format!("{role}:1"));
+    JobSpec {
+        name,
+        displayname: "Temporary job of a test run".to_owned().into(),
+        owner_email: String::new().into(),
+        disabled: false,
+        ephemeral: false,
+        retries: 0,
+        starts_at: None,
+        expires_at: None,
+        ..spec
+    }
+}
