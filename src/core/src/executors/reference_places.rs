@@ -9,7 +9,7 @@ use super::ecs::TaskSettings;
 use super::executor::{Executor, Service};
 use super::http::headers;
 use super::references::{self, Format, Kinds, Reference};
-use super::script_references::{self, IN_OTHER_SCRIPT, IN_PROGRAM, is_shell};
+use super::script_references::{self, IN_PROGRAM};
 use super::values::{Config, environment, flag, setting};
 
 /// Settings that say what runs, and with which permissions. Plugins may have them too.
@@ -67,8 +67,7 @@ impl Executor {
                 }
                 None => refuse(Some(first), &self.remedy()),
                 Some(Place::Command) if self.has_script(config) => {
-                    script_references::rewrite(text, kinds, |_| Some(String::new()))
-                        .and_then(|_| check_inner_scripts(&Self::Shell.words(&short), kinds))
+                    script_references::rewrite(text, kinds, |_| Some(String::new())).map(drop)
                 }
                 Some(Place::Command) => check_words(&self.words(&short), kinds),
                 Some(Place::Variables) => check_pairs(&short, &environment(&short), kinds),
@@ -97,12 +96,12 @@ impl Executor {
         }
     }
 
-    fn has_script(self, config: &Config) -> bool {
+    pub(super) fn has_script(self, config: &Config) -> bool {
         self == Self::Shell && setting(config, "shell").and_then(flag) == Some(true)
     }
 
     /// Returns the words of a command, or none if it cannot be split.
-    fn words(self, command: &str) -> Vec<String> {
+    pub(super) fn words(self, command: &str) -> Vec<String> {
         let config =
             |keys: [&str; 2]| Config::from(keys.map(|key| (key.to_owned(), command.to_owned())));
         let words = if self == Self::Docker {
@@ -121,28 +120,7 @@ fn refuse(found: Option<Reference<'_>>, place: &str) -> Result<(), String> {
 }
 
 fn check_words(words: &[String], kinds: Kinds) -> Result<(), String> {
-    refuse(words.first().and_then(|word| references::valid(word, kinds).next()), IN_PROGRAM)?;
-    check_inner_scripts(words, kinds)
-}
-
-/// Checks the scripts in commands such as `sh -c SCRIPT`.
-fn check_inner_scripts(words: &[String], kinds: Kinds) -> Result<(), String> {
-    // Options such as `-o pipefail`, or the user of `su`, can come between the shell and `-c`.
-    const BETWEEN_MAX: usize = 4;
-    let is_option =
-        |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
-    for (at, _) in words.iter().enumerate().filter(|(_, word)| is_shell(word)) {
-        let after = &words[at + 1..];
-        let is_file = after.first().is_some_and(|it| !it.starts_with('-'));
-        let option = after.iter().take(BETWEEN_MAX + 1).position(|word| is_option(word));
-        let Some(option) = option.filter(|_| !is_file || words[at].ends_with("su")) else {
-            continue;
-        };
-        let script = after[option..].iter().find(|word| !word.starts_with('-'));
-        let mut found = script.into_iter().flat_map(|script| references::valid(script, kinds));
-        refuse(found.find(|it| !it.is_time_or_id()), IN_OTHER_SCRIPT)?;
-    }
-    Ok(())
+    refuse(words.first().and_then(|word| references::valid(word, kinds).next()), IN_PROGRAM)
 }
 
 /// Checks that all references in `text` are in the values of the `pairs` that it has.

@@ -5,6 +5,8 @@
 //! which comes last, is the value if there is none. There is no other language. The leader looks
 //! the values up, and the node that runs the job inserts them.
 
+use super::script::syntax::is_in_name;
+
 /// The most bytes of the name of a parameter, a result or a step.
 pub const NAME_LEN_MAX: usize = 64;
 
@@ -179,6 +181,15 @@ pub fn all(
 /// Returns the valid references in `text`.
 pub fn valid(text: &str, kinds: Kinds) -> impl Iterator<Item = Reference<'_>> {
     all(text, kinds).filter_map(|(_, reference)| reference.ok())
+}
+
+/// Returns the names in `text` of the variables that have parameters, results or the item of a run.
+pub fn variables(text: &str) -> impl Iterator<Item = &str> {
+    let prefixes = ["CRONCLAVE_PARAM_", "CRONCLAVE_IN_"];
+    text.split(|c| !is_in_name(c)).filter(move |name| {
+        let has = |prefix: &&str| name.strip_prefix(prefix).is_some_and(|it| !it.is_empty());
+        *name == "CRONCLAVE_ITEM" || prefixes.iter().any(has)
+    })
 }
 
 /// Returns `text` with each valid reference replaced by what `with` returns, if that is anything.

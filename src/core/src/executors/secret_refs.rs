@@ -1,6 +1,11 @@
 //! References to secrets in the settings of executors: `${secret:NAME}` stands for the secret with
 //! this name. The node that runs the job inserts the value.
 
+use std::collections::BTreeMap;
+
+use super::script::flow;
+use super::script::parser::parse;
+use super::script::syntax::{Construct, Quotes};
 use crate::collections::string_map::StringMap;
 
 /// The most bytes of a secret's name.
@@ -20,8 +25,14 @@ pub fn is_name(name: &str) -> bool {
 /// If `text` begins with a reference to a secret, returns the name of the secret and the rest of
 /// `text`.
 pub fn at_start(text: &str) -> Option<(&str, &str)> {
-    let (name, rest) = text.strip_prefix(OPENING)?.split_once('}')?;
-    is_name(name).then_some((name, rest))
+    let rest = text.strip_prefix(OPENING)?;
+    let len = rest.bytes().take(NAME_LEN_MAX + 1).position(|byte| byte == b'}')?;
+    is_name(&rest[..len]).then(|| (&rest[..len], &rest[len + 1..]))
+}
+
+/// Returns the length of the reference to a secret with which `text` begins.
+pub(super) fn len_at_start(text: &str) -> Option<usize> {
+    at_start(text).map(|(_, rest)| text.len() - rest.len())
 }
 
 /// Returns the names of the secrets that `text` refers to.
@@ -55,34 +66,39 @@ pub fn fill<'a>(text: &str, value: impl Fn(&str) -> Option<&'a str>) -> String {
 /// `variable` returns. So the shell treats a secret as one word and never as an operator, whatever
 /// quotes surround it.
 pub fn in_script(script: &str, mut variable: impl FnMut(&str) -> String) -> String {
-    let (mut done, mut rest) = (String::with_capacity(script.len()), script);
-    let mut quote = None;
-    while let Some(next) = rest.chars().next() {
-        if let Some((name, after)) = at_start(rest) {
-            let variable = variable(name);
-            done.push_str(&match quote {
-                None => format!("\"${{{variable}}}\""),
-                Some('\'') => format!("'\"${{{variable}}}\"'"),
-                Some(_) => format!("${{{variable}}}"),
-            });
-            rest = after;
-            continue;
-        }
-        let mut len = next.len_utf8();
-        match (quote, next) {
-            // The character after a backslash is skipped.
-            (None | Some('"'), '\\') => len += rest[len..].chars().next().map_or(0, char::len_utf8),
-            (None, '\'' | '"') => quote = Some(next),
-            (None, '#') if done.is_empty() || done.ends_with(char::is_whitespace) => {
-                len = rest.find('\n').unwrap_or(rest.len());
-            }
-            (Some(open), _) if open == next => quote = None,
-            (_, _) => {}
-        }
-        done.push_str(&rest[..len]);
-        rest = &rest[len..];
+    if names(script).next().is_none() {
+        return script.to_owned();
     }
-    done
+    let parsed = parse(script, &len_at_start);
+    let (mut exposed, mut documents) = (None, BTreeMap::new());
+    let (mut done, mut end) = (String::with_capacity(script.len()), 0);
+    for place in &parsed.placeholders {
+        let (text, mut quotes) = (&script[place.range.clone()], place.quotes);
+        let mut is_code = || {
+            let exposed = exposed.get_or_insert_with(|| flow::exposed(&parsed));
+            exposed.as_ref().is_none_or(|all| all.contains_key(text))
+        };
+        // A here-document that is a script needs the quotes for the shell that reads it.
+        if let Quotes::Document(from, to) = quotes
+            && (place.within == Some(Construct::LiteralDocument) || is_code())
+        {
+            let read = || parse(&script[from..to], &len_at_start).placeholders;
+            let inner = documents.entry(from).or_insert_with(read);
+            let at = inner.binary_search_by_key(&place.range.start, |it| from + it.range.start);
+            let Ok(at) = at else { continue };
+            quotes = inner[at].quotes;
+        }
+        let variable = variable(&text[OPENING.len()..text.len() - 1]);
+        let dollar = if place.follows_dollar { "\\$" } else { "" };
+        done.push_str(&script[end..place.range.start - usize::from(place.follows_dollar)]);
+        done.push_str(&match quotes {
+            Quotes::None => format!("{dollar}\"${{{variable}}}\""),
+            Quotes::Single => format!("'{dollar}\"${{{variable}}}\"'"),
+            Quotes::Double | Quotes::Document(..) => format!("{dollar}${{{variable}}}"),
+        });
+        end = place.range.end;
+    }
+    done + &script[end..]
 }
 
 /// Returns whether one of these settings refers to a secret.
@@ -132,6 +148,10 @@ mod tests {
             ("echo \"\\\"${secret:a}\"", "echo \"\\\"${S}\""),
             ("echo '\\'${secret:a}", "echo '\\'\"${S}\""),
             ("# don't\necho ${secret:a}", "# don't\necho \"${S}\""),
+            ("a=\"$(b ${secret:a})\" `c '${secret:a}'`", "a=\"$(b \"${S}\")\" `c ''\"${S}\"''`"),
+            ("cat <<E\nit's ${secret:a}\nE\nb ${secret:a}", "cat <<E\nit's ${S}\nE\nb \"${S}\""),
+            ("ssh h <<E\nb ${secret:a}\nE", "ssh h <<E\nb \"${S}\"\nE"),
+            ("sh <<'E'\nb ${secret:a}\nE", "sh <<'E'\nb \"${S}\"\nE"),
             ("echo a#'${secret:a}'", "echo a#''\"${S}\"''"),
             ("echo \u{e4}\\", "echo \u{e4}\\"),
         ] {

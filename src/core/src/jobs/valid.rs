@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::collections::string_map::StringMap;
 use crate::executors::plugins::{PluginKind, Plugins};
 use crate::executors::references::{self, Kinds, RunFact, Subject};
-use crate::executors::{Executor, Quoted, SettingsError};
+use crate::executors::{Executor, Exposure, Quoted, SettingsError};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::STEPS;
 use crate::schedule::{Schedule, ScheduleError, Zones};
@@ -139,6 +139,10 @@ pub fn check_run(job: &JobSpec, run: &JobSpec) -> Result<(), String> {
         return Err("a job with steps has no settings to replace: use parameters".to_owned());
     }
     check_references(run)?;
+    let refusal = |it: &JobSpec| in_inner_script(&it.executor, &it.executor_config, job);
+    if let Some(why) = refusal(run).filter(|why| refusal(job).as_ref() != Some(why)) {
+        return Err(why);
+    }
     check_config(job, run, job.reference_kinds())
 }
 
@@ -221,12 +225,23 @@ pub fn ambiguity(spec: &JobSpec) -> Option<String> {
         let env = references::shortened(config.get("env")?, spec.reference_kinds());
         Executor::of(executor).env_ambiguity(&env)
     };
-    let in_env = || of_env(&spec.executor, &spec.executor_config);
+    let of_settings = |executor: &str, config: &StringMap| {
+        of_env(executor, config).or_else(|| in_inner_script(executor, config, spec))
+    };
+    let in_job = || of_settings(&spec.executor, &spec.executor_config);
     let in_steps = || {
         spec.rules().steps.all().iter().find_map(|step| {
-            let why = of_env(&step.executor, &step.executor_config)?;
+            let why = of_settings(&step.executor, &step.executor_config)?;
             Some(format!("step {}: {why}", step.name))
         })
     };
-    Schedule::ambiguity(&spec.schedule, &spec.name).or_else(in_env).or_else(in_steps)
+    Schedule::ambiguity(&spec.schedule, &spec.name).or_else(in_job).or_else(in_steps)
+}
+
+/// Returns the error for a reference that is written in the script of an inner shell.
+fn in_inner_script(executor: &str, config: &StringMap, job: &JobSpec) -> Option<String> {
+    let (executor, kinds) = (Executor::of(executor), job.reference_kinds());
+    references::valid(config.get(executor.command_key())?, kinds).next()?;
+    let why = executor.exposures(&config.into(), kinds).iter().find_map(Exposure::refusal)?;
+    Some(format!("{}: {why}", executor.command_key()))
 }

@@ -1,0 +1,203 @@
+//! The values of a run that a command may run as code: [`Executor::exposures`].
+//!
+//! Such a job gets a warning when it is saved, and its node starts it only with plain values.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::executor::Executor;
+use super::kubernetes::PodSettings;
+use super::references::{self, Kinds, Subject};
+use super::script::flow::{self, Danger};
+use super::script::parser::parse;
+use super::script::syntax::{Command, Part, Script, Word, leading_name};
+use super::secret_refs;
+use super::values::{Config, Quoted, environment};
+
+/// The characters besides letters and digits that mean nothing to a shell.
+const PLAIN: &str = "_-.,/:@+=%";
+
+/// Prefix of the variables with parameters.
+const PARAM: &str = "CRONCLAVE_PARAM_";
+
+/// Surrounds the number of a reference while a setting is split. No command can contain it.
+const MARK: char = '\0';
+
+/// What to do about a value in a text that another shell runs.
+const REMEDY: &str = "pass it as an argument, as in sh -c 'load \"$1\"' sh VALUE, or as input";
+
+/// A value of a run that a command may run as code.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Exposure {
+    /// The reference as it is written, or the name of the variable that has the value.
+    pub source: String,
+    danger: Danger,
+}
+
+impl Exposure {
+    /// Returns whether a character means nothing to a shell.
+    pub fn is_plain(c: char) -> bool {
+        c.is_alphanumeric() || PLAIN.contains(c)
+    }
+
+    /// Returns the name of the parameter, if the value is one.
+    pub fn param(&self) -> Option<String> {
+        match references::valid(&self.source, Kinds::ALL).next().map(|found| found.subject) {
+            Some(Subject::Param(name)) => Some(name),
+            Some(_) | None => self.source.strip_prefix(PARAM).map(str::to_ascii_lowercase),
+        }
+    }
+
+    /// Returns the warning for the author of the job. Arithmetic has none, since numbers pass.
+    pub fn warning(&self) -> Option<String> {
+        (self.danger != Danger::Arithmetic).then(|| {
+            format!(
+                "{} {}, so a run fails if its value has other characters than letters, digits and \
+                 {PLAIN}: {}",
+                self.source,
+                self.place(),
+                self.remedy()
+            )
+        })
+    }
+
+    /// Returns why a new job is rejected, if the value is certain to be read as a script.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        matches!(self.danger, Danger::InScript(_)).then(|| {
+            let place = "a script for another shell, which would run its value";
+            format!("{} cannot be in {place}: {REMEDY}", self.source)
+        })
+    }
+
+    /// Checks the value that a run has.
+    ///
+    /// # Errors
+    /// If it has a character that could be syntax in its place.
+    pub fn check(&self, value: &str) -> Result<(), String> {
+        let is_syntax = |c: &char| match self.danger == Danger::Arithmetic {
+            true => "$`".contains(*c),
+            false => !Self::is_plain(*c),
+        };
+        value.chars().find(is_syntax).map_or(Ok(()), |c| {
+            let (source, place, remedy) = (&self.source, self.place(), self.remedy());
+            Err(format!("the value of {source} has the character {c:?}, and {place}: {remedy}"))
+        })
+    }
+
+    fn place(&self) -> String {
+        match &self.danger {
+            Danger::InScript(program) | Danger::Code(program) => {
+                format!("can get into code that {} runs", Quoted::new(program))
+            }
+            Danger::Program => "can get into the name of a program".to_owned(),
+            Danger::Unclear => "is in a script that cannot be checked".to_owned(),
+            Danger::Arithmetic => "can get into an expression that a shell evaluates".to_owned(),
+        }
+    }
+
+    fn remedy(&self) -> &'static str {
+        match self.danger {
+            Danger::InScript(_) | Danger::Code(_) => REMEDY,
+            Danger::Program => "name the program, and pass the value as an argument",
+            Danger::Unclear => "use the syntax of POSIX without aliases, or move it to a file",
+            Danger::Arithmetic => "give a value without it",
+        }
+    }
+}
+
+impl Executor {
+    /// Returns the parameters, results and items that the command in `config` may run as code.
+    pub fn exposures(self, config: &BTreeMap<String, String>, kinds: Kinds) -> Vec<Exposure> {
+        if matches!(self, Self::Http | Self::Message(_) | Self::Plugin) {
+            return Vec::new();
+        }
+        let found = config.values().flat_map(|text| references::valid(text, kinds));
+        let found = found.filter(|it| !it.is_time_or_id()).map(|it| it.text);
+        let variables = config.values().flat_map(|text| references::variables(text));
+        let sources = Vec::from_iter(found.chain(variables).collect::<BTreeSet<_>>());
+        if sources.is_empty() {
+            return Vec::new();
+        }
+        let exposed = flow::exposed(&self.script(config, kinds, &sources));
+        let exposures = sources.into_iter().filter_map(|source| {
+            let danger = exposed.as_ref().map_or(Some(&Danger::Unclear), |all| all.get(source))?;
+            Some(Exposure { source: source.to_owned(), danger: danger.clone() })
+        });
+        exposures.collect()
+    }
+
+    /// Returns the name of the setting with the command.
+    pub(crate) fn command_key(self) -> &'static str {
+        if self == Self::Ecs { "overrides" } else { "command" }
+    }
+
+    /// Returns the command and the variables in `config` as a script. `sources` is sorted.
+    fn script(self, config: &Config, kinds: Kinds, sources: &[&str]) -> Script {
+        let text = |key: &str| config.get(key).map_or("", String::as_str);
+        let marked = |key: &str| {
+            references::replace(&text(key).replace(MARK, ""), kinds, |found| {
+                let at = sources.binary_search(&found.text);
+                Some(at.map_or_else(|_| "0".to_owned(), |at| format!("{MARK}{at}{MARK}")))
+            })
+        };
+        let (mut script, mut words) = (Script::default(), Vec::new());
+        if self.has_script(config) {
+            script = parse(text("command"), &|rest| match references::at_start(rest, kinds) {
+                Some(found) => Some(found.ok()?.text.len()),
+                None => secret_refs::len_at_start(rest),
+            });
+        } else {
+            words = self.words(marked(self.command_key()).trim());
+        }
+        if self == Self::Kubernetes && words.is_empty() {
+            words = words_of_pod(config).unwrap_or_default();
+        }
+        // The entry point of an image may be a shell.
+        if words.first().is_some_and(|first| first == "-c") {
+            words.splice(..1, ["eval".to_owned()]);
+            words.truncate(2);
+        }
+        let variables = environment(&marked("env")).into_iter();
+        script.body.push(vec![Command {
+            assignments: variables.map(|(name, it)| (name, self.word(&it, sources))).collect(),
+            words: words.iter().map(|it| self.word(it, sources)).collect(),
+            ..Command::default()
+        }]);
+        script
+    }
+
+    /// Returns the parts of an argument with marks.
+    fn word(self, marked: &str, sources: &[&str]) -> Word {
+        let mut word = Word::default();
+        for (at, mut rest) in marked.split(MARK).enumerate() {
+            if at % 2 == 1 {
+                let source = rest.parse().ok().and_then(|at: usize| sources.get(at));
+                word.parts.extend(source.map(|it| Part::Placeholder((*it).to_owned())));
+                continue;
+            }
+            while let Some(next) = rest.chars().next() {
+                // Kubernetes replaces `$(NAME)`, if there is such a variable.
+                if self == Self::Kubernetes
+                    && let Some(name) = rest.strip_prefix("$(").map(leading_name)
+                    && rest[2 + name.len()..].starts_with(')')
+                {
+                    word.parts.push(Part::Variable(name.to_owned()));
+                }
+                word.push(next);
+                rest = &rest[next.len_utf8()..];
+            }
+        }
+        word
+    }
+}
+
+/// Returns the command in the setting `pod`, of the container that gets the variables of the run.
+fn words_of_pod(config: &Config) -> Option<Vec<String>> {
+    let settings = PodSettings::parse(config).ok()?;
+    let containers = settings.pod["spec"]["containers"].as_array()?;
+    let main = containers.iter().find(|it| it["name"] == settings.container)?;
+    let words = ["command", "args"].into_iter().filter_map(|key| main[key].as_array()).flatten();
+    Some(words.filter_map(Value::as_str).map(str::to_owned).collect())
+}

@@ -1,0 +1,135 @@
+//! What well-known programs do with their arguments: [`Runner`], [`wrapped`].
+
+/// The way in which a program runs code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Runner {
+    /// A shell: it runs the script of `-c`, a file, or its input.
+    Shell,
+    /// It passes the value of `-c` to a shell, or else starts a shell or another program.
+    Login,
+    /// It joins its arguments to a script. With the options that have a value, and the number of
+    /// operands before the script.
+    Joins(&'static str, usize),
+    /// It passes its input to a shell.
+    Input,
+    /// It runs a file in the present shell.
+    Source,
+    /// It passes remote paths to a shell.
+    Copy,
+    /// It runs the code after one of these options, a file, or its input.
+    Interpreter(&'static str),
+    /// Its first operand is code.
+    Awk,
+}
+
+impl Runner {
+    /// Returns how the program with this name runs code, if it does.
+    pub(super) fn of(name: &str) -> Option<Self> {
+        Some(match name {
+            "sh" | "ash" | "bash" | "csh" | "dash" | "fish" | "ksh" | "mksh" | "rbash" | "tcsh"
+            | "zsh" => Self::Shell,
+            "su" | "runuser" | "flock" | "script" => Self::Login,
+            "ssh" | "autossh" | "rsh" => Self::Joins("BbcDEeFIiJLlmOoPpQRSWw", 1),
+            "sg" | "tmux" => Self::Joins("nst", 1),
+            "eval" | "trap" => Self::Joins("", 0),
+            "watch" | "parallel" | "pdsh" | "pssh" | "parallel-ssh" | "clush" => {
+                Self::Joins("hjlnw", 0)
+            }
+            "at" | "batch" | "crontab" => Self::Input,
+            "." | "source" => Self::Source,
+            "scp" | "rsync" => Self::Copy,
+            "awk" | "gawk" | "mawk" => Self::Awk,
+            _ => match name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.') {
+                "python" => Self::Interpreter("c"),
+                "perl" | "ruby" => Self::Interpreter("eE"),
+                "node" | "nodejs" => Self::Interpreter("ep"),
+                "php" => Self::Interpreter("r"),
+                _ => return None,
+            },
+        })
+    }
+
+    /// Returns whether an argument of an unknown program, as in `docker exec web sh`, is taken for
+    /// a program that runs code. Names such as `eval` and `watch` are ordinary subcommands there.
+    pub(super) fn is_unmistakable(name: &str, next: &str) -> bool {
+        match Self::of(name) {
+            Some(Self::Shell) => true,
+            Some(Self::Interpreter(_)) => next.starts_with('-'),
+            Some(_) | None => is_among(name, "ssh autossh su runuser flock xargs"),
+        }
+    }
+}
+
+/// Programs that never start one of their arguments.
+pub(super) const HARMLESS: &str = ": [ [[ cat cd chmod chown cp curl echo egrep grep jq ln logger \
+    ls mkdir mv pgrep pkill printf rm sed service systemctl tee test touch type wc which";
+
+/// Programs that write their input or their arguments to a file that an argument names.
+pub(super) const WRITERS: &str = "cp dd install ln mv sed sponge tee";
+
+/// Variables whose values a shell runs.
+pub(super) const CODE_VARIABLES: [&str; 5] =
+    ["BASH_ENV", "GIT_SSH_COMMAND", "PROMPT_COMMAND", "PS4", "RSYNC_RSH"];
+
+/// Returns whether `word` is in a list of words that spaces separate.
+pub(super) fn is_among(word: &str, list: &str) -> bool {
+    list.split(' ').any(|it| it == word)
+}
+
+/// Returns the last part of a path.
+pub(super) fn base_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+/// Returns whether a word is a group of short options with one of these letters.
+pub(super) fn has_option(word: &str, letters: &str) -> bool {
+    let group = word.strip_prefix('-').unwrap_or_default().chars();
+    group.take_while(char::is_ascii_alphanumeric).any(|letter| letters.contains(letter))
+}
+
+/// Returns the position of the word after the options and a number of `operands`. `valued` has the
+/// letters of the options that take a value.
+pub(super) fn after_options(words: &[&str], valued: &str, mut operands: usize) -> usize {
+    const VALUED: &str = "--adjustment --chdir --class --delimiter --group --init-file \
+        --kill-after --max-args --max-procs --rcfile --regid --reuid --signal --timeout --unset \
+        --user --wait";
+    let mut at = 0;
+    while let Some(word) = words.get(at) {
+        if word.starts_with("--") {
+            at += usize::from(is_among(word, VALUED));
+        } else if word.starts_with(['-', '+']) {
+            at += usize::from(word.find(|c| valued.contains(c)) == Some(word.len() - 1));
+        } else if operands == 0 {
+            break;
+        } else {
+            operands -= 1;
+        }
+        at += 1;
+    }
+    at.min(words.len())
+}
+
+/// For a program that starts another one, returns the position of that one among the arguments.
+/// Assignments to variables may come first.
+pub(super) fn wrapped(name: &str, arguments: &[&str]) -> Option<usize> {
+    let (valued, operands) = match name {
+        "command" if arguments.first().is_some_and(|it| has_option(it, "vV")) => return None,
+        "builtin" | "busybox" | "chronic" | "command" | "coproc" | "nohup" | "setpriv"
+        | "setsid" | "unshare" => ("", 0),
+        "chroot" | "chrt" | "gosu" | "su-exec" | "taskset" => ("", 1),
+        "sudo" | "doas" | "runuser" => ("CDghpRrTtUu", 0),
+        "env" => ("Cu", 0),
+        "exec" => ("a", 0),
+        "flock" => ("Ew", 1),
+        "nice" | "ionice" => ("cnp", 0),
+        "stdbuf" => ("eio", 0),
+        "time" => ("fo", 0),
+        "timeout" => ("ks", 1),
+        "xargs" => ("adEILnPs", 0),
+        "find" => {
+            return arguments.iter().position(|it| is_among(it, "-exec -execdir")).map(|at| at + 1);
+        }
+        _ => return None,
+    };
+    Some(after_options(arguments, valued, operands))
+}
