@@ -90,6 +90,13 @@ pub(super) enum StartError {
     /// A reference is in a place of the script that cannot be made safe.
     #[error("command: {0}")]
     Reference(String),
+    /// The arguments or the variables exceed a limit of the system.
+    #[error(
+        "the command is too long with its values: Linux allows 128 KiB for an argument or a \
+         variable, and usually 2 MiB for all; set shell to \"true\", and pass a long value as \
+         input: printf %s VALUE | PROGRAM"
+    )]
+    TooLong,
     /// The file for the results cannot be created.
     #[error("cannot create the file for the results: {0}")]
     ResultFile(io::Error),
@@ -121,6 +128,7 @@ impl StartError {
             | Self::Forbidden(..)
             | Self::NotAllowed(_)
             | Self::Reference(_)
+            | Self::TooLong
             | Self::Directory(..) => return false,
         };
         let passing = [Errno::EAGAIN, Errno::EMFILE, Errno::ENFILE, Errno::ENOMEM, Errno::ETXTBSY];
@@ -196,9 +204,10 @@ impl ShellCommand {
             self.check_directory(directory)?;
         }
         let file = self.result_file(user)?;
-        let failed = |error| {
+        let failed = |error: io::Error| {
             let command = Quoted::new(&settings.command);
             match &account {
+                _ if error.kind() == io::ErrorKind::ArgumentListTooLong => StartError::TooLong,
                 Some(account) => StartError::SpawnAs(error, command, quoted(account)),
                 None => StartError::Spawn(error, command),
             }

@@ -46,6 +46,7 @@ mod process;
 mod program_protocol;
 mod request_pace;
 mod result_file;
+mod result_lines;
 mod results;
 mod run_values;
 mod secrets;
@@ -550,6 +551,7 @@ impl Shared {
         } else {
             self.allowed.check_executor(executor)?;
         }
+        run_values::check_exposed(executor, &spec)?;
         let confined = self.confiner.of(&spec)?;
         let stores = self.secret_stores.get_or_init(Arc::default);
         let secrets = match known {

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::jobs::exact_numbers::ExactNumbers;
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use serde::{Deserialize, Serialize};
 
-use super::results::{Fields, Results, with_exact_integers};
+use super::results::{Fields, Results};
 use super::run_values::Marked;
 
 /// Longer lines are output as they are.
@@ -96,9 +97,9 @@ impl ProgramOutput {
     fn hear_results(&mut self, line: &[u8]) -> bool {
         let Some(results) = &mut self.results else { return false };
         let text = str::from_utf8(line).ok().filter(|text| text.trim_start().starts_with('{'));
-        let read = |text| serde_json::from_str::<ResultsLine>(&with_exact_integers(text)).ok();
-        let Some(line) = text.and_then(read) else { return false };
-        results.add(line.results);
+        let Some((json, numbers)) = text.map(ExactNumbers::take) else { return false };
+        let Ok(line) = serde_json::from_str::<ResultsLine>(&json) else { return false };
+        results.add(line.results, &numbers);
         true
     }
 

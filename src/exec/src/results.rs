@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::jobs::exact_numbers::ExactNumbers;
 use cronclave_core::jobs::execution::{Outcome, RunResult};
 use cronclave_core::jobs::run_values::{self, Datum, Values};
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
+use super::result_lines;
 use super::secrets::Known;
 
 /// The most bytes of a file, a response or a line with results. They are held in memory, and can
@@ -22,13 +24,19 @@ pub(super) struct Results {
     /// The names that a step has declared, with their JSON pointers. `None` if all are kept.
     declared: Option<BTreeMap<String, String>>,
     found: Result<Values, String>,
+    /// A warning that becomes the reason of a success.
+    warning: Option<String>,
 }
 
 impl Results {
     /// Returns no results yet, or `None` if nothing reads those of this execution.
     pub(super) fn of(spec: &LaunchSpec) -> Option<Self> {
         let wanted = spec.run.results.as_ref().filter(|it| !(spec.run.is_step && it.is_empty()))?;
-        Some(Self { declared: spec.run.is_step.then(|| wanted.clone()), found: Ok(Values::new()) })
+        Some(Self {
+            declared: spec.run.is_step.then(|| wanted.clone()),
+            found: Ok(Values::new()),
+            warning: None,
+        })
     }
 
     /// Like [`of`](Self::of), for an executor that gives only declared results.
@@ -44,14 +52,14 @@ impl Results {
     }
 
     /// Adds results. Of two with the same name, the last one counts.
-    pub(super) fn add(&mut self, Fields(fields): Fields) {
-        let Self { declared, found: Ok(found) } = self else { return };
+    pub(super) fn add(&mut self, Fields(fields): Fields, numbers: &ExactNumbers) {
+        let Self { declared, found: Ok(found), .. } = self else { return };
         let added = fields.iter().try_for_each(|(key, value)| {
             match (run_values::name(key), &*declared) {
                 (Err(why), None) => return Err(format!("cannot read its results: {why}")),
                 (Err(_), Some(_)) => {}
                 (Ok(name), Some(declared)) if !declared.contains_key(&name) => {}
-                (Ok(name), _) => drop(found.insert(name, Datum::from(value))),
+                (Ok(name), _) => drop(found.insert(name, Datum::exact(value, numbers))),
             }
             Ok(())
         });
@@ -64,7 +72,11 @@ impl Results {
     pub(super) fn read_file(&mut self, bytes: &[u8]) {
         let fields = text_of(bytes).and_then(|text| match text.trim_start().starts_with('{') {
             true => object(text),
-            false => lines(text),
+            false => {
+                let lines = result_lines::read(text, self.declared.as_ref())?;
+                self.warning = lines.warning;
+                Ok((Fields(lines.fields), ExactNumbers::default()))
+            }
         });
         self.add_from("the file CRONCLAVE_RESULT", fields);
     }
@@ -77,19 +89,21 @@ impl Results {
     /// Reads the declared results from a JSON response.
     pub(super) fn read_response(&mut self, bytes: &[u8]) {
         let fields = text_of(bytes).and_then(|text| {
-            let response: Value = serde_json::from_str(&with_exact_integers(text))
-                .map_err(|error| format!("it is not JSON: {error}"))?;
+            let (json, numbers) = ExactNumbers::take(text);
+            let response: Value =
+                serde_json::from_str(&json).map_err(|error| format!("it is not JSON: {error}"))?;
             let field = |(name, pointer): (&String, &String)| {
                 Ok((name.clone(), pointed(&response, name, pointer)?.clone()))
             };
-            self.declared.iter().flatten().map(field).collect::<Result<_, String>>().map(Fields)
+            let fields = self.declared.iter().flatten().map(field);
+            Ok((Fields(fields.collect::<Result<_, String>>()?), numbers))
         });
         self.add_from("the response", fields);
     }
 
-    fn add_from(&mut self, source: &str, fields: Result<Fields, String>) {
+    fn add_from(&mut self, source: &str, fields: Result<(Fields, ExactNumbers), String>) {
         match fields {
-            Ok(fields) => self.add(fields),
+            Ok((fields, numbers)) => self.add(fields, &numbers),
             Err(why) => self.fail(format!("cannot read the results from {source}: {why}")),
         }
     }
@@ -107,7 +121,10 @@ impl Results {
         let reason = match self.found {
             Ok(results) => match results.iter().find(has_secret) {
                 Some((name, _)) => format!("the result {name} contains a secret of the run"),
-                None => return RunResult { results, ..result },
+                None => {
+                    let reason = self.warning.unwrap_or(result.reason);
+                    return RunResult { results, reason, ..result };
+                }
             },
             Err(reason) => reason,
         };
@@ -137,55 +154,13 @@ fn text_of(bytes: &[u8]) -> Result<&str, String> {
     Ok(text.trim_start_matches('\u{feff}'))
 }
 
-fn object(text: &str) -> Result<Fields, String> {
+fn object(text: &str) -> Result<(Fields, ExactNumbers), String> {
     if !text.trim_start().starts_with('{') {
         return Err("it is not a JSON object".to_owned());
     }
-    serde_json::from_str(&with_exact_integers(text))
-        .map_err(|error| format!("it is not one JSON object: {error}"))
-}
-
-fn lines(text: &str) -> Result<Fields, String> {
-    let lines = text.lines().map(|line| line.trim_start().trim_start_matches('\u{feff}')).zip(1..);
-    let lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
-    let field = |(line, number): (&str, usize)| {
-        let is_word = |name: &str| !name.is_empty() && !name.contains(char::is_whitespace);
-        let Some((name, value)) = line.split_once('=').filter(|it| is_word(it.0.trim_end())) else {
-            return Err(format!(
-                "line {number} is not name=value; a value with line breaks needs a JSON object"
-            ));
-        };
-        // In `name = value`, the spaces belong to the sign.
-        let value = if name.ends_with([' ', '\t']) { value.trim_start() } else { value };
-        Ok((name.to_owned(), Value::from(value.trim_end_matches('\r'))))
-    };
-    lines.map(field).collect::<Result<_, _>>().map(Fields)
-}
-
-/// Returns JSON in which integers beyond 64 bits are texts. As numbers they would be rounded.
-pub(super) fn with_exact_integers(json: &str) -> String {
-    let (mut done, mut rest, mut is_text) = (String::with_capacity(json.len()), json, false);
-    while let Some(next) = rest.chars().next() {
-        let mut len = next.len_utf8();
-        let mut quote = "";
-        match next {
-            '\\' => len += rest[len..].chars().next().map_or(0, char::len_utf8),
-            '"' => is_text = !is_text,
-            '-' | '0'..='9' if !is_text => {
-                let is_after = |c: char| !c.is_ascii_digit() && !"+-.eE".contains(c);
-                len = rest.find(is_after).unwrap_or(rest.len());
-                let number = &rest[..len];
-                let is_integer = len > 1 && number[1..].bytes().all(|it| it.is_ascii_digit());
-                if is_integer && number.parse::<i64>().is_err() && number.parse::<u64>().is_err() {
-                    quote = "\"";
-                }
-            }
-            _ => {}
-        }
-        done.extend([quote, &rest[..len], quote]);
-        rest = &rest[len..];
-    }
-    done
+    let (json, numbers) = ExactNumbers::take(text);
+    let fields = serde_json::from_str(&json);
+    Ok((fields.map_err(|error| format!("it is not one JSON object: {error}"))?, numbers))
 }
 
 /// The fields of a JSON object, in their order.

@@ -7,14 +7,18 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::executors::references::{self, Kinds, Reference};
-use cronclave_core::executors::{script_references, secret_refs};
+use cronclave_core::executors::{Executor, Exposure, script_references, secret_refs};
 use cronclave_net::url::escape;
 
 use super::Task;
 
 /// Prefix of the variables with the values that a script refers to.
 const VARIABLE: &str = "CRONCLAVE_VALUE_";
+
+/// The most bytes of a value in one variable. Linux starts no process with one of 128 KiB.
+const PIECE_LEN_MAX: usize = 100 << 10;
 
 /// The settings of an execution with marks, and what the marks stand for.
 pub(super) struct Marked<'a> {
@@ -81,7 +85,8 @@ impl<'a> Marked<'a> {
     /// Returns a URL with its secrets as they are, and its values percent-encoded.
     ///
     /// # Errors
-    /// If a value would lead to another path: servers resolve `.` and `..` in any encoding.
+    /// If a value would lead to another path: servers resolve `.` and `..` in any encoding, and
+    /// `/orders/` without an id means all orders.
     pub(super) fn url(&self, url: &str) -> Result<String, String> {
         let encoded = self.values.iter().map(|(name, value)| (&**name, escape(value)));
         let encoded: BTreeMap<&str, String> = encoded.collect();
@@ -95,6 +100,13 @@ impl<'a> Marked<'a> {
             if filled != segment && (dots == "." || dots == "..") {
                 return Err(format!("a value in url gives the path segment {dots:?}"));
             }
+            // `/orders/.json` is the whole collection too.
+            let stem = segment.split(['.', ';']).next().unwrap_or_default();
+            if !stem.is_empty() && secret_refs::fill(stem, value).is_empty() {
+                return Err("a value in the path of url is empty, so the request would go to \
+                            another resource"
+                    .to_owned());
+            }
         }
         Ok(secret_refs::fill(url, |name| value(name).or_else(|| secrets(name))))
     }
@@ -102,6 +114,18 @@ impl<'a> Marked<'a> {
 
 fn value_of<'a>(task: &'a Task, reference: &Reference<'_>) -> Option<&'a str> {
     task.spec.run.values.get(reference.text).map(String::as_str)
+}
+
+/// Checks the values that the command of an execution may run as code.
+///
+/// # Errors
+/// If one of them is not plain.
+pub(super) fn check_exposed(executor: Executor, spec: &LaunchSpec) -> Result<(), String> {
+    executor.exposures(&spec.config, Kinds::ALL).iter().try_for_each(|exposure| {
+        let (run, source) = (&spec.run, &exposure.source);
+        let value = run.values.get(source).or_else(|| run.variables.get(source));
+        value.map_or(Ok(()), |value| exposure.check(value))
+    })
 }
 
 /// Returns a script with variables in place of its references, and adds these to `variables`.
@@ -113,26 +137,44 @@ pub(super) fn in_script(
     script: &str,
     variables: &mut Vec<(String, String)>,
 ) -> Result<String, String> {
-    if task.spec.run.values.is_empty() {
+    // A script with secrets is parsed too, so it has the same limits.
+    if task.spec.run.values.is_empty() && secret_refs::names(script).next().is_none() {
         return Ok(script.to_owned());
     }
-    let mut names = BTreeMap::new();
-    script_references::rewrite(script, Kinds::ALL, |found| {
+    let (mut names, mut joins) = (BTreeMap::new(), String::new());
+    let script = script_references::rewrite(script, Kinds::ALL, |found| {
         let value = value_of(task, found)?;
         let name = names.entry(found.text.to_owned()).or_insert_with(|| {
             let name = format!("{VARIABLE}{}", variables.len());
-            variables.push((name.clone(), value.to_owned()));
+            match value.len() <= PIECE_LEN_MAX {
+                true => variables.push((name.clone(), value.to_owned())),
+                false => joins.push_str(&in_pieces(&name, value, variables)),
+            }
             name
         });
         Some(name.clone())
-    })
+    })?;
+    Ok(joins + &script)
+}
+
+/// Adds a long value to `variables` in pieces, and returns the commands that join them. The
+/// variable `name` is not exported, so the script can still start programs.
+fn in_pieces(name: &str, mut value: &str, variables: &mut Vec<(String, String)>) -> String {
+    let mut pieces = Vec::new();
+    while !value.is_empty() {
+        let (piece, rest) = value.split_at(value.floor_char_boundary(PIECE_LEN_MAX));
+        let variable = format!("{name}_{}", pieces.len());
+        variables.push((variable.clone(), piece.to_owned()));
+        pieces.push(variable);
+        value = rest;
+    }
+    format!("{name}=${}; unset {}; ", pieces.join("$"), pieces.join(" "))
 }
 
 /// Returns a script with its values, for `allow-commands`. Special characters in them get a
 /// backslash, so that no value passes for the syntax of an allowed script.
 pub(super) fn finished_script(task: &Task, script: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "_-.,/:@+=%".contains(c);
-    let escaped = |c: char| (!is_plain(c)).then_some('\\').into_iter().chain([c]);
+    let escaped = |c: char| (!Exposure::is_plain(c)).then_some('\\').into_iter().chain([c]);
     references::replace(script, Kinds::ALL, |found| match value_of(task, found)? {
         "" => Some("''".to_owned()),
         value => Some(value.chars().flat_map(escaped).collect()),

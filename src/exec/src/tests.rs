@@ -16,6 +16,7 @@ mod container;
 mod ecs;
 mod grace;
 mod http;
+mod inner_shells;
 mod leftover_processes;
 mod message;
 mod outputs;

@@ -66,7 +66,7 @@ pub(super) fn of(
         None => state.children_of(&record.job).next().map(|_| BTreeMap::new()),
     };
     Ok(RunContext {
-        variables: known.variables(state),
+        variables: known.variables(state, config)?,
         values,
         results,
         is_step: workflow.is_some(),
@@ -132,7 +132,11 @@ impl Known<'_> {
         }
     }
 
-    fn variables(&self, state: &State) -> BTreeMap<String, String> {
+    fn variables(
+        &self,
+        state: &State,
+        config: &BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, String> {
         let facts = RunFact::ALL.iter().filter(|(fact, ..)| *fact != RunFact::Time);
         let facts = facts
             .filter_map(|(fact, _, name)| Some(((*name).to_owned(), self.fact(*fact)?.text())));
@@ -143,10 +147,25 @@ impl Known<'_> {
             .extend(self.params.iter().map(|(name, datum)| (named("PARAM", name), datum.text())));
         let mut room = INPUTS_LEN_MAX;
         for (name, text) in self.inputs(state).iter().map(|(name, datum)| (name, datum.text())) {
+            let variable = named("IN", name);
             if text.len() <= VARIABLE_LEN_MAX.min(room) {
                 room -= text.len();
-                variables.insert(named("IN", name), text);
+                variables.insert(variable, text);
+            } else if config
+                .values()
+                .flat_map(|it| references::variables(it))
+                .any(|it| it == variable)
+            {
+                return Err(format!(
+                    "the result {name} has {} bytes, too many for the variable {variable}: use \
+                     ${{result:STEP.{name}}} in a script",
+                    text.len()
+                ));
             }
+        }
+        if let Some(step) = &self.record.course.step {
+            let id = format!("{}.{}.{}.{}", step.run, step.round, step.name, step.part);
+            variables.insert("CRONCLAVE_STEP_ID".to_owned(), id);
         }
         if let Some((run, at)) = self.step()
             && let Some((step, _)) = run.step(at)
@@ -156,6 +175,6 @@ impl Known<'_> {
                 variables.insert("CRONCLAVE_OUTCOME".to_owned(), run.outcome_so_far().to_owned());
             }
         }
-        variables
+        Ok(variables)
     }
 }

@@ -5,6 +5,7 @@
 //! | [`job`], [`options`] | jobs as clients define them, and as the cluster stores them |
 //! | [`execution`], [`run_status`] | one attempt on one node; the result of a run |
 //! | [`run_details`], [`run_values`] | the time, parameters and results of a run |
+//! | [`exact_numbers`] | keeps all digits of the numbers in results |
 //! | [`workflow_run`], [`backfill`] | the progress of a run with steps; runs for a past period |
 //! | [`workflow_walk`] | tries the rules for steps with invented outcomes |
 //! | [`lineage`] | what the run of a child job inherits from its parents |
@@ -27,6 +28,7 @@ pub mod access;
 pub mod backfill;
 pub mod calendars;
 pub mod definitions;
+pub mod exact_numbers;
 pub mod execution;
 pub mod execution_totals;
 pub mod exit_status;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::exact_numbers::{ExactNumbers, quote_long_numbers};
 use crate::executors::references::NAME_LEN_MAX;
 
 /// The most results of one execution.
@@ -16,11 +17,30 @@ pub const RESULTS_LEN_MAX: usize = 64 << 10;
 /// Values by their names.
 pub type Values = BTreeMap<String, Datum>;
 
+/// How `for_each` and `if` read numbers. It depends on the level of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Precision {
+    /// With about 16 digits.
+    Rounded,
+    /// With all their digits.
+    Exact,
+}
+
 /// The value of a parameter or result. It is stored as JSON text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Datum(String);
 
 impl Datum {
+    /// Returns a part of the JSON from which `numbers` were taken.
+    pub fn exact(part: &Value, numbers: &ExactNumbers) -> Self {
+        Self(numbers.restore(part))
+    }
+
+    /// Returns the value for an answer of the API: a number that would be rounded is a text.
+    pub(crate) fn shown(&self) -> Value {
+        serde_json::from_str(&quote_long_numbers(&self.0)).unwrap_or_default()
+    }
+
     /// Returns the value as JSON text.
     pub fn json(&self) -> &str {
         &self.0
@@ -42,9 +62,13 @@ impl Datum {
     }
 
     /// Returns the elements, if the value is a list or a text that has a JSON list.
-    pub(crate) fn elements(&self) -> Option<Vec<Self>> {
-        let elements: Vec<Value> = serde_json::from_str(&self.text()).ok()?;
-        Some(elements.iter().map(Self::from).collect())
+    pub(crate) fn elements(&self, precision: Precision) -> Option<Vec<Self>> {
+        let (json, numbers) = match precision {
+            Precision::Exact => ExactNumbers::take(&self.text()),
+            Precision::Rounded => (self.text(), ExactNumbers::default()),
+        };
+        let elements: Vec<Value> = serde_json::from_str(&json).ok()?;
+        Some(elements.iter().map(|element| Self::exact(element, &numbers)).collect())
     }
 
     /// Returns the list of these values.
@@ -67,7 +91,7 @@ impl From<&str> for Datum {
 
 /// Returns the values as a JSON object.
 pub fn as_json(values: &Values) -> Value {
-    Value::Object(values.iter().map(|(name, datum)| (name.clone(), datum.value())).collect())
+    Value::Object(values.iter().map(|(name, datum)| (name.clone(), datum.shown())).collect())
 }
 
 /// Returns the number of bytes of the values and their names.

@@ -304,7 +304,7 @@ impl<'a> From<&'a Execution> for ExecutionView<'a> {
             run: row.run(),
             params: params.filter(|params| !params.is_empty()).map(as_json),
             step: step.map(|step| step.name.as_str()),
-            item: step.and_then(|step| step.item.as_ref()).map(Datum::value),
+            item: step.and_then(|step| step.item.as_ref()).map(Datum::shown),
             round: step.map(|step| step.round).or(workflow.map(|run| run.round)),
             results: row.course.results.as_deref().map(as_json),
             backfill: row.backfill().map(|id| id.to_string()),

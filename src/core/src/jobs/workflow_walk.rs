@@ -7,7 +7,7 @@ use crate::id::{NodeName, Revision};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 use crate::jobs::run_details::RunTimes;
-use crate::jobs::run_values::{Datum, Values};
+use crate::jobs::run_values::{Datum, Precision, Values};
 use crate::jobs::workflow_run::{Event, WorkflowRun};
 use crate::time::Wall;
 
@@ -46,10 +46,11 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
     let node = NodeName::new("any").map_err(|error| error.to_string())?;
     let mut now = Wall::EPOCH;
     while !run.has_ended() {
-        let begun = run.advance(now).into_iter().filter_map(|event| match event {
-            Event::Begins(at, part) => Some((at, part)),
-            Event::Passed(_) => None,
-        });
+        let begun =
+            run.advance(now, Precision::Exact).into_iter().filter_map(|event| match event {
+                Event::Begins(at, part) => Some((at, part)),
+                Event::Passed(_) => None,
+            });
         let begun: Vec<(usize, usize)> = begun.collect();
         run.cancels += u32::from(begun.iter().any(|(at, _)| Some(*at) == cancel_in));
         for (at, part) in begun {

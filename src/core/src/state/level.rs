@@ -130,6 +130,9 @@ impl Level {
     /// The first level with steps, parameters, results, runs for a chosen time, and backfills.
     pub const STEPS: Self = Self(9);
 
+    /// `for_each` and `if` of steps use all digits of a number.
+    pub(super) const EXACT_NUMBERS: Self = Self(10);
+
     /// The first level with [teams](crate::jobs::teams), confined jobs, and secrets that are only
     /// for jobs or only for notification rules.
     pub const TEAMS: Self = Self(9);

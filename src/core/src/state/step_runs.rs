@@ -21,11 +21,12 @@ use crate::jobs::notifications::Occasion;
 use crate::jobs::options::Expect;
 use crate::jobs::run_details::{RunRequest, RunTimes, StepExecution};
 use crate::jobs::run_status::{Group, JobStatus};
-use crate::jobs::run_values::{self, Values};
+use crate::jobs::run_values::{self, Precision, Values};
 use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::level::Level;
 use crate::state::run_command::Repeat;
 use crate::state::waiting_runs::Verdict;
 
@@ -104,7 +105,10 @@ impl State {
     pub(super) fn advance_runs(&mut self, turn: &mut Turn) {
         while let Some(id) = turn.runs.first().copied() {
             let now = turn.stamp;
-            for event in self.edit_run(turn, id, |run| run.advance(now)).unwrap_or_default() {
+            let is_exact = self.level() >= Level::EXACT_NUMBERS;
+            let precision = if is_exact { Precision::Exact } else { Precision::Rounded };
+            let events = self.edit_run(turn, id, |run| run.advance(now, precision));
+            for event in events.unwrap_or_default() {
                 self.carry_out_event(turn, id, event);
             }
             turn.runs.remove(&id);

@@ -42,6 +42,7 @@ async fn file_is_read_as_people_write_it() {
     let large = "18446744073709551616";
     for (text, right) in [
         ("", json!({})),
+        ("rows<<END\n a=1\n\n# b\nEND\nurl=a<<b", json!({ "rows": " a=1\n\n# b", "url": "a<<b" })),
         ("\u{feff}Rows=1\r\n\r\n# a\nurl = a=b, c\nrows=2", json!({"rows": "2", "url": "a=b, c"})),
         ("rows=\nother=1\nno-name=2\n", json!({ "rows": "" })),
         (
@@ -85,6 +86,31 @@ async fn results_that_cannot_be_kept_fail_the_execution() {
         let found = given(spec, &[]).await.unwrap_err();
         assert!(found.contains(reason), "{command}: {found}");
     }
+}
+
+#[tokio::test]
+async fn value_of_several_lines_is_never_cut_silently() {
+    let spec = |value: &str| script(&format!("echo 'a={value}' > $CRONCLAVE_RESULT"), &[]);
+    let base64 = format!("{}\nYQ==", "YWFh".repeat(19));
+    for value in ["s3://b/day=1\ns3://b/day=2", "B=1\nC=2", "list\nday=1\nday=2", &base64] {
+        let reason = given(spec(value), &["a"]).await.unwrap_err();
+        assert!(reason.contains("seems to continue line 1"), "{value}: {reason}");
+    }
+    given(spec("day=1\nday=2"), &[]).await.unwrap_err();
+    for value in ["text\nb=1", "text\n# title"] {
+        let result = run_on(terms(), wanting(spec(value), &["a"])).await;
+        assert_eq!(result.outcome, Outcome::Succeeded);
+        assert!(result.reason.starts_with("line 2 of CRONCLAVE_RESULT"), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn numbers_keep_their_digits() {
+    let list = r#"[1.10,"0.5",{"b":12345678901234567.89},1e3,-0.0]"#;
+    let spec = script(&format!("echo '{{\"a\": {list}}}' > $CRONCLAVE_RESULT"), &[]);
+    let results = run_on(terms(), wanting(spec, &["a"])).await.results;
+    assert_eq!(results["a"].text(), list);
+    assert_eq!(as_json(&results)["a"][2]["b"], "12345678901234567.89");
 }
 
 #[tokio::test]

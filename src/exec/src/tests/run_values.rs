@@ -4,6 +4,7 @@ use axum::Router;
 use axum::http::{HeaderMap, Uri};
 use cronclave_core::executors::references::{self, Format, Kinds};
 use cronclave_core::jobs::json::parse_job;
+use cronclave_core::jobs::options::parameters::PARAMS_LEN_MAX;
 use cronclave_core::jobs::valid;
 use serde_json::{Value, json};
 
@@ -31,7 +32,9 @@ pub(super) fn order(executor: &str, config: &[(&str, &str)], value: &str) -> Lau
         let text = (found.format == Format::Json).then(|| json!(value).to_string());
         spec.run.values.insert(found.text.to_owned(), text.unwrap_or_else(|| value.to_owned()));
     }
-    spec.run.variables.insert("CRONCLAVE_PARAM_P".to_owned(), value.to_owned());
+    if value.len() <= PARAMS_LEN_MAX {
+        spec.run.variables.insert("CRONCLAVE_PARAM_P".to_owned(), value.to_owned());
+    }
     spec
 }
 
@@ -55,7 +58,7 @@ fn save(mut job: Value) -> Result<(), String> {
     job["name"] = json!("a");
     job["schedule"] = json!("@manually");
     job["params"] = json!({ "p": { "type": "text" } });
-    let saved = parse_job(job.to_string().as_bytes(), &valid::check_schedule);
+    let saved = parse_job(job.to_string().as_bytes(), &valid::check_new);
     saved.map(drop).map_err(|error| error.to_string())
 }
 
@@ -115,6 +118,29 @@ async fn value_is_one_argument_or_variable_and_is_never_searched() {
 }
 
 #[tokio::test]
+async fn long_value_reaches_a_script_and_fails_a_command_with_a_reason() {
+    let value = "\u{20ac} '\n".repeat(174_000);
+    let script = "#!/bin/sh\nprintf %s ${param:p} | wc -c";
+    let result = run(order("shell", &[("command", script), ("shell", "1")], &value)).await;
+    assert_eq!(result.output, format!("{}\n", value.len()), "{result:?}");
+    let result = run(order("shell", &[("command", "echo ${param:p}")], &value)).await;
+    assert!(result.reason.contains("128 KiB for an argument"), "{result:?}");
+}
+
+#[tokio::test]
+async fn request_has_the_id_of_its_step_or_else_of_its_run() {
+    let echo = |headers: HeaderMap| async move { format!("{:?}", headers.get("x-cronclave-id")) };
+    let url = secret_stores::serve(Router::new().fallback(echo)).await;
+    let mut spec = order("http", &[("url", &url)], "");
+    spec.run.variables.insert("CRONCLAVE_RUN".to_owned(), "5-0".to_owned());
+    assert_eq!(run(spec.clone()).await.output, r#"Some("5-0")"#);
+    spec.run.is_step = true;
+    assert_eq!(run(spec.clone()).await.output, "None", "an older leader sends no id of the step");
+    spec.run.variables.insert("CRONCLAVE_STEP_ID".to_owned(), "5-0.1.a.2".to_owned());
+    assert_eq!(run(spec).await.output, r#"Some("5-0.1.a.2")"#);
+}
+
+#[tokio::test]
 async fn program_gets_values_in_its_settings() {
     for value in VALUES {
         let config = [("command", "cat"), ("title", "${param:p}!"), ("key", "${secret:db}")];
@@ -164,6 +190,7 @@ async fn value_stays_in_its_part_of_a_request() {
     for (value, reason) in [
         ("..", "a value in url gives the path segment \"..\""),
         (".", "a value in url gives the path segment \".\""),
+        ("", "a value in the path of url is empty"),
         ("a\r\nX-Other: b", "a value for the header X-P has a line break"),
     ] {
         let result = run(order("http", &config, value)).await;
@@ -216,6 +243,7 @@ fn reference_is_rejected_where_its_value_would_be_more_than_data() {
         ("script", "command", "cat <<'END'\n${param:p}\nEND", "here-document"),
         ("script", "command", "bash -e <<END\necho ${param:p}\nEND", "another shell"),
         ("script", "command", "bash -c \"echo ${param:p}\"", "another shell"),
+        ("script", "command", "# don't\na=$(sh -c \\\n \"b ${param:p}\")", "another shell"),
         ("docker", "image", "a:${param:p}", "write a fixed value"),
         ("docker", "volumes", "${param:p}:/a", "write a fixed value"),
         ("docker", "command", "sh, -c, echo ${param:p}", "another shell"),

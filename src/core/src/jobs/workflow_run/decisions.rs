@@ -8,6 +8,7 @@ use crate::id::NodeName;
 use crate::jobs::options::steps::{
     ELEMENTS_AT_ONCE, ELEMENTS_MAX, Elements, Source, Step, StepRunOn,
 };
+use crate::jobs::run_values::Precision;
 use crate::jobs::text_ends::head;
 use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
@@ -35,14 +36,14 @@ enum Verdict {
 impl WorkflowRun {
     /// Decides all steps whose parents have ended, begins the parts that have their turn, and ends
     /// the steps whose parts have ended.
-    pub(crate) fn advance(&mut self, now: Wall) -> Vec<Event> {
+    pub(crate) fn advance(&mut self, now: Wall, precision: Precision) -> Vec<Event> {
         let (definition, mut events) = (self.definition.clone(), Vec::new());
         loop {
             let mut has_ended = false;
             for (at, step) in definition.all().iter().enumerate().take(self.steps.len()) {
                 let before = self.steps[at].status;
                 if before == StepStatus::Pending && self.is_ready(step, at) {
-                    self.decide(step, at, now, &mut events);
+                    self.decide(step, at, now, precision, &mut events);
                 }
                 if self.steps[at].status == StepStatus::Active {
                     self.advance_parts(step, at, now, &mut events);
@@ -81,8 +82,15 @@ impl WorkflowRun {
         ended().all(|it| it) || (is_planted(Fault::StepAfterItsFirstParent) && ended().any(|it| it))
     }
 
-    fn decide(&mut self, step: &Step, at: usize, now: Wall, events: &mut Vec<Event>) {
-        let (status, reason, blocked_by) = match self.verdict(step, at) {
+    fn decide(
+        &mut self,
+        step: &Step,
+        at: usize,
+        now: Wall,
+        precision: Precision,
+        events: &mut Vec<Event>,
+    ) {
+        let (status, reason, blocked_by) = match self.verdict(step, at, precision) {
             Ok(Verdict::Runs(parts)) => {
                 let len = |parts: &[Part]| parts.iter().map(Part::len).sum::<usize>();
                 let others = self.results_len.saturating_sub(len(&self.steps[at].parts));
@@ -108,7 +116,7 @@ impl WorkflowRun {
     }
 
     /// Returns the decision about a step whose parents have ended, or why it fails at once.
-    fn verdict(&self, step: &Step, at: usize) -> Result<Verdict, String> {
+    fn verdict(&self, step: &Step, at: usize, precision: Precision) -> Result<Verdict, String> {
         if self.is_cancelled(step) {
             return Ok(Verdict::Blocked(None));
         }
@@ -137,7 +145,7 @@ impl WorkflowRun {
         for condition in &step.conditions {
             let value =
                 self.value(&condition.source).or_else(|why| condition.or.clone().ok_or(why))?;
-            if let Some(why) = condition.objection(&value)? {
+            if let Some(why) = condition.objection(&value, precision)? {
                 return Ok(Verdict::LeftOut(why));
             }
         }
@@ -147,7 +155,7 @@ impl WorkflowRun {
         {
             return Err(format!("it has no node: {} has not succeeded on any", other.name));
         }
-        self.parts(step, at).map(Verdict::Runs)
+        self.parts(step, at, precision).map(Verdict::Runs)
     }
 
     /// Returns the nodes on which a step with `same_node_as` runs.
@@ -160,14 +168,18 @@ impl WorkflowRun {
     }
 
     /// Returns the parts of a step that runs. Those that a repeat has kept stay.
-    fn parts(&self, step: &Step, at: usize) -> Result<Vec<Part>, String> {
+    fn parts(&self, step: &Step, at: usize, precision: Precision) -> Result<Vec<Part>, String> {
         let items = match &step.for_each {
             None => return Ok(vec![Part::default()]),
             Some(_) if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
             Some(Elements::Written(items)) => items.clone(),
-            Some(Elements::Of(source)) => self.value(source)?.elements().ok_or_else(|| {
-                format!("for_each needs a JSON list such as [\"a\", \"b\"], but {source} is none")
-            })?,
+            Some(Elements::Of(source)) => {
+                self.value(source)?.elements(precision).ok_or_else(|| {
+                    format!(
+                        "for_each needs a JSON list such as [\"a\", \"b\"], but {source} is none"
+                    )
+                })?
+            }
         };
         let (count, others) =
             (items.len(), self.steps.iter().map(|it| it.parts.len()).sum::<usize>());

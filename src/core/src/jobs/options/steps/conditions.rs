@@ -1,5 +1,6 @@
 //! The option `if` of a step: [`Condition`].
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use crate::executors::Quoted;
 use crate::jobs::json_fields::{Fields, SpecError, expected};
 use crate::jobs::options::value;
-use crate::jobs::run_values::Datum;
+use crate::jobs::run_values::{Datum, Precision};
 
 /// A parameter or result that a step depends on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,8 +74,9 @@ impl Condition {
         let mut datum = |field| fields.take(field).as_ref().map(Datum::from);
         let (is, not, or) = (datum("is"), datum("not"), datum("or"));
         let (above, below, list) = (datum("above"), datum("below"), datum("in"));
-        let elements =
-            |list: Datum| list.elements().ok_or_else(|| expected("in", "a list", &list.value()));
+        let elements = |list: Datum| {
+            list.elements(Precision::Exact).ok_or_else(|| expected("in", "a list", &list.value()))
+        };
         let any_of = list.map(elements).transpose()?;
         fields.check_rest("param, result, is, not, in, above, below, or")?;
         for (field, bound) in [("above", &above), ("below", &below)] {
@@ -110,10 +112,27 @@ impl Condition {
     ///
     /// # Errors
     /// If it needs a number, and `value` is none.
-    pub(crate) fn objection(&self, value: &Datum) -> Result<Option<String>, String> {
+    pub(crate) fn objection(
+        &self,
+        value: &Datum,
+        precision: Precision,
+    ) -> Result<Option<String>, String> {
         let said = format!("{} is {}", self.source, shown(value));
         let number = || value.number().ok_or_else(|| format!("{said}, which is not a number"));
-        let bound = |datum: &Datum| datum.number().unwrap_or_default();
+        let is_exact = precision == Precision::Exact;
+        let order = |bound: &Datum| {
+            let rounded = number()?.partial_cmp(&bound.number().unwrap_or_default());
+            let exact = if is_exact { exact_order(value, bound) } else { None };
+            Ok::<_, String>(exact.or(rounded).unwrap_or(Ordering::Equal))
+        };
+        // The number `1.50` in a result keeps its zero, and YAML gives `1.5` as a text.
+        let is_fraction = is_exact && value.number().is_some() && value.value().is_f64();
+        let is_equal = |written: &Datum, value: &Datum| {
+            is_equal(written, value)
+                || (is_fraction
+                    && written.number().is_some()
+                    && order(written) == Ok(Ordering::Equal))
+        };
         let why = if let Some(wanted) = self.is.as_ref().filter(|it| !is_equal(it, value)) {
             format!(", not {}", shown(wanted))
         } else if self.not.as_ref().is_some_and(|it| is_equal(it, value)) {
@@ -122,11 +141,11 @@ impl Condition {
         {
             ", which is not in the list".to_owned()
         } else if let Some(least) = &self.above
-            && number()? <= bound(least)
+            && order(least)?.is_le()
         {
             format!(", not above {}", shown(least))
         } else if let Some(most) = &self.below
-            && number()? >= bound(most)
+            && order(most)?.is_ge()
         {
             format!(", not below {}", shown(most))
         } else {
@@ -141,6 +160,17 @@ impl Condition {
 fn is_equal(written: &Datum, value: &Datum) -> bool {
     let number = written.value().as_f64().filter(|number| number.abs() < 1e15);
     written.text() == value.text() || (number.is_some() && number == value.number())
+}
+
+/// Compares two numbers without an exponent, if 38 digits are enough for that.
+fn exact_order(left: &Datum, right: &Datum) -> Option<Ordering> {
+    let texts = [left.text(), right.text()];
+    let parts = texts.each_ref().map(|it| it.trim().split_once('.').unwrap_or((it.trim(), "")));
+    let places = parts[0].1.len().max(parts[1].1.len());
+    let [left, right] = parts.map(|(whole, fraction)| {
+        [whole, fraction, &"0".repeat(places - fraction.len())].concat().parse::<i128>().ok()
+    });
+    Some(left?.cmp(&right?))
 }
 
 fn shown(datum: &Datum) -> String {

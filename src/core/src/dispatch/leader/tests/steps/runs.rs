@@ -356,3 +356,32 @@ fn history_counts_a_run_once_and_deletes_it_as_a_whole() {
     assert_eq!((steps, cluster.store.rows()), ([0, 3, 3], 8));
     assert_eq!(Vec::from_iter(listed.iter().map(|row| row.id)), [runs[2], runs[1]]);
 }
+
+#[test]
+fn items_and_conditions_have_all_digits_and_each_item_has_its_own_id() {
+    let mut cluster = Cluster::new(json!({ "retries": 1, "steps": [
+        { "name": "a", "results": ["all", "id"] },
+        { "name": "b", "parents": "a", "for_each": { "result": "a.all" },
+          "if": { "result": "a.id", "above": 9_007_199_254_740_992_u64 } },
+    ] }));
+    let run = cluster.run();
+    cluster.give("a", json!({ "all": "[3.10, 123456789012345678901]", "id": "9007199254740993" }));
+    assert_eq!(cluster.active(), "b[3.10] b[123456789012345678901]");
+    assert_eq!(cluster.variable("b[123456789012345678901]", "STEP_ID"), format!("{run}.1.b.1"));
+    cluster.fail("b[3.10]");
+    cluster.pass(MINUTE);
+    assert_eq!(cluster.variable("b[3.10]", "STEP_ID"), format!("{run}.1.b.0"));
+}
+
+#[test]
+fn step_fails_if_it_names_a_variable_that_is_too_long() {
+    let mut cluster = Cluster::new(json!({ "steps": [
+        { "name": "a", "for_each": [1, 2], "results": ["n"] },
+        { "name": "b", "parents": "a", "executor_config": { "command": "x $CRONCLAVE_IN_N" } },
+    ] }));
+    let run = cluster.run();
+    for item in ["a[1]", "a[2]"] {
+        cluster.give(item, json!({ "n": "n".repeat(60_000) }));
+    }
+    assert!(cluster.row(run).reason.contains("too many for the variable CRONCLAVE_IN_N"));
+}
