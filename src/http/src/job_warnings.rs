@@ -7,6 +7,8 @@ use cronclave_core::schedule::Schedule;
 use cronclave_formats::{json, yaml};
 use serde_json::Value;
 
+use super::value_warnings;
+
 /// Minimum similarity of an unknown name to a known one, from 0 to 1, for the known one to be
 /// suggested.
 const LIKENESS_MIN: f64 = 0.75;
@@ -31,9 +33,12 @@ pub(super) fn of(spec: &JobSpec, unknown: &[String]) -> Vec<String> {
     // A job with parents does not run by its schedule.
     let schedule = (!spec.is_child()).then(|| Schedule::warnings(&spec.schedule, &spec.name));
     let misread = executor.warnings(&spec.executor_config).into_iter();
+    let misread =
+        misread.chain(value_warnings::of(spec, spec)).chain(value_warnings::of_items(spec));
     let misread = misread.chain(schedule.into_iter().flatten());
     let steps = steps_of(spec).flat_map(|(prefix, step)| {
         let mut all = Executor::of(&step.executor).warnings(&step.executor_config);
+        all.extend(value_warnings::of(spec, &step));
         all.extend(of_settings(&step));
         // Those that it inherits have their warnings once, with the job.
         let has_own = step.rules().processors != spec.rules().processors;

@@ -95,6 +95,7 @@ mod tests;
 mod token_names;
 mod tokens;
 mod transactions;
+mod value_warnings;
 mod visibility;
 mod zone_rules;
 

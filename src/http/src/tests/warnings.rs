@@ -153,3 +153,24 @@ async fn repeated_key_in_a_body_gets_a_warning() {
     let warnings = json!(["the key \"command\" comes twice: remove one"]);
     assert_eq!(bench.post("/v1/jobs", body).await.json()["warnings"], warnings);
 }
+
+#[tokio::test]
+async fn misspelt_reference_and_value_for_an_inner_shell_get_a_warning() {
+    let bench = Bench::start().await;
+    let params = json!({ "p": "a", "n": 1, "word": { "default": "a", "pattern": "[a-z.]+" } });
+    let misspelt = "${params:p},${parm:p},${Param:p},${param.p},${param: p},{{ params.p }},\
+                    $(param:p),$param:p,{run:date},${secrets:db},${result:a.b}";
+    let others = [
+        ("$CRONCLAVE_PARAM_Q", "unknown parameter"),
+        ("; ssh host load ${param:p}", "can get into code that"),
+        ("; ssh host load ${param:n} ${param:word}", ""),
+        ("${result:-a} ${param:1:2} $result.txt '{result: a}' \\${parm:p} ${secret:db}", ""),
+    ];
+    for (text, part) in misspelt.split(',').map(|it| (it, "looks like a reference")).chain(others) {
+        let config = json!({ "shell": "true", "command": format!("echo {text}") });
+        let saved = bench.put("a", json!({ "params": params, "executor_config": config })).await;
+        let found = &saved.json()["warnings"];
+        assert_eq!(found.as_array().map_or(0, Vec::len), part.len().min(1), "{text}: {found}");
+        assert!(found.to_string().contains(part), "{text}: {found}");
+    }
+}
