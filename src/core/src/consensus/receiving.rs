@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::rt::AsyncRuntime as _;
 
 use super::channels::lock;
@@ -32,7 +33,7 @@ use super::peers::Inadmissible;
 use super::runtime::Host;
 use super::sending::{CHUNK_BYTES, CHUNK_WINDOW};
 use super::snapshots::{Restore, SnapshotDone, SnapshotTask, TaskId};
-use super::types::{Snapshot, index_of};
+use super::types::{Snapshot, Vote, index_of};
 use crate::codec::encode;
 use crate::codec::snapshot::{HEADER_LEN, SnapshotFile};
 use crate::id::NodeId;
@@ -89,8 +90,8 @@ impl<M: Machine> Engine<M> {
         let Announced { rpc, vote, meta, .. } = announced;
         let snapshot = Snapshot { meta, snapshot: file };
         self.serve(peer, session, async move {
-            let response = raft.install_full_snapshot(vote, snapshot).await.ok()?;
-            Some(Message::SnapshotReply { rpc, installed: Some(response.vote) })
+            let installed = Some(install(&raft, vote, snapshot).await?);
+            Some(Message::SnapshotReply { rpc, installed })
         });
     }
 
@@ -267,13 +268,12 @@ impl<M: Machine> Engine<M> {
         let snapshot = Snapshot { meta, snapshot: file };
         // The answer goes to the sender at that time, since the session may have changed.
         self.serve(peer, session, async move {
-            let response = raft.install_full_snapshot(vote, snapshot).await;
+            let installed = install(&raft, vote, snapshot).await;
             machine.forget_decoded();
             let task = SnapshotTask::Discard { file };
             effects.push(Effect::Snapshot { id: discard, task });
-            if let (Ok(response), Some(sender)) = (response, lock(&sender).take()) {
+            if let (Some(_), Some(sender)) = (installed, lock(&sender).take()) {
                 let Sender { peer, session, rpc, .. } = sender;
-                let installed = Some(response.vote);
                 net.send_in(session, peer, Message::SnapshotReply { rpc, installed });
             }
             drop(token);
@@ -323,6 +323,26 @@ impl<M: Machine> Engine<M> {
         if let Some(incoming) = &self.incoming {
             lock(&incoming.sender).take_if(|sender| sender.peer == peer);
         }
+    }
+}
+
+/// Passes a snapshot to openraft, and returns this server's vote when all that the snapshot covers
+/// is durable here.
+///
+/// If those entries are committed, openraft 0.10.0-alpha.37 answers at once, even while they still
+/// wait for this disk. Its answer to an append waits for all earlier writes.
+async fn install<M: Machine>(raft: &Raft<M>, vote: Vote, snapshot: Snapshot) -> Option<Vote> {
+    let prev_log_id = snapshot.meta.last_log_id;
+    let known = raft.install_full_snapshot(vote, snapshot).await.ok()?.vote;
+    if known != vote {
+        return Some(known);
+    }
+    let empty =
+        AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+    match raft.append_entries(empty).await.ok()? {
+        AppendEntriesResponse::Success => Some(vote),
+        AppendEntriesResponse::HigherVote(higher) => Some(higher),
+        AppendEntriesResponse::Conflict | AppendEntriesResponse::PartialSuccess(_) => None,
     }
 }
 

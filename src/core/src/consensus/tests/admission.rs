@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::store::LIMITS;
-use super::world::{Note, World, id};
+use super::world::{Note, Tally, World, id};
 use crate::codec::record::Recovered;
 use crate::codec::{decode, encode};
 use crate::consensus::peers::View;
@@ -15,6 +15,7 @@ use crate::consensus::store::{LogStore, Sync};
 use crate::consensus::types::{Membership, StoredMembership};
 use crate::consensus::*;
 use crate::id::{LogIndex, NodeId, Term};
+use crate::time::Mono;
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -317,4 +318,41 @@ fn a_message_without_a_session_is_dropped() {
     world.run_for(Duration::from_millis(1));
     let note = Note::Rejected(NodeId(99), Inadmissible::NoSession);
     assert!(world.log.contains(&(from, note)));
+}
+
+#[test]
+fn snapshot_of_committed_entries_is_confirmed_only_when_they_are_synced() {
+    let now = Mono::ZERO;
+    let mut engine =
+        Engine::<Tally>::boot(EngineConfig::new(ME), 1, &Recovered::default(), now).unwrap();
+    let mut unsynced = Vec::new();
+    // Returns whether a snapshot is confirmed.
+    let mut turn = |engine: &mut Engine<Tally>, syncs: bool| {
+        if syncs {
+            unsynced.drain(..).for_each(|write| engine.on_persisted(write));
+        }
+        engine.run(now);
+        let mut is_confirmed = false;
+        while let Some(effect) = engine.poll_effect() {
+            if let Effect::Persist { write, .. } = effect {
+                unsynced.push(write);
+            }
+            is_confirmed |=
+                matches!(effect, Effect::Send { message: Message::SnapshotReply { .. }, .. });
+        }
+        is_confirmed
+    };
+    let (vote, last) = (leader(1, PEER), Some(log_id(1, 1)));
+    engine.on_connected(PEER);
+    engine.on_message(now, PEER, heartbeat(vote));
+    assert!(!(0..3).any(|_| turn(&mut engine, true)));
+    engine.on_message(now, PEER, append(vote, None, vec![entry(0, 0), entry(1, 1)], last));
+    turn(&mut engine, false);
+    assert_eq!(engine.status().committed, Some(LogIndex(1)));
+
+    let last_membership = StoredMembership::new(Some(log_id(0, 0)), members());
+    let meta = SnapshotMeta { last_log_id: last, last_membership };
+    engine.on_message(now, PEER, Message::SnapshotBegin { rpc: RPC, vote, meta, len: 999, crc: 0 });
+    assert!(!turn(&mut engine, false), "the entries are not on the disk yet");
+    assert!((0..3).any(|_| turn(&mut engine, true)));
 }
