@@ -109,6 +109,12 @@ impl From<Fault> for Detection {
             | Fault::SecretOfAnotherTeam
             | Fault::TeamJobUnconfined
             | Fault::TeamsTakeNoTurns => by(&["teams"]).plan_with("scenarios/teams_at_work", 1..=3),
+            Fault::CutOffVoterCounts => by(&["progress"])
+                .plan_with("scenarios/followers_cut_off_from_each_other", 1..=12)
+                .seen_in(CRONCLAVE),
+            Fault::LostFilesIgnored => {
+                by(&["lost files"]).plan("scenarios/log_lost_beside_a_snapshot").seen_in(CRONCLAVE)
+            }
             Fault::StalledLeaderFollowed => {
                 by(&["service"]).plan("corpus/leader-that-hears-no-answers").seen_in(CRONCLAVE)
             }

@@ -67,6 +67,10 @@ faults! {
         BusyNodeChosen = "busy-node-chosen",
         /// A cancelled execution goes on if it was given up as lost before its node heard of that.
         CancelForgottenWhenLost = "cancel-forgotten-when-lost",
+        /// Two voters that cannot reach each other both count for the failure tolerance.
+        CutOffVoterCounts = "cut-off-voter-counts",
+        /// A server that has lost the end of its log, or all of it, starts under its old id.
+        LostFilesIgnored = "lost-files-ignored",
         /// A node that was overloaded once never gets a run again.
         OverloadNeverEnds = "overload-never-ends",
         /// A leader looks at all executions with a node in each step, however many there are.

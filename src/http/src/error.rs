@@ -100,6 +100,9 @@ pub(super) enum ApiError {
     /// The server cannot answer reads.
     #[error("this server cannot answer reads: {0}")]
     NotReady(RequestError),
+    /// The server does not count for the failure tolerance of its cluster.
+    #[error("{0}")]
+    Unhealthy(String),
     /// A bug: the node's reply does not match the request.
     #[error("the result of the node does not match the request; this is a bug")]
     Mismatch,
@@ -142,6 +145,7 @@ impl ApiError {
             // Never 4xx, whatever the cause, because the job was saved.
             Self::StoredNotRun(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause.class().1),
             Self::NotReady(cause) => (StatusCode::SERVICE_UNAVAILABLE, class_of_node(cause).1),
+            Self::Unhealthy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unhealthy"),
             Self::Mismatch => (StatusCode::INTERNAL_SERVER_ERROR, "internal"),
         }
     }

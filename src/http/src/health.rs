@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::history::query::Select;
 use cronclave_core::id::{ExecutionId, NodeName};
+use cronclave_core::node::ailment::Ailment;
 use cronclave_core::node::problems::{Known, Problem, Severity, Voters, find};
 use cronclave_core::node::request::{
     Consistency, Member, NodeStatus, Reply, Request, RequestError,
@@ -81,8 +82,9 @@ struct Part {
 }
 
 /// `GET /health`: returns 200 while the process is alive. With `?ready` it returns 503 if no leader
-/// is known, if a read fails, and while the node is stopping, although it answers calls until its
-/// executions have ended. `?verbose` adds the state of each part.
+/// is known, if the server is not healthy, if a read fails, and while the node is stopping,
+/// although it answers calls until its executions have ended.
+/// `?verbose` adds the state of each part.
 pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, ApiError> {
     let mut health = Health {
         status: "healthy",
@@ -103,6 +105,15 @@ pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, Api
             return Err(no_leader(status));
         }
         if asks_ready && status.server {
+            // A server with a full disk still answers reads, and says so itself when it cannot.
+            if let Some((name, ailment)) = status
+                .observed
+                .ailments
+                .iter()
+                .find(|it| it.0 == status.name && it.1 != Ailment::DiskFull)
+            {
+                return Err(ApiError::Unhealthy(format!("{name} {ailment}")));
+            }
             try_reads(&asked, until, &status).await.map_err(ApiError::NotReady)?;
         }
         if asks_parts {
@@ -182,10 +193,15 @@ fn parts(status: &NodeStatus) -> BTreeMap<&'static str, Part> {
     };
     let stopping = "the server stops when its runs have ended".to_owned();
     let process = if status.is_stopping { troubled(stopping) } else { well(String::new()) };
+    let stalled = status
+        .observed
+        .stalled
+        .contains(&status.name)
+        .then(|| "the disk does not respond".to_owned());
     let mut parts = BTreeMap::from([
         ("leader", leader),
         ("process", process),
-        ("disk", unless(&status.disk_full)),
+        ("disk", unless(&status.disk_full.clone().or(stalled))),
         ("log", unless(&status.in_doubt)),
         ("cluster", unless(&status.divided)),
     ]);
@@ -203,7 +219,7 @@ fn parts(status: &NodeStatus) -> BTreeMap<&'static str, Part> {
         };
         let verb = if alive == 1 { "answers" } else { "answer" };
         let about = format!("{alive} of {all} {verb}{who}; {more}");
-        parts.insert("servers", Part { ok: missing.is_empty(), about });
+        parts.insert("servers", Part { ok: voters.able == all, about });
     }
     parts
 }

@@ -39,8 +39,10 @@ const OUTAGES: [(&str, &str); 7] = [
 ];
 
 /// The headlines of other problems, for the time in which they are critical.
-const THREATS: [(&str, &str); 3] = [
+const THREATS: [(&str, &str); 5] = [
     ("disk_full", "A disk is full"),
+    ("disk_stalled", "A disk does not respond"),
+    ("peer_port_blocked", "Servers cannot connect to each other"),
     ("server_missing", "The cluster cannot lose another server"),
     ("certificate_ends", "A certificate has to be replaced"),
 ];

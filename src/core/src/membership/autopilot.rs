@@ -200,6 +200,8 @@ pub struct Autopilot {
     /// For each learner, the last entry that was committed when it was first seen.
     bars: BTreeMap<NodeId, LogIndex>,
     trial: Option<Trial>,
+    /// Servers that cannot be relied on even if they answer.
+    unhealthy: BTreeSet<NodeId>,
 }
 
 /// A change of voters that waits until enough servers have confirmed that they can support it.
@@ -215,7 +217,13 @@ struct Trial {
 impl Autopilot {
     /// Returns an autopilot that removes dead servers after the time `grace`.
     pub fn new(grace: Duration) -> Self {
-        Self { grace, lease: LEASE_DEFAULT, bars: BTreeMap::new(), trial: None }
+        Self {
+            grace,
+            lease: LEASE_DEFAULT,
+            bars: BTreeMap::new(),
+            trial: None,
+            unhealthy: BTreeSet::new(),
+        }
     }
 
     /// Sets the time for which Raft relies on an answer.
@@ -226,6 +234,11 @@ impl Autopilot {
     /// Changes the length of the leader's lease.
     pub fn set_lease(&mut self, lease: Duration) {
         self.lease = lease;
+    }
+
+    /// Sets the servers that cannot be relied on even if they answer.
+    pub(crate) fn set_unhealthy(&mut self, unhealthy: BTreeSet<NodeId>) {
+        self.unhealthy = unhealthy;
     }
 
     /// Returns the next step, or `None` if nothing needs to change or the change must wait.
@@ -342,7 +355,7 @@ impl Autopilot {
             server.role == Role::Learner
                 && server.health == Health::Alive
                 && server.wish == Wish::Stay
-                && self.answers(now, view, server)
+                && self.carries(now, view, server)
                 && server.matched.is_some_and(|matched| Some(&matched) >= bar)
         };
         view.servers.iter().filter(ready).find_map(|learner| {
@@ -439,7 +452,9 @@ impl Autopilot {
 
     /// Returns whether a server can be relied on to confirm entries.
     fn carries(&self, now: Mono, view: &View<'_>, server: &Server) -> bool {
-        server.id == view.leader || (self.answers(now, view, server) && !server.disk_full)
+        let can_confirm =
+            server.id == view.leader || (self.answers(now, view, server) && !server.disk_full);
+        can_confirm && !self.unhealthy.contains(&server.id)
     }
 }
 

@@ -186,6 +186,16 @@ impl Joins {
         self.hurry(now, rng);
     }
 
+    /// Records the new address of this node. Another node may have its old one.
+    pub(super) fn readdress(&mut self, me: SocketAddr, now: Mono, rng: &mut StdRng) {
+        let old = std::mem::replace(&mut self.me, me);
+        for target in &mut self.targets {
+            target.heard.remove(&old);
+            target.heard.insert(me);
+        }
+        self.hurry(now, rng);
+    }
+
     /// Starts again with short intervals.
     pub(super) fn hurry(&mut self, now: Mono, rng: &mut StdRng) {
         let soon = now + jitter(QUICK, rng);

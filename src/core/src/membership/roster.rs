@@ -323,6 +323,18 @@ impl Roster {
         self.schedule_leave(rounds);
     }
 
+    /// Continues at another address, as the next generation of this node.
+    pub(crate) fn readdress(&mut self, now: Mono, gossip: SocketAddr) {
+        self.advance(now);
+        if self.phase != Phase::Member || self.me().gossip == gossip {
+            return;
+        }
+        let generation = self.me().generation.saturating_add(1);
+        let me = Gossiper { gossip, generation, ..*self.me() }.canonical();
+        self.drive(|foca, out| foca.change_identity(me, out));
+        self.joins.readdress(me.gossip, self.now, &mut self.rng);
+    }
+
     /// Sets the cluster of this node. Members of another cluster are forgotten when this node no
     /// longer hears from them.
     pub fn set_cluster(&mut self, cluster: ClusterId) {

@@ -12,7 +12,7 @@ use crate::membership::Profile;
 /// Tags that the node sets itself. An operator cannot set them.
 pub const NODE_TAGS: [&str; 5] = ["version", "rpc_addr", "port", "server", "expect"];
 
-/// Settings of a node. Only the tags can change while it runs.
+/// Settings of a node. Only the tags and the IP address can change while it runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeConfig {
     /// Name of the node, unique in the cluster.
@@ -84,6 +84,16 @@ impl NodeConfig {
         match self.role {
             NodeRole::Server { bootstrap_expect } => bootstrap_expect,
             NodeRole::Agent => 0,
+        }
+    }
+
+    /// Returns whether the node is set up to find other servers, and not to be a cluster alone.
+    #[doc(hidden)]
+    pub fn expects_peers(role: NodeRole, join: &[String]) -> bool {
+        match role {
+            NodeRole::Server { bootstrap_expect: 0 } => !join.is_empty(),
+            NodeRole::Server { bootstrap_expect } => bootstrap_expect > 1,
+            NodeRole::Agent => true,
         }
     }
 

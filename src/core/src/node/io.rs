@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -217,6 +217,8 @@ pub enum Input {
     /// output [`Output::Stopped`]. It is a [`Shutdown`](Self::Shutdown) without a time limit unless
     /// [`Policy::takes_over`](super::policy::Policy::takes_over) is set.
     Detach,
+    /// Other nodes reach this one at another IP address from now on. The ports stay.
+    Readdress(IpAddr),
 }
 
 /// An effect. The driver carries them out in order.
@@ -257,7 +259,7 @@ pub enum Output {
     },
     /// Write these records in order, sync them, and answer with [`Input::Persisted`]. The node
     /// waits for the answer before it hands out the next group. A group without records confirms in
-    /// the log that the group before it was synced.
+    /// the log that the group before it was synced, and is not answered while the disk hangs.
     Persist {
         /// The node's id for the group.
         write: WriteId,

@@ -23,6 +23,7 @@
 //!   [`Output::Halt`], and the node does nothing more from then on.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+pub mod ailment;
 mod clients;
 pub mod config;
 pub mod drains;
@@ -43,6 +44,7 @@ mod turn;
 
 use std::collections::VecDeque;
 use std::io::Read;
+use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,7 +95,7 @@ pub enum Timer {
     Schedule,
     /// A client's request has to be answered or forwarded again.
     Request,
-    /// A notice has to be repeated, or results have to be reported again.
+    /// A notice or a report of results has to be repeated, or a sync is overdue.
     Repeat,
     /// The node is stopping.
     Stop,
@@ -215,6 +217,8 @@ impl Node {
         });
         self.agent.set_policy(policy.max_runs, policy.takes_over);
         self.lifecycle.set_leave_drain(policy.leave_drain);
+        // All addresses in `retry-join` may be out of date, and the log may be gone.
+        self.peers.remember_servers(&policy.last_peers);
         self.lead.set_policy(policy);
     }
 
@@ -252,6 +256,7 @@ impl Node {
             return None;
         }
         let repeat = self.agent.poll_timeout().into_iter().chain(self.peers.notice_timeout());
+        let repeat = repeat.chain(self.storage.poll_timeout());
         [
             (self.replica.poll_timeout(), Timer::Consensus),
             (self.peers.gossip_timeout(), Timer::Gossip),
@@ -270,6 +275,12 @@ impl Node {
     /// Returns the cluster that the node belongs to, once that is durable.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.peers.me().cluster
+    }
+
+    /// Returns gossip addresses of the other voters: none if this server is alone, and `None` while
+    /// they are unknown. A driver stores them beside the log, for a start without it.
+    pub fn other_voters(&self) -> Option<Vec<SocketAddr>> {
+        self.peers.other_voters()
     }
 
     /// Returns the id of the node.

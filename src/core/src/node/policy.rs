@@ -1,5 +1,6 @@
 //! Settings of a node that were added after the first release: [`Policy`].
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub struct Policy {
     /// Whether this agent listens on no port: it takes no part in gossip, and reaches the servers
     /// through [`ANY_SERVER`](super::io::ANY_SERVER).
     pub dials_out: bool,
+    /// The last result of [`Node::other_voters`](super::Node::other_voters) before this start.
+    pub last_peers: Vec<SocketAddr>,
 }
 
 /// The origin of the time zone that a cluster gets when a node founds it.
@@ -64,6 +67,7 @@ impl Default for Policy {
             max_runs: None,
             takes_over: false,
             dials_out: false,
+            last_peers: Vec::new(),
         }
     }
 }

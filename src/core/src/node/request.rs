@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use crate::jobs::nodes::{Avoidance, Drain, NodeChange};
 use crate::jobs::run_values::Values;
 use crate::jobs::teams::Audience;
 use crate::jobs::valid;
+use crate::node::ailment::Ailment;
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::acknowledgements::Acknowledge;
@@ -640,8 +642,7 @@ pub struct Observed {
     /// Those of `silent` whose name is now used by a live server with another disk, which has no
     /// vote yet.
     pub replaced: Vec<NodeName>,
-    /// Voters that answer, but cannot confirm entries or vote, because their disk is full or their
-    /// log was cut at a crash.
+    /// Voters that answer, but are not healthy: see `ailments`.
     pub unable: Vec<NodeName>,
     /// Servers whose clocks differ from those of the others, and by how many seconds they are
     /// ahead.
@@ -657,6 +658,12 @@ pub struct Observed {
     pub division: Option<Division>,
     /// Agents whose certificates are revoked.
     pub expelled: Vec<NodeId>,
+    /// The voters of `unable`, each with the reason.
+    pub ailments: Vec<(NodeName, Ailment)>,
+    /// Servers and agents whose disks have not finished a sync in time.
+    pub stalled: Vec<NodeName>,
+    /// Peer addresses of servers whose gossip arrives, but with which there is no session.
+    pub blocked: Vec<SocketAddr>,
 }
 
 impl Observed {

@@ -4,6 +4,8 @@
 //! the functions after it follow in the same order: `run_...` asks a part to act, and `on_...`
 //! carries out its effects.
 
+use std::sync::Arc;
+
 use super::clients::{ClientsEffect, LocalQuery, Ready};
 use super::io::{Event, Input, Output};
 use super::lead::{Context, Lead, LeadEffect};
@@ -36,7 +38,7 @@ impl Node {
         if self.lifecycle.is_over() {
             return;
         }
-        self.outputs.extend(self.storage.flush(self.replica.applied(), &self.agent));
+        self.run_storage();
         let written = self.storage.take_written();
         self.replica.with(|engine| engine.count_others(written));
         self.outputs.extend(self.peers.flush(self.now));
@@ -105,6 +107,12 @@ impl Node {
             Input::Retag(tags) => {
                 let all = self.config.all_tags(&tags);
                 self.peers.update_me(|me| me.tags = all);
+            }
+            Input::Readdress(ip) => {
+                let config = Arc::make_mut(&mut self.config);
+                config.gossip_addr.set_ip(ip);
+                config.peer_addr.set_ip(ip);
+                self.peers.readdress(now, Arc::clone(&self.config));
             }
             Input::Detach => self.lifecycle.detach(now, &mut self.agent),
             Input::Shutdown { drain } => self.lifecycle.stop(now, drain, &self.agent),
@@ -402,6 +410,23 @@ impl Node {
         let Ok(applied) = outcome.applied else { return };
         if let Some(applied) = self.lead.on_applied(id, applied) {
             self.clients.on_forwarded(self.now.mono, id, Ok(Box::new(applied)));
+        }
+    }
+
+    /// Hands out what has to be written, and informs the other nodes if the disk stalls.
+    fn run_storage(&mut self) {
+        let now = self.now.mono;
+        if self.replica.raft().voters.len() > 1 {
+            self.storage.probe_if_idle(now);
+        }
+        self.outputs.extend(self.storage.flush(self.replica.applied(), &self.agent));
+        let is_stalled = self.storage.watch_disk(now);
+        if is_stalled != self.peers.me().disk_stalled {
+            self.peers.update_me(|me| me.disk_stalled = is_stalled);
+            match is_stalled {
+                true => tracing::warn!("the disk does not respond: no runs start on this node"),
+                false => tracing::info!("the disk responds again"),
+            }
         }
     }
 

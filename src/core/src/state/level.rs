@@ -147,6 +147,9 @@ impl Level {
     /// The first level at which a hook can test headers, and remembers its deliveries for a week.
     pub(super) const HOOK_EVENTS: Self = Self(10);
 
+    /// The first level whose servers send each other a message every second, also when idle.
+    pub(crate) const LIVE_SESSIONS: Self = Self(10);
+
     /// The first level at which problems can be acknowledged, and have the line with the error.
     pub const ACKNOWLEDGEMENTS: Self = Self(9);
 

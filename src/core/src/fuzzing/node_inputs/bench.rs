@@ -165,6 +165,8 @@ pub(super) fn hello(place: usize) -> Hello {
         refuses_jobs: false,
         max_runs: None,
         dials_out: false,
+        disk_stalled: false,
+        unreached: Vec::new(),
     }
 }
 

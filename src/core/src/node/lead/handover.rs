@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::clock::OFF_MAX;
 use super::{Context, Lead, LeadEffect};
 use crate::id::{NodeId, NodeName};
+use crate::node::ailment::Ailment;
 use crate::node::io::Event;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::request::RequestError;
@@ -43,15 +44,13 @@ impl Lead {
     }
 
     /// Returns the best next leader: the connected voter with the most log entries. One that is
-    /// stopping is chosen only if all are stopping. One whose log was cut at a crash is never
-    /// chosen.
+    /// stopping is chosen only if all are stopping. One that is not healthy is never chosen.
     fn heir(&self, context: &Context<'_>) -> Option<NodeId> {
         let linked = |id: &&NodeId| **id != self.me && context.peers.is_linked(**id);
         let stays = |id: NodeId| context.peers.get(id).is_some_and(|peer| !peer.hello.stopping);
         let fitness = |id: &&NodeId| (stays(**id), context.matched(**id));
-        let in_doubt =
-            |id: &&NodeId| context.replica.engine().is_some_and(|engine| engine.is_in_doubt(**id));
-        let able = context.raft().voters.iter().filter(linked).filter(|id| !in_doubt(id));
+        let is_healthy = |id: &&NodeId| context.peers.ailment_of(**id).is_none();
+        let able = context.raft().voters.iter().filter(linked).filter(is_healthy);
         able.max_by_key(fitness).copied()
     }
 
@@ -79,7 +78,9 @@ impl Lead {
     ) -> Result<NodeName, RequestError> {
         let stays = |text: &str| RequestError::NotHandedOver(text.to_owned());
         let heir = match to {
-            None => self.heir(context).ok_or_else(|| stays("no other voter answers"))?,
+            None => {
+                self.heir(context).ok_or_else(|| stays("no other voter answers and is healthy"))?
+            }
             Some(text) => {
                 let is_meant = |id: &&NodeId| {
                     context.peers.name_of(**id).as_str() == text || id.to_string() == text
@@ -90,6 +91,9 @@ impl Lead {
         };
         if heir != self.me {
             context.replica.check_transfer(heir).map_err(|error| stays(&error.to_string()))?;
+            if let Some(ailment) = context.peers.ailment_of(heir) {
+                return Err(stays(&format!("the other server {ailment}")));
+            }
             self.transfer(heir);
         }
         Ok(context.peers.name_of(heir))
@@ -110,7 +114,8 @@ impl Lead {
         if now.mono < *clock_off.since.get_or_insert(now.mono) + CLOCK_OFF_FOR {
             return false;
         }
-        let voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
+        let mut voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
+        voters.retain(|id| context.peers.ailment_of(*id).is_none());
         let better = self.clock.nearest(self.me, &voters);
         if clock_off.again_at.is_none_or(|at| now.mono >= at) {
             clock_off.again_at = Some(now.mono + CLOCK_OFF_EVERY);
@@ -142,14 +147,14 @@ impl Lead {
     }
 }
 
-/// Returns the connected voters that have room on their disks.
+/// Returns the connected voters whose disks accept writes.
 fn voters_with_room(context: &Context<'_>) -> impl Iterator<Item = NodeId> {
     let has_room = |id: &NodeId| match *id == context.peers.id() {
         true => context.storage.full().is_none(),
-        false => context
-            .peers
-            .get(*id)
-            .is_some_and(|peer| peer.session.is_some() && !peer.hello.disk_full),
+        false => {
+            context.peers.is_linked(*id)
+                && !context.peers.ailment_of(*id).is_some_and(Ailment::stops_runs)
+        }
     };
     context.raft().voters.iter().copied().filter(has_room)
 }

@@ -11,6 +11,7 @@
 //! | [`runs`] | due runs, orders and results |
 //! | [`unanswered`] | notifications without a result, also of earlier terms |
 //! | [`voter_changes`], [`removals`] | changes of the Raft configuration |
+//! | [`voter_health`] | voters that are behind, or cut off from each other |
 //! | [`handover`] | transfer of leadership |
 //! | [`idle_time`] | time that a simulation skips |
 //! | [`levels`], [`zone`], [`introduction`] | what the state contains about the cluster itself |
@@ -37,6 +38,7 @@ mod runs;
 mod tests;
 mod unanswered;
 mod voter_changes;
+mod voter_health;
 mod writes;
 mod zone;
 mod zone_rules;

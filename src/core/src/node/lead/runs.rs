@@ -13,6 +13,7 @@ use crate::id::{NodeId, SessionId};
 use crate::jobs::execution::Outcome;
 use crate::jobs::nodes::NodeNews;
 use crate::jobs::teams::Teams;
+use crate::node::ailment::Ailment;
 use crate::node::io::{Event, Output};
 use crate::node::peers::Peers;
 use crate::node::peers::message::Hello;
@@ -56,7 +57,7 @@ fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
         id: hello.id,
         name: hello.name.clone(),
         tags: hello.tags.clone(),
-        disk_full: hello.disk_full,
+        disk_full: peers.reported_ailment(hello.id).is_some_and(Ailment::stops_runs),
         stopping: hello.stopping,
         level: hello.level,
         session,
@@ -66,7 +67,12 @@ fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
     let others = peers.all().map(|(_, peer)| peer);
     let others = others.filter(|peer| peer.hello.cluster == me.cluster);
     let others = others.filter(|peer| same_region(&peer.hello.tags));
-    let others = others.map(|peer| view(&peer.hello, peer.team.as_deref(), peer.session));
+    // A node whose disk hangs can neither start nor report an execution. It counts as unreachable,
+    // so that its executions become lost, and do not hold their jobs up for ever.
+    let others = others.map(|peer| {
+        let is_stalled = peers.reported_ailment(peer.hello.id) == Some(Ailment::DiskStalled);
+        view(&peer.hello, peer.team.as_deref(), if is_stalled { None } else { peer.session })
+    });
     let mut nodes: Vec<NodeView> = std::iter::once(own).chain(others).collect();
     nodes.sort_by_key(|node| node.id);
     nodes

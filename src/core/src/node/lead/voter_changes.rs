@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::clock::ClusterClock;
 use super::removals::Removal;
+use super::voter_health::CommitTrail;
 use super::{Context, Lead, LeadEffect, Leading};
 use crate::consensus::{self, ChangeError};
 use crate::id::{Boot, NodeId, NodeName};
@@ -33,6 +34,7 @@ pub(super) struct VoterChanges {
     pub(super) removals: BTreeMap<(NodeId, u64), Removal>,
     /// Whether a change is proposed and Raft has not answered yet.
     is_changing: bool,
+    commits: CommitTrail,
 }
 
 /// A server that asked to leave.
@@ -53,6 +55,7 @@ impl VoterChanges {
             leaving: BTreeMap::new(),
             removals: BTreeMap::new(),
             is_changing: false,
+            commits: CommitTrail::default(),
         }
     }
 
@@ -178,12 +181,11 @@ impl Lead {
                 voter_changes.autopilot.set_lease(engine.lease());
             }
         }
+        self.watch_servers(context);
         self.answer_removals(context);
         self.refuse_leavers(context);
         let Some(Leading { voter_changes, .. }) = &mut self.leading else { return None };
         let servers = voter_changes.configured(context);
-        let watch = watch(context, voter_changes, &servers, &self.clock);
-        self.effects.push_back(LeadEffect::Watched(watch));
         let present = voter_changes.present(context);
         let gone = voter_changes.gone(context, &servers);
         let view = voter_changes.view(context, &servers, &present);
@@ -197,6 +199,20 @@ impl Lead {
             self.effects.push_back(LeadEffect::Change(step));
         }
         again
+    }
+
+    /// Finds the servers that are not healthy, and informs the autopilot and the other nodes.
+    fn watch_servers(&mut self, context: &Context<'_>) {
+        let Some(Leading { voter_changes, .. }) = &mut self.leading else { return };
+        let servers = voter_changes.configured(context);
+        let watch = watch(context, voter_changes, &servers, &self.clock);
+        let ails = |id: &NodeId| {
+            watch.ailments.contains_key(id) || context.peers.reported_ailment(*id).is_some()
+        };
+        voter_changes
+            .autopilot
+            .set_unhealthy(servers.iter().map(|it| it.id).filter(ails).collect());
+        self.effects.push_back(LeadEffect::Watched(watch));
     }
 
     /// Handles the result of a [`LeadEffect::Change`].
@@ -237,7 +253,7 @@ impl Lead {
 /// Returns what the leader observes of its servers.
 fn watch(
     context: &Context<'_>,
-    voter_changes: &VoterChanges,
+    voter_changes: &mut VoterChanges,
     servers: &[Server],
     clock: &ClusterClock,
 ) -> Watch {
@@ -249,9 +265,13 @@ fn watch(
                 && voter_changes.autopilot.answers(now.mono, &view, server)
     };
     let voters = servers.iter().filter(|server| server.role == Role::Voter);
-    let silent = voters.filter(|server| !answers(server)).map(|server| server.id).collect();
+    let silent: Vec<NodeId> =
+        voters.filter(|server| !answers(server)).map(|server| server.id).collect();
     let voters: Vec<NodeId> = context.raft().voters.iter().copied().collect();
-    Watch { silent, clocks: clock.off(now, me, &voters) }
+    let answering = voters.iter().copied().filter(|id| !silent.contains(id)).collect();
+    let ailments = voter_changes.commits.ailments(context, answering);
+    let servers = voter_changes.present(context).into_iter().map(|it| (it.id, it.addr)).collect();
+    Watch { silent, clocks: clock.off(now, me, &voters), ailments, servers }
 }
 
 /// Returns whether a newer incarnation of the server is connected from its address. Then this one
@@ -270,8 +290,8 @@ pub(super) fn needed(name: &NodeName, missing: &[NodeName]) -> String {
     match missing {
         [] => format!("{name} is the only voter"),
         [first, ..] => format!(
-            "without {name} the cluster would stop, because these voters do not answer: {}. Start \
-             them, or remove them first: cronclave raft remove {first}",
+            "without {name} the cluster would stop, because these voters are unhealthy or do not \
+             answer: {}. Start or repair them, or remove them first: cronclave raft remove {first}",
             list(missing)
         ),
     }

@@ -23,7 +23,7 @@ use crate::time::Mono;
 const WITHOUT_LEADER: Duration = Duration::from_secs(6);
 
 /// The most servers that an agent accepts from one message.
-const SERVERS_MAX: usize = 64;
+pub(super) const SERVERS_MAX: usize = 64;
 
 type Servers = Vec<(NodeId, String)>;
 

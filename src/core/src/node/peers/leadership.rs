@@ -8,6 +8,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::dial_out::SERVERS_MAX;
+use super::health::describe_blocked;
 use super::message::{Message, Watch};
 use super::{Peers, PeersEffect};
 use crate::consensus::{Trust, Waiting};
@@ -66,7 +68,11 @@ impl Leadership {
     /// Records the observations of the leader `by`. Returns whether they differ from the last ones.
     fn watch(&mut self, by: NodeId, watch: Watch) -> bool {
         let is_news = self.watch.as_ref().is_none_or(|(before, known)| {
-            *before != by || known.silent != watch.silent || !known.has_clocks_like(&watch)
+            *before != by
+                || known.silent != watch.silent
+                || known.ailments != watch.ailments
+                || known.servers != watch.servers
+                || !known.has_clocks_like(&watch)
         });
         if is_news {
             self.watch = Some((by, watch));
@@ -183,6 +189,13 @@ impl Peers {
         } else if let Some((term, leader)) = self.leadership.told(from, term, leader) {
             self.learn_leader(term, leader);
         }
+        if let Some(watch) = &watch
+            && !self.config.is_server()
+            && leader == self.leader()
+        {
+            self.named_servers = watch.servers.iter().take(SERVERS_MAX).cloned().collect();
+            self.dial_basis = None;
+        }
         if leads {
             self.effects.push_back(PeersEffect::Report);
             if let Some(watch) = watch {
@@ -269,6 +282,11 @@ impl Peers {
         if let Some(division) = self.division(replica) {
             text.push_str("; ");
             text.push_str(&division.to_string());
+        }
+        let blocked = self.blocked_servers();
+        if !blocked.is_empty() {
+            text.push_str("; ");
+            text.push_str(&describe_blocked(&blocked));
         }
         let unanswered = self.roster.unanswered();
         if !unanswered.is_empty() {
@@ -386,8 +404,11 @@ mod tests {
 
     #[test]
     fn what_a_server_sees_of_the_others_counts_while_it_leads() {
-        let watch =
-            |silent: &[NodeId], ahead| Watch { silent: silent.to_vec(), clocks: vec![(B, ahead)] };
+        let watch = |silent: &[NodeId], ahead| Watch {
+            silent: silent.to_vec(),
+            clocks: vec![(B, ahead)],
+            ..Watch::default()
+        };
         let mut known = leadership();
         assert!(known.watch(A, watch(&[B], 600)));
         assert_eq!(known.watched(), None, "it does not lead");

@@ -110,6 +110,8 @@ pub(in crate::node) struct Peer {
     pub(in crate::node) hello: Hello,
     pub(in crate::node) session: Option<SessionId>,
     pub(in crate::node) seen: Mono,
+    /// When its last frame arrived.
+    pub(super) heard: Mono,
     /// When the certificate of its last session was issued, if it can be revoked.
     issued: Option<Wall>,
     /// The team that this certificate names.
@@ -242,13 +244,10 @@ impl Links {
         self.say_to_servers(&Message::Standing(standing));
     }
 
-    /// Sends to the other servers how far this server's vote and log are synced, if that has
-    /// changed.
+    /// Sends to the other servers how far this server's vote and log are synced.
     pub(super) fn send_footing(&mut self, footing: DurablePosition) {
-        if self.me.footing != footing {
-            self.me.footing = footing;
-            self.say_to_servers(&Message::Footing(footing));
-        }
+        self.me.footing = footing;
+        self.say_to_servers(&Message::Footing(footing));
     }
 
     /// Returns whether the other side is a server, or has not sent its Hello yet.
@@ -423,6 +422,9 @@ impl Links {
                 return events;
             }
         };
+        if let Some(peer) = peer.and_then(|id| self.peers.get_mut(&id)) {
+            peer.heard = now;
+        }
         for message in envelope.messages {
             let peer = self.sessions.get(&session).and_then(|entry| entry.peer);
             match (message, peer) {
@@ -513,7 +515,10 @@ impl Links {
             dial.failures = 0;
         }
         let up = known != Some(session);
-        self.peers.insert(id, Peer { hello, session: Some(session), seen: now, issued, team });
+        self.peers.insert(
+            id,
+            Peer { hello, session: Some(session), seen: now, heard: now, issued, team },
+        );
         self.version += 1;
         self.forget_oldest();
         events.push(if up { LinkEvent::Up(id) } else { LinkEvent::Changed(id) });

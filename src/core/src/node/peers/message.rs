@@ -11,6 +11,7 @@ use crate::dispatch::output::{Answer, Question};
 use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, Incarnation, LogIndex, NodeId, NodeName, Term};
 use crate::jobs::teams::{Audience, Teams};
+use crate::node::ailment::Ailment;
 use crate::node::request::{RequestError, Write};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
@@ -239,6 +240,12 @@ pub struct Watch {
     pub silent: Vec<NodeId>,
     /// Voters whose clocks differ from those of the others, and by how many seconds they are ahead.
     pub clocks: Vec<(NodeId, i64)>,
+    /// Voters that answer, but are not healthy.
+    #[serde(default)]
+    pub ailments: BTreeMap<NodeId, Ailment>,
+    /// The servers that the leader is connected to, and itself, with their peer addresses.
+    #[serde(default)]
+    pub servers: Vec<(NodeId, String)>,
 }
 
 impl Watch {
@@ -332,6 +339,12 @@ pub struct Hello {
     /// Whether it is an agent that listens on no port, and takes no part in gossip.
     #[serde(default)]
     pub dials_out: bool,
+    /// Whether its disk has not finished a sync in time. Then it starts no executions.
+    #[serde(default)]
+    pub disk_stalled: bool,
+    /// The voters that answer the leader, but from which this server hears nothing.
+    #[serde(default)]
+    pub unreached: Vec<NodeId>,
 }
 
 impl Hello {

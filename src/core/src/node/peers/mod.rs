@@ -6,6 +6,7 @@
 //! | [`Roster`] | live nodes, by gossip |
 //! | [`founding`] | the founding of a cluster |
 //! | [`leadership`] | the current leader, and what is missing without one |
+//! | [`health`] | which nodes are healthy, and which cannot be reached |
 //! | [`stalled_leader`] | a leader that sends heartbeats without a quorum |
 //! | [`dial_out`] | agents that listen on no port |
 //! | [`pace`] | round trips between servers, and the factor for Raft's timeouts |
@@ -19,6 +20,7 @@
 mod dial_out;
 mod foreign_clusters;
 mod founding;
+pub(super) mod health;
 mod leadership;
 mod links;
 mod members;
@@ -41,6 +43,7 @@ use rand::rngs::StdRng;
 use self::dial_out::DialOut;
 use self::foreign_clusters::ForeignClusters;
 use self::founding::Founding;
+use self::health::MissingSessions;
 use self::leadership::Leadership;
 use self::links::{LinkEvent, Links};
 pub(super) use self::links::{Peer, Remote};
@@ -59,7 +62,8 @@ use crate::membership::roster::{self, Roster, RosterEffect};
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
 
-/// Interval at which peers are informed how far this server's disk has got, if that has changed.
+/// Interval at which peers are informed how far this server's disk has got. The message also shows
+/// that the session works.
 const FOOTING_EVERY: Duration = Duration::from_secs(1);
 
 /// Maximum number of gossip addresses that a node passes to its next incarnation.
@@ -117,7 +121,10 @@ pub(super) struct Peers {
     founding: Founding,
     leadership: Leadership,
     stalled_leader: StalledLeader,
+    missing_sessions: MissingSessions,
     dial_out: DialOut,
+    /// On an agent: the servers that a leader has named last.
+    named_servers: Vec<(NodeId, String)>,
     foreign_clusters: ForeignClusters,
     dial_basis: Option<DialBasis>,
     /// When peers are informed next how far this server's disk has got.
@@ -151,7 +158,9 @@ impl Peers {
             founding,
             leadership: Leadership::new(now, config.is_server()),
             stalled_leader: StalledLeader::default(),
+            missing_sessions: MissingSessions::default(),
             dial_out: DialOut::default(),
+            named_servers: Vec::new(),
             foreign_clusters: ForeignClusters::default(),
             dial_basis: None,
             footing_at: now,
@@ -248,6 +257,30 @@ impl Peers {
         self.roster.servers().map(|addr| addr.to_string()).collect()
     }
 
+    /// Returns the gossip addresses of the other voters that this server has met; `None` if it
+    /// knows no voters, or has met none of the others.
+    pub(super) fn other_voters(&self) -> Option<Vec<SocketAddr>> {
+        let met = self.raft.voters.iter().filter_map(|id| self.get(*id));
+        let addrs: Vec<_> = met.filter_map(|peer| peer.hello.gossip_addr.parse().ok()).collect();
+        (!addrs.is_empty() || self.raft.voters.iter().eq([&self.id()])).then_some(addrs)
+    }
+
+    /// Searches for the cluster at these gossip addresses too, while no server is known to live.
+    pub(super) fn remember_servers(&mut self, addrs: &[SocketAddr]) {
+        self.roster.remember_servers(addrs.iter().copied());
+    }
+
+    /// Announces the addresses in `config`, which have changed.
+    pub(super) fn readdress(&mut self, now: Mono, config: Arc<NodeConfig>) {
+        self.roster.readdress(now, config.gossip_addr);
+        self.links.update_me(|me| {
+            me.gossip_addr = config.gossip_addr.to_string();
+            me.peer_addr = config.peer_addr.to_string();
+            me.tags = config.all_tags(&me.tags);
+        });
+        self.config = config;
+    }
+
     /// Changes the Hello of this node, and sends it to all nodes if it is different.
     pub(super) fn update_me(&mut self, change: impl FnOnce(&mut Hello)) {
         self.links.update_me(change);
@@ -296,6 +329,7 @@ impl Peers {
     /// Handles a datagram.
     pub(super) fn on_datagram(&mut self, now: Mono, from: SocketAddr, payload: &[u8]) {
         self.roster.on_datagram(now, from, payload);
+        self.note_gossip(now, from);
     }
 
     /// Handles the addresses of a name.
@@ -419,8 +453,10 @@ impl Peers {
                 if self.me().dials_out { self.targets_of_dial_out() } else { self.targets() };
             self.links.want(self.now, targets);
             self.name_changed_servers();
+            self.find_missing_sessions();
             self.dial_basis = Some(basis);
         }
+        self.report_missing_sessions();
         let mut events = self.links.on_timeout(self.now);
         if self.me().dials_out {
             events.extend(self.leave_dead_end());
@@ -436,7 +472,8 @@ impl Peers {
     /// id, an agent to all servers.
     fn targets(&self) -> BTreeMap<NodeId, String> {
         let me = self.links.me();
-        let mut targets = BTreeMap::new();
+        // Gossip may take half a minute to tell an agent of a new server, or of a new address.
+        let mut targets: BTreeMap<NodeId, String> = self.named_servers.iter().cloned().collect();
         if me.server {
             for (&id, peer) in self.raft.members.iter().filter(|(id, _)| **id > me.id) {
                 targets.insert(id, peer.addr.clone());
@@ -446,6 +483,7 @@ impl Peers {
         for them in self.roster.members().filter(dials) {
             targets.insert(them.id, them.peer_addr().to_string());
         }
+
         targets
     }
 
@@ -614,6 +652,8 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         refuses_jobs: false,
         max_runs: None,
         dials_out: false,
+        disk_stalled: false,
+        unreached: Vec::new(),
     }
 }
 

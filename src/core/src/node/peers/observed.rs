@@ -5,7 +5,6 @@
 //! differ. Gossip and the sessions of other nodes need longer to notice a machine that is gone.
 
 use super::Peers;
-use crate::consensus::Trust;
 use crate::id::{NodeId, NodeName};
 use crate::node::replica::Replica;
 use crate::node::request::{Holding, Observed};
@@ -35,13 +34,20 @@ impl Peers {
         };
         let replaced: Vec<NodeId> =
             silent.iter().copied().filter(|&id| self.has_another_life(id)).collect();
-        let unable = self.raft.voters.iter().copied();
-        let unable = unable.filter(|id| !silent.contains(id) && !self.is_able(*id));
+        let answering = self.raft.voters.iter().filter(|id| !silent.contains(id));
+        let mut ailments: Vec<_> =
+            answering.filter_map(|id| Some((self.name_of(*id), self.ailment_of(*id)?))).collect();
+        ailments.sort_by(|a, b| a.0.cmp(&b.0));
+        let hellos = self.linked().map(|(_, peer)| &peer.hello).chain([self.me()]);
+        let stalled: Vec<NodeId> = hellos.filter(|it| it.disk_stalled).map(|it| it.id).collect();
         let expelled = self.links.peers().filter(|(_, peer)| self.links.is_revoked(peer));
         Observed {
             expelled: expelled.map(|(_, peer)| peer.hello.id).collect(),
             replaced: names(&replaced),
-            unable: names(&unable.collect::<Vec<_>>()),
+            unable: ailments.iter().map(|(name, _)| name.clone()).collect(),
+            ailments,
+            stalled: names(&stalled),
+            blocked: self.blocked_servers(),
             silent: names(&silent),
             clocks: clocks.iter().map(|&(id, ahead)| (self.name_of(id), ahead)).collect(),
             holding: self.holding(replica),
@@ -65,16 +71,6 @@ impl Peers {
         let is_another = |other: NodeId, theirs: &NodeName| other != id && *theirs == name;
         is_another(self.id(), &self.config.name)
             || self.linked().any(|(other, peer)| is_another(*other, &peer.hello.name))
-    }
-
-    /// Returns whether a server that answers can confirm entries and vote.
-    fn is_able(&self, id: NodeId) -> bool {
-        if id == self.id() {
-            return !self.me().disk_full && self.raft.doubt.is_none();
-        }
-        let is_unable = |trust: Trust, disk_full: bool| disk_full || trust == Trust::InDoubt;
-        let peer = self.links.peer(id).map(|peer| &peer.hello);
-        !peer.is_some_and(|hello| is_unable(hello.standing.trust, hello.disk_full))
     }
 
     /// Returns the servers because of which the cluster cannot have a higher level.

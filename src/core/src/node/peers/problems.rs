@@ -18,17 +18,20 @@ use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::health::describe_blocked;
 use crate::id::{JobName, NodeName};
+use crate::node::ailment::{Ailment, HEALTHY_WITHIN};
 use crate::node::request::{Holding, Member, MemberStatus, NodeStatus, RaftRole};
 use crate::quorum;
 use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 31] = [
+pub const NAMES: [&str; 33] = [
     "certificate_ends",
     "clock_off",
     "disk_full",
+    "disk_stalled",
     "encryption_unfinished",
     "history_behind",
     "history_full",
@@ -44,6 +47,7 @@ pub const NAMES: [&str; 31] = [
     "notifications_fail",
     "overloaded",
     "paused",
+    "peer_port_blocked",
     "quorum_lost",
     "runs_late",
     "runs_missed",
@@ -58,6 +62,10 @@ pub const NAMES: [&str; 31] = [
     "timezone_rules_old",
     "upgrade_unfinished",
 ];
+
+/// The remedy for servers that can be reached only by gossip.
+const OPEN_PEER_PORT: &str = "open rpc-port (TCP) of all servers in the firewalls; if it is open, \
+                              the logs say why the connection is rejected";
 
 /// Maximum number of names in one sentence.
 const NAMES_MAX: usize = 5;
@@ -174,7 +182,7 @@ pub struct Voters {
     pub all: usize,
     /// Voters that answer.
     pub alive: usize,
-    /// Voters that answer, can write and may vote.
+    /// Voters that answer, and have no [`Ailment`].
     pub able: usize,
     /// Voters that are needed for a quorum.
     pub quorum: usize,
@@ -199,6 +207,7 @@ impl Voters {
 pub fn find(known: &Known<'_>) -> Vec<Problem> {
     let mut found = Found(Vec::new());
     found.in_encryption(known);
+    found.in_connections(known.status);
     found.in_leadership(known.status);
     found.in_voters(known.status);
     found.in_disks(known);
@@ -254,6 +263,18 @@ impl Found {
         }
     }
 
+    fn in_connections(&mut self, status: &NodeStatus) {
+        if !status.observed.blocked.is_empty() {
+            let severity =
+                if status.leader.is_none() { Severity::Critical } else { Severity::Warning };
+            self.add(
+                ("peer_port_blocked", severity),
+                describe_blocked(&status.observed.blocked),
+                OPEN_PEER_PORT,
+            );
+        }
+    }
+
     fn in_leadership(&mut self, status: &NodeStatus) {
         let observed = &status.observed;
         if status.is_stopping {
@@ -276,11 +297,12 @@ impl Found {
         }
         let waiting = status.waiting_for.as_deref().unwrap_or("no leader is known");
         if observed.founders > 0 {
+            let start = "start the other servers with the same bootstrap-expect, and with the \
+                         addresses of all servers in retry-join";
             return self.add(
                 ("not_founded", Severity::Critical),
                 format!("the cluster does not exist yet: {waiting}"),
-                "start the other servers with the same bootstrap-expect, and with the addresses of \
-                 all servers in retry-join",
+                if observed.blocked.is_empty() { start } else { OPEN_PEER_PORT },
             );
         }
         if !status.server {
@@ -328,22 +350,17 @@ impl Found {
     fn in_voters(&mut self, status: &NodeStatus) {
         let (voters, observed) = (Voters::of(status), &status.observed);
         let is_short = voters.able < voters.all && voters.all > 1;
-        if let Some(spare) = voters.spare()
-            && status.leader.is_some()
-            && is_short
-        {
+        if status.leader.is_some() && is_short && voters.alive >= voters.quorum {
+            let spare = voters.spare().unwrap_or(0);
             let severity = if spare == 0 { Severity::Critical } else { Severity::Warning };
             let mut lacks = Vec::new();
             if !observed.silent.is_empty() {
                 let verb = if observed.silent.len() == 1 { "does" } else { "do" };
                 lacks.push(format!("{} {verb} not answer", names(&observed.silent)));
             }
-            if !observed.unable.is_empty() {
-                lacks.push(format!("{} cannot write or vote", names(&observed.unable)));
-            }
+            lacks.extend(observed.ailments.iter().map(|(name, why)| format!("{name} {why}")));
             let remedy = match observed.silent.as_slice() {
-                [] => "free some space on its disk, or wait until a leader has confirmed its log"
-                    .to_owned(),
+                [] => observed.ailments.first().map_or("", |(_, why)| why.remedy()).to_owned(),
                 [first, ..] => format!(
                     "start it again, or start a new server, which takes its vote. To continue \
                      without it: cronclave raft remove {first}"
@@ -387,6 +404,14 @@ impl Found {
         for member in members.iter().filter(is_other) {
             let text = format!("the disk of {} is full", member.name);
             self.add(("disk_full", Severity::Critical), text, makes_room);
+        }
+        if !status.observed.stalled.is_empty() {
+            let (nodes, secs) = (names(&status.observed.stalled), HEALTHY_WITHIN.as_secs());
+            self.add(
+                ("disk_stalled", Severity::Critical),
+                format!("no runs start on {nodes}: a sync of the disk takes more than {secs} s"),
+                Ailment::DiskStalled.remedy(),
+            );
         }
         if status.observed.history_behind {
             self.add(

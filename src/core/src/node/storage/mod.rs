@@ -19,6 +19,7 @@ mod facts;
 mod history;
 mod queue;
 pub mod rescue;
+mod watchdog;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,12 +32,14 @@ pub(super) use self::history::BACKLOG_MAX;
 pub(super) use self::history::{HistoryQueue, weight_of};
 pub(super) use self::queue::After;
 use self::queue::WriteQueue;
+use self::watchdog::Watchdog;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::{DecodeError, encode};
 use crate::dispatch::agent::{self, Agent};
 use crate::id::{ClusterId, LogIndex, NodeId, WriteId};
 use crate::membership::formation::Pledge;
 use crate::node::io::Output;
+use crate::time::Mono;
 
 /// The disk of a node. See the [module](self).
 #[derive(Debug)]
@@ -48,6 +51,7 @@ pub(super) struct Storage {
     full: Option<String>,
     /// Why the execution history needs more room, while the disk is nearly full.
     history_short: Option<String>,
+    watchdog: Watchdog,
 }
 
 impl Storage {
@@ -59,7 +63,17 @@ impl Storage {
         let (facts, agent) = Facts::recover(recovered)?;
         let queue = WriteQueue::new(recovered);
         let history = HistoryQueue::default();
-        Ok((Self { facts, queue, history, full: None, history_short: None }, agent))
+        Ok((
+            Self {
+                facts,
+                queue,
+                history,
+                full: None,
+                history_short: None,
+                watchdog: Watchdog::default(),
+            },
+            agent,
+        ))
     }
 
     /// Returns the cluster that the node belongs to, durable or not.
@@ -167,6 +181,23 @@ impl Storage {
             self.queue.push_checkpoint(self.facts.checkpoint(agent));
         }
         history.into_iter().chain(self.queue.flush()).collect()
+    }
+
+    /// Requests an empty group if the log has been idle for long, to see whether the disk responds.
+    pub(super) fn probe_if_idle(&mut self, now: Mono) {
+        if self.queue.is_idle() && self.watchdog.is_probe_due(now) {
+            self.queue.want_group();
+        }
+    }
+
+    /// Returns whether the disk is stalled. To be called after [`Storage::flush`].
+    pub(super) fn watch_disk(&mut self, now: Mono) -> bool {
+        self.watchdog.watch(now, &self.queue, self.full.is_some())
+    }
+
+    /// Returns when [`Storage::watch_disk`] has to be called.
+    pub(super) fn poll_timeout(&self) -> Option<Mono> {
+        self.watchdog.poll_timeout()
     }
 
     /// Returns how many bytes of facts were written since the last call. The size of Raft's log has

@@ -164,6 +164,16 @@ impl WriteQueue {
         done
     }
 
+    /// Requests a group even if there are no records.
+    pub(super) fn want_group(&mut self) {
+        self.waiting.after.push(After::Nothing);
+    }
+
+    /// Returns the number of the last group, and whether it is still being written.
+    pub(super) fn progress(&self) -> (u64, bool) {
+        (self.last, self.in_flight.is_some())
+    }
+
     /// Returns whether no group is being written and nothing waits for a record.
     pub(super) fn is_idle(&self) -> bool {
         self.in_flight.is_none() && self.waiting.after.is_empty() && self.unsealed.is_empty()

@@ -33,6 +33,8 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         refuses_jobs: false,
         max_runs: None,
         dials_out: false,
+        disk_stalled: false,
+        unreached: Vec::new(),
     }
 }
 

@@ -122,10 +122,13 @@ fn what_a_cluster_can_lose_is_said_as_it_is() {
     ] {
         let mut status = status(&five);
         (status.observed.silent, status.observed.unable) = (named(silent), named(unable));
+        status.observed.ailments =
+            named(unable).into_iter().map(|it| (it, Ailment::Behind)).collect();
         assert_eq!(Voters::of(&status).spare(), spare);
         let [problem] = alone(&status).try_into().unwrap();
         assert_eq!((problem.name, problem.severity), ("server_missing", severity), "{problem}");
         assert!(problem.text.ends_with(&can_lose(spare.unwrap())), "{problem}");
+        assert_eq!(problem.text.contains("s5 is behind"), !unable.is_empty(), "{problem}");
     }
 }
 
