@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Role, lines, ticking, wait};
 
-fn job(name: &str) -> Value {
+pub(crate) fn job(name: &str) -> Value {
     json!({
         "name": name,
         "schedule": "@manually",
@@ -17,12 +17,12 @@ fn job(name: &str) -> Value {
     })
 }
 
-fn id(cluster: &Cluster, node: usize) -> String {
+pub(crate) fn id(cluster: &Cluster, node: usize) -> String {
     let status = wait("its status", || cluster.status(node));
     status["raft"]["node_id"].as_str().unwrap_or_default().to_owned()
 }
 
-fn data(cluster: &Cluster, node: usize) -> PathBuf {
+pub(crate) fn data(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.nodes[node].dir.join("data")
 }
 
@@ -44,7 +44,7 @@ fn put_back(cluster: &mut Cluster, node: usize, image: &Path) {
 }
 
 /// What earlier lives of a node have left.
-fn replaced(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
+pub(crate) fn replaced(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     let entries = fs::read_dir(data(cluster, node)).expect("the directory is ours");
     let paths = entries.map(|entry| entry.expect("the directory is ours").path());
     let is_left = |path: &PathBuf| {

@@ -24,6 +24,7 @@ mod library;
 mod lives;
 mod load;
 mod long;
+mod lost_files;
 mod manual;
 mod nodes;
 mod notify;

@@ -1,5 +1,6 @@
 //! Runs a node in production, from reading its data directory to shutdown.
 
+mod advertised_name;
 mod confinement;
 mod disk_space;
 mod server_storage;
@@ -17,7 +18,7 @@ use cronclave_config::settings::MailTls;
 use cronclave_config::{AgentConfig, Mode};
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::dispatch::leader::Patience;
-use cronclave_core::driver::{Turn, turn};
+use cronclave_core::driver::{Turn, World, turn};
 use cronclave_core::id::{Boot, LogIndex, NodeId};
 use cronclave_core::node::config::{NodeConfig, NodeRole};
 use cronclave_core::node::io::Input;
@@ -72,6 +73,9 @@ const NOTES_DIR: &str = "running";
 
 /// The boot number when a data directory is opened for the first time.
 const FIRST_BOOT: Boot = Boot(1);
+
+/// How often the peers in the data directory are compared with the voters.
+const PEERS_EVERY: Duration = Duration::from_millis(250);
 
 /// How often a node checks whether its certificate needs renewal.
 const RENEW_EVERY: Duration = Duration::from_secs(12 * 3_600);
@@ -172,7 +176,7 @@ async fn live(
     let http = http_config(config, &observed, auth, vault, notifier)?;
     let node_config = node_config(config, &data, known);
     tell_start(config, &node_config, &data);
-    let (now, policy) = (cronclave_core::driver::World::now(&mut world), policy(config));
+    let (now, policy) = (World::now(&mut world), policy(config, &data));
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
     let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
     let mut machine = boot(node_config, (recovered, state), history, policy, now)?;
@@ -183,6 +187,7 @@ async fn live(
     let mut reports = report_to_others(config, observed, workers);
     reports.spawn_on(keep_filled(reserve), workers);
     reports.spawn_on(unconfined, workers);
+    reports.spawn_on(advertised_name::follow(config.clone(), control_in.clone()), workers);
     if let Some((node, rules)) = offer {
         reports.spawn_on(zone_rules::keep_offering(node, config.node_name.clone(), rules), workers);
     }
@@ -199,17 +204,42 @@ async fn live(
     watcher.abort();
     renewal.abort();
     // A watcher that is aborted here has seen no second signal.
-    let stop = watcher.await.unwrap_or(Stop::Patient);
-    what_follows(end, stop, data, next)
+    what_follows(end, watcher.await.unwrap_or(Stop::Patient), data, next)
 }
 
-/// Locks the data directory, and reads its log.
+/// Locks the data directory, and reads its log. A node that has lost files starts as a new one, if
+/// it has peers.
 async fn open_data(
     config: &AgentConfig,
     reserve: &Reserve,
     signals: &mut Signals,
 ) -> Result<(DataDir, Recovered, LogFiles), ExitError> {
     recover_if_told(config)?;
+    let error = match read_data(config, reserve, signals).await {
+        Err(error @ ExitError::Damaged(_)) => error,
+        opened => return opened,
+    };
+    let expects_peers = NodeConfig::expects_peers(role(config), joins(config));
+    let rejoin =
+        || Ok(DataDir::rejoin_if_incomplete(&config.data_dir, &config.node_name, expects_peers)?);
+    let (loss, aside) = with_space(reserve, signals, rejoin).await?.ok_or(error)?;
+    tell_rejoin(&loss.to_string(), &aside);
+    read_data(config, reserve, signals).await
+}
+
+fn tell_rejoin(reason: &str, aside: &std::path::Path) {
+    tracing::warn!(
+        reason,
+        kept = %aside.display(),
+        "this node rejoins as a new one, and fetches its data from the other servers"
+    );
+}
+
+async fn read_data(
+    config: &AgentConfig,
+    reserve: &Reserve,
+    signals: &mut Signals,
+) -> Result<(DataDir, Recovered, LogFiles), ExitError> {
     let open = || {
         DataDir::open(&config.data_dir, &config.node_name).map_err(|error| StepError {
             is_full: error.is_full(),
@@ -263,8 +293,9 @@ fn runs_jobs(config: &AgentConfig) -> bool {
     matches!(config.settings().run_jobs.get(), Ok(true))
 }
 
-fn policy(config: &AgentConfig) -> Policy {
+fn policy(config: &AgentConfig, data: &DataDir) -> Policy {
     let mut policy = Policy::default();
+    policy.last_peers = data.peers().to_vec();
     policy.dials_out = sockets::dials_out(config);
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
@@ -469,12 +500,7 @@ fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Li
             if signals::take_restart() { Err(ExitError::Restart) } else { Ok(Life::Over) }
         }
         End::Reborn { reason, cluster, join } => {
-            let aside = data.put_aside(cluster)?;
-            tracing::warn!(
-                reason,
-                kept = %aside.display(),
-                "this node rejoins as a new one, and fetches its data from the other servers"
-            );
+            tell_rejoin(&reason, &data.put_aside(cluster)?);
             Ok(Life::Again(next, join))
         }
         End::Halted(reason) => Err(ExitError::Environment(format!(
@@ -495,6 +521,7 @@ fn start_disk(files: LogFiles, events: mpsc::Sender<DiskEvent>) -> Result<Disk, 
 /// Runs the driver's loop until the node ends. This task alone owns the node.
 async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir, trust: &Trust) -> End {
     let mut found_full: Option<Instant> = None;
+    let mut peers_at = Instant::now();
     loop {
         let next = turn(node, world);
         world.end_turn();
@@ -505,9 +532,9 @@ async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir, trus
             return end.clone();
         }
         if found_full.is_none_or(|at| at.elapsed() >= FULL_PAUSE) {
-            found_full = match save_facts(node, world, data) {
+            found_full = match save_facts(node, world, data, &mut peers_at) {
                 Ok(()) => None,
-                // The log has both facts as well, so they can wait for space.
+                // The log has these facts as well, so they can wait for space.
                 Err(error) if error.is_full() => Some(Instant::now()),
                 Err(error) => return End::Halted(error.to_string()),
             };
@@ -524,8 +551,20 @@ async fn drive(node: &mut Node, world: &mut TokioWorld, data: &mut DataDir, trus
     }
 }
 
-/// Saves the cluster of the node and its level in the data directory, if they are new.
-fn save_facts(node: &Node, world: &mut TokioWorld, data: &mut DataDir) -> Result<(), DataDirError> {
+/// Saves the cluster of the node, its level and its peers in the data directory, if they are new.
+/// The peers are compared from `peers_at` on.
+fn save_facts(
+    node: &Node,
+    world: &mut TokioWorld,
+    data: &mut DataDir,
+    peers_at: &mut Instant,
+) -> Result<(), DataDirError> {
+    if Instant::now() >= *peers_at
+        && let Some(peers) = node.other_voters()
+    {
+        *peers_at = Instant::now() + PEERS_EVERY;
+        data.set_peers(peers)?;
+    }
     if let (None, Some(cluster)) = (data.cluster(), node.cluster()) {
         data.set_cluster(cluster)?;
         world.set_cluster(cluster);
@@ -595,19 +634,25 @@ fn open_error(config: &AgentConfig, error: DataDirError) -> ExitError {
     ))
 }
 
-fn node_config(config: &AgentConfig, data: &DataDir, known: &[String]) -> NodeConfig {
+fn role(config: &AgentConfig) -> NodeRole {
     let bootstrap_expect = config.bootstrap_expect.map_or(0, std::num::NonZeroU32::get);
-    let role = match config.server {
+    match config.server {
         true => NodeRole::Server { bootstrap_expect },
         false => NodeRole::Agent,
-    };
-    let join = if config.retry_join.is_empty() { &config.join } else { &config.retry_join };
-    let join = join.iter().chain(known).cloned().collect();
+    }
+}
+
+fn joins(config: &AgentConfig) -> &[String] {
+    if config.retry_join.is_empty() { &config.join } else { &config.retry_join }
+}
+
+fn node_config(config: &AgentConfig, data: &DataDir, known: &[String]) -> NodeConfig {
+    let join = joins(config).iter().chain(known).cloned().collect();
     NodeConfig {
         name: config.node_name.clone(),
         incarnation: data.incarnation(),
         boot: data.boot(),
-        role,
+        role: role(config),
         gossip_addr: config.advertise,
         peer_addr: SocketAddr::new(config.advertise.ip(), config.advertise_rpc_port),
         tags: PluginDirs::new(config.config_file.as_deref()).tagged(config.tags.clone()),

@@ -2,30 +2,31 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cronclave_core::codec::log::{
-    DamageReason, LOG_FORMAT, LogDamage, LogLimits, Owner, RecoverError, Recovery, recover,
-};
+use cronclave_core::codec::log::{DamageReason, LOG_FORMAT, LogLimits, Recovery};
 use cronclave_core::codec::record::{Recovered, Snapshot};
 use cronclave_core::codec::snapshot;
 use cronclave_core::codec::snapshot::{Origin, SnapshotDamage, SnapshotFile};
+use cronclave_core::codec::startup::{DataLoss, StartError};
 use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
 use cronclave_core::state::level::Level;
 
-use super::atomic_renames::{self, Renames};
+use super::atomic_renames;
 use super::error::DataDirError;
 use super::files::{self, TEMPORARY};
 use super::log_files::{self, LogFiles};
 use super::names::{
-    HISTORY_DIR, LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR,
+    LOCK_FILE, LOG_DIR, NEXT_FILE, NODE_FILE, PROBE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE,
 };
-use super::node_file::{NodeFacts, new_facts, new_node, read_node, write_facts, write_node};
+use super::node_file::{NodeFacts, new_facts, read_node, write_node};
 use super::snapshot_files::{self, Blocks, Damaged, Keep, SnapshotFiles};
-use super::{format_check, replaced_data};
+use super::{contents, format_check, replaced_data};
 
 /// Number of bytes that are written to check whether the disk is writable: more than a start needs.
 const PROBE_LEN: usize = 64 << 10;
@@ -42,6 +43,8 @@ pub struct DataDir {
     lock: Arc<File>,
     node: NodeFacts,
     log_limits: LogLimits,
+    /// Whether a recovery has written the first superblock, which `node` does not say yet.
+    wrote_superblock: AtomicBool,
 }
 
 impl DataDir {
@@ -60,24 +63,27 @@ impl DataDir {
         let lock = Arc::new(lock(path)?);
         atomic_renames::finish(path)?;
         // Only these names are removed, because the directory may contain files of other programs.
-        let half_written =
-            [NODE_FILE, NEXT_FILE, atomic_renames::FILE].map(|name| format!("{name}.{TEMPORARY}"));
+        let half_written = [NODE_FILE, NEXT_FILE, SUPERBLOCK_FILE, atomic_renames::FILE]
+            .map(|name| format!("{name}.{TEMPORARY}"));
         let left_over = [PROBE_FILE, NEXT_FILE].map(str::to_owned);
         for left in half_written.into_iter().chain(left_over) {
             files::remove_if_there(&path.join(left)).map_err(DataDirError::Io)?;
         }
         let known = read_node(path)?;
         let is_new = known.is_none();
+        let found = contents::list(path, known.as_ref().map(NodeFacts::stored))
+            .map_err(DataDirError::Io)?;
         let mut node = match known {
             Some(node) => node,
-            None => new_node(path, name)?,
+            None if found.is_empty() => new_facts(name)?,
+            None => return Err(start_error(path, DataLoss::NodeFile.into())),
         };
         if node.name != *name {
             let (stored, given) = (node.name, name.clone());
             return Err(DataDirError::OtherName { path: path.to_owned(), stored, given });
         }
         probe(path).map_err(DataDirError::Io)?;
-        node.boot = Boot(node.boot.0.saturating_add(1));
+        node.boot = Boot(found.last_boot().0.saturating_add(1));
         if is_new {
             write_node(path, &node).map_err(DataDirError::Io)?;
         }
@@ -85,7 +91,13 @@ impl DataDir {
             files::create_dir(&dir).map_err(DataDirError::Io)?;
             files::remove_temporary(&dir).map_err(DataDirError::Io)?;
         }
-        Ok(Self { path: path.to_owned(), lock, node, log_limits: LogLimits::default() })
+        Ok(Self {
+            path: path.to_owned(),
+            lock,
+            node,
+            log_limits: LogLimits::default(),
+            wrote_superblock: AtomicBool::new(false),
+        })
     }
 
     /// Sets the limits for the files of the log, from the next recovery on.
@@ -126,24 +138,18 @@ impl DataDir {
 
     fn recover_keeping(&self, keep: Keep) -> Result<(Recovered, LogFiles), DataDirError> {
         let (log_dir, snapshot_dir) = (self.path.join(LOG_DIR), self.path.join(SNAPSHOT_DIR));
-        let segments = log_files::segment_numbers(&log_dir).map_err(DataDirError::Io)?;
+        let found =
+            contents::list(&self.path, Some(self.node.stored())).map_err(DataDirError::Io)?;
         let snapshot = self.newest_snapshot(&snapshot_dir, keep)?;
-        let owner = Owner { node: self.node.id, cluster: self.node.cluster };
         // The page cache may show data that a failed sync has dropped. Only what the disk has
         // counts.
-        for segment in segments.iter().rev().take(RECENT_SEGMENTS) {
+        for segment in found.segments.keys().rev().take(RECENT_SEGMENTS) {
             log_files::forget_cached(&log_dir, *segment).map_err(DataDirError::Io)?;
         }
         let load = |segment| log_files::read_segment(&log_dir, segment);
-        let recovery = recover(owner, self.log_limits, &segments, load, snapshot);
-        let recovery = recovery.map_err(|error| match error {
-            RecoverError::Load(error) => DataDirError::Io(error),
-            RecoverError::Damage(damage) => self.log_error(damage),
-        })?;
-        let Recovery { recovered, writer, repairs, cut } = recovery;
-        if let Some(reason) = self.node.emptied(&recovered) {
-            return Err(DataDirError::Damaged { path: log_dir, reason });
-        }
+        let recovery = found.examine(self.log_limits, load, snapshot).map_err(DataDirError::Io)?;
+        let Recovery { recovered, writer, repairs, cut } =
+            recovery.map_err(|error| start_error(&self.path, error))?;
         // A directory that is rejected stays unchanged, so a boot is counted only here.
         write_node(&self.path, &self.node).map_err(DataDirError::Io)?;
         if let Some(cut) = cut {
@@ -159,7 +165,21 @@ impl DataDir {
         let files = LogFiles::new(log_dir, writer, self.log_limits, lock);
         let mut files = files.map_err(DataDirError::Io)?;
         files.perform(repairs).map_err(|error| DataDirError::Io(error.into()))?;
+        files.guard(&self.path, self.node.boot).map_err(DataDirError::Io)?;
+        if !self.node.has_superblock {
+            write_node(&self.path, &NodeFacts { has_superblock: true, ..self.node.clone() })
+                .map_err(DataDirError::Io)?;
+            self.wrote_superblock.store(true, Ordering::Relaxed);
+        }
         Ok((recovered, files))
+    }
+
+    /// Stores and syncs new facts of the node.
+    fn store(&mut self, mut node: NodeFacts) -> Result<(), DataDirError> {
+        node.has_superblock |= *self.wrote_superblock.get_mut();
+        write_node(&self.path, &node).map_err(DataDirError::Io)?;
+        self.node = node;
+        Ok(())
     }
 
     /// Returns the snapshot files, for the thread that writes them.
@@ -214,10 +234,26 @@ impl DataDir {
             let path = self.path.clone();
             return Err(DataDirError::OtherCluster { path, stored, given: cluster });
         }
-        let node = NodeFacts { cluster: Some(cluster), joins: None, ..self.node.clone() };
-        write_node(&self.path, &node).map_err(DataDirError::Io)?;
-        self.node = node;
-        Ok(())
+        self.store(NodeFacts { cluster: Some(cluster), joins: None, ..self.node.clone() })
+    }
+
+    /// Stores and syncs the gossip addresses of the other voters, unless they say nothing new.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn set_peers(&mut self, peers: Vec<SocketAddr>) -> Result<(), DataDirError> {
+        let covers = |known: &Vec<SocketAddr>| {
+            known.is_empty() == peers.is_empty() && peers.iter().all(|it| known.contains(it))
+        };
+        if self.node.peers.as_ref().is_some_and(covers) {
+            return Ok(());
+        }
+        self.store(NodeFacts { peers: Some(peers), ..self.node.clone() })
+    }
+
+    /// Returns the stored gossip addresses of the other voters.
+    pub fn peers(&self) -> &[SocketAddr] {
+        self.node.peers.as_deref().unwrap_or_default()
     }
 
     /// Stores and syncs the feature level of the server's cluster, so that a version that does not
@@ -226,9 +262,7 @@ impl DataDir {
     /// If the file cannot be written.
     pub fn set_level(&mut self, level: Level) -> Result<(), DataDirError> {
         if level > self.node.level {
-            let node = NodeFacts { level, ..self.node.clone() };
-            write_node(&self.path, &node).map_err(DataDirError::Io)?;
-            self.node = node;
+            self.store(NodeFacts { level, ..self.node.clone() })?;
         }
         Ok(())
     }
@@ -262,17 +296,40 @@ impl DataDir {
     /// If something cannot be written or renamed. Unfinished renames are completed when the
     /// directory is opened next.
     pub fn put_aside(self, cluster: ClusterId) -> Result<PathBuf, DataDirError> {
-        let aside = replaced_data::name(self.node.boot, self.node.incarnation);
-        let node = NodeFacts { joins: Some(cluster), ..new_facts(&self.node.name)? };
-        write_facts(&self.path.join(NEXT_FILE), &node).map_err(DataDirError::Io)?;
-        let mut moves = Renames::default();
-        for part in [NODE_FILE, LOG_DIR, SNAPSHOT_DIR, HISTORY_DIR] {
-            moves.add(part, &format!("{aside}/{part}"));
+        replaced_data::put_aside(&self.path, &self.node.name, Some(&self.node), Some(cluster))
+    }
+
+    /// Does the same as [`DataDir::put_aside`] to a directory that has lost files, if its node has
+    /// peers from which to fetch the data: see [`may_rejoin`]. Returns what was lost, and the
+    /// directory with the rest; `None` if nothing was changed.
+    ///
+    /// [`may_rejoin`]: cronclave_core::codec::startup::Contents::may_rejoin
+    ///
+    /// # Errors
+    /// If the directory is in use, or something cannot be read, written or renamed.
+    pub fn rejoin_if_incomplete(
+        path: &Path,
+        name: &NodeName,
+        expects_peers: bool,
+    ) -> Result<Option<(DataLoss, PathBuf)>, DataDirError> {
+        let _lock = lock(path)?;
+        atomic_renames::finish(path)?;
+        let old = match read_node(path) {
+            Err(DataDirError::Damaged { .. }) => None,
+            read => read?,
+        };
+        let found =
+            contents::list(path, old.as_ref().map(NodeFacts::stored)).map_err(DataDirError::Io)?;
+        if !found.may_rejoin(expects_peers) {
+            return Ok(None);
         }
-        moves.add(NEXT_FILE, NODE_FILE);
-        moves.perform(&self.path)?;
-        replaced_data::forget_oldest(&self.path, &aside).map_err(DataDirError::Io)?;
-        Ok(self.path.join(aside))
+        let Err(StartError::Incomplete(loss)) =
+            contents::examine(path, &found).map_err(DataDirError::Io)?
+        else {
+            return Ok(None);
+        };
+        let cluster = contents::cluster(path, &found).or(old.as_ref().and_then(|it| it.joins));
+        Ok(Some((loss, replaced_data::put_aside(path, name, old.as_ref(), cluster)?)))
     }
 
     /// Returns the only cluster that the node may join, if it belongs to none yet and its earlier
@@ -285,15 +342,21 @@ impl DataDir {
     pub fn cluster(&self) -> Option<ClusterId> {
         self.node.cluster
     }
+}
 
-    fn log_error(&self, damage: LogDamage) -> DataDirError {
-        let path = self.path.clone();
-        if let DamageReason::NewerFormat(found) = damage.reason {
-            let (found, known) = (found.into(), LOG_FORMAT.into());
-            return DataDirError::NewerFormat { path, found, known };
-        }
-        DataDirError::Log { path, damage }
+/// Returns the error for a data directory `dir` with which no node may start.
+pub(super) fn start_error(dir: &Path, error: StartError) -> DataDirError {
+    let path = dir.to_owned();
+    let (StartError::Damaged(damage) | StartError::Incomplete(DataLoss::Gap(damage))) = error
+    else {
+        let part = if error == DataLoss::NodeFile.into() { NODE_FILE } else { LOG_DIR };
+        return DataDirError::Damaged { path: dir.join(part), reason: error.to_string() };
+    };
+    if let DamageReason::NewerFormat(found) = damage.reason {
+        let (found, known) = (found.into(), LOG_FORMAT.into());
+        return DataDirError::NewerFormat { path, found, known };
     }
+    DataDirError::Log { path, damage }
 }
 
 /// Number of attempts to take the lock before its holder is reported. If a process is killed while

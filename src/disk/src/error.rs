@@ -76,7 +76,7 @@ pub enum DataDirError {
         /// The cluster that it was about to join.
         given: ClusterId,
     },
-    /// The identity of the node is missing or damaged.
+    /// The identity of the node is missing or damaged, or the log is incomplete.
     #[error("{} is damaged: {reason}. {}", path.display(), repair(path.parent()))]
     Damaged {
         /// The file.
@@ -100,7 +100,8 @@ fn repair(dir: Option<&Path>) -> String {
     format!(
         "Nothing was changed. `cronclave log inspect {dir}` shows the damage. If most of the other \
          servers work, `cronclave log repair {dir}` moves the data aside, and this server joins \
-         again as a new one and fetches all data from them. A single server needs a backup instead"
+         again as a new one and fetches all data from them. A single server needs a backup instead, \
+         or continues with what is left of its log after `cronclave raft recover {dir} --unsafe`"
     )
 }
 

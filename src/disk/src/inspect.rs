@@ -13,7 +13,8 @@ use cronclave_core::codec::log::{
 };
 use cronclave_core::codec::record::Recovered;
 use cronclave_core::codec::snapshot;
-use cronclave_core::id::{LogIndex, NodeId};
+use cronclave_core::codec::startup::{DataLoss, StartError, StoredNode};
+use cronclave_core::id::{Boot, LogIndex, NodeId};
 use cronclave_core::node::rescue;
 use cronclave_core::node::rescue::{Position, Survey};
 use serde::Serialize;
@@ -25,7 +26,7 @@ use super::log_files::SPARE;
 use super::names::{HISTORY_DIR, LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::node_file::{self, NodeFacts};
 use super::snapshot_files::{self, Keep, SNAPSHOT};
-use super::{atomic_renames, files, format_check, log_files, offline};
+use super::{atomic_renames, contents, files, format_check, log_files};
 
 /// Content of a data directory. The names of the fields are those of the JSON that `cronclave log
 /// inspect --json` prints, so they must not change.
@@ -339,8 +340,10 @@ impl Inspection {
         node: Option<&NodeFacts>,
     ) -> Result<(), DataDirError> {
         let log = path.join(LOG_DIR);
-        let owner = Owner { node: id, cluster: node.and_then(|node| node.cluster) };
-        let recovery = offline::recover_in(path, owner).map_err(DataDirError::Io)?;
+        let unnamed = StoredNode::new(Owner { node: id, cluster: None }, Boot(0));
+        let found = contents::list(path, Some(node.map_or(unnamed, NodeFacts::stored)));
+        let recovery =
+            found.and_then(|found| contents::examine(path, &found)).map_err(DataDirError::Io)?;
         match recovery {
             Ok(recovery) => {
                 let file = |segment: SegmentNumber| files::file_path(&log, segment.0, SEGMENT);
@@ -354,10 +357,8 @@ impl Inspection {
                     ),
                 });
                 self.take(&recovery.recovered);
-                let emptied = node.and_then(|node| node.emptied(&recovery.recovered));
-                self.damage.extend(emptied.map(|reason| place(&log, reason)));
             }
-            Err(damage) => {
+            Err(StartError::Damaged(damage) | StartError::Incomplete(DataLoss::Gap(damage))) => {
                 if let DamageReason::NewerFormat(found) = damage.reason {
                     let path = files::file_path(&log, damage.segment.0, SEGMENT);
                     let (found, known) = (found.into(), LOG_FORMAT.into());
@@ -371,6 +372,7 @@ impl Inspection {
                     reason: damage.reason.to_string(),
                 });
             }
+            Err(loss) => self.damage.push(place(&log, loss.to_string())),
         }
         Ok(())
     }

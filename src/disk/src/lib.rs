@@ -2,12 +2,13 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `node.json` | format, id, incarnation, name, cluster, version, boot |
+//! | `node.json` | format, id, incarnation, name, cluster, version, boot, peers |
+//! | `superblock` | [how far the log is synced](cronclave_core::codec::superblock) |
 //! | `lock` | locked while a process uses the directory, and contains its ID |
 //! | `log/NUMBER.log` | segments of the log, see [`codec::log`](cronclave_core::codec::log) |
 //! | `reserved-space` | space for a start on a full disk, see [`Reserve`] |
 //! | `moves.json` | unfinished renames of a repair |
-//! | `replaced-BOOT-INCARNATION/` | data of earlier incarnations whose disk was set back |
+//! | `replaced-BOOT-INCARNATION/` | data of earlier incarnations that was older or incomplete |
 //! | `log/NUMBER.spare` | files that will become segments; their content is ignored |
 //! | `snapshots/INDEX.snap` | the newest [snapshot](cronclave_core::codec::snapshot) |
 //!
@@ -17,8 +18,9 @@
 //! snapshot files to another thread.
 //!
 //! **Invariants**
-//! - Every file except segments is written under a temporary name, synced and renamed, and then its
+//! - Every file except segments is created under a temporary name, synced and renamed, and then its
 //!   directory is synced.
+//! - No write is acknowledged that went to a deleted or truncated segment.
 //! - A full disk loses nothing: the group waits and is retried until there is space or the process
 //!   ends.
 //! - Any other disk error is final: after a failed sync it is unknown what is on the disk, so the
@@ -30,10 +32,12 @@
 //! - Rules of Raft: the node decides what has to be durable first.
 
 mod atomic_renames;
+mod contents;
 mod data_dir;
 mod error;
 mod files;
 mod format_check;
+mod held_files;
 pub mod history;
 mod inspect;
 mod log_files;
@@ -46,6 +50,7 @@ mod rescue;
 mod reserve;
 mod snapshot_files;
 mod snapshots;
+mod superblock_file;
 
 #[doc(hidden)]
 pub use cronclave_process::exit::ExitClass;

@@ -11,12 +11,15 @@ use std::time::Instant;
 use bytes::Bytes;
 use cronclave_core::codec::log::{LogLimits, LogWriter, SegmentNumber, Step};
 use cronclave_core::codec::record::Record;
-use cronclave_core::id::ClusterId;
+use cronclave_core::id::{Boot, ClusterId};
 use cronclave_handle::counters::Counters;
 use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 
 use super::files::{self, SEGMENT, TEMPORARY, file_path, is_full};
+use super::held_files::HeldFiles;
+use super::names::SUPERBLOCK_FILE;
+use super::superblock_file::SuperblockFile;
 
 /// Extension of files that were segments, or are prepared to become one. Their content is ignored.
 pub(super) const SPARE: &str = "spare";
@@ -39,6 +42,8 @@ pub struct LogFiles {
     /// Whether [`ADVANCE_LEN`] was not taken yet.
     has_advance: bool,
     spares: Spares,
+    /// What protects the log of a node against other programs; `None` for that of a tool.
+    guards: Option<(HeldFiles, SuperblockFile)>,
     counters: Arc<Counters>,
     /// Held as long as something may be written.
     _lock: Arc<File>,
@@ -63,6 +68,13 @@ pub(super) enum WriteError {
     Full(String),
     /// The write has failed for good. It is unknown what is on the disk.
     Failed(io::Error),
+}
+
+impl WriteError {
+    /// Returns the error of an operation that can be repeated when there is space.
+    fn repeatable(error: io::Error) -> Self {
+        if is_full(&error) { Self::Full(error.to_string()) } else { Self::Failed(error) }
+    }
 }
 
 impl From<io::Error> for WriteError {
@@ -96,6 +108,7 @@ impl LogFiles {
             open,
             allocated: None,
             has_advance: true,
+            guards: None,
             spares,
             counters,
             _lock: lock,
@@ -113,15 +126,41 @@ impl LogFiles {
         Ok(new)
     }
 
+    /// Writes the superblock of the data directory `dir`, and keeps it up to date from now on.
+    pub(super) fn guard(&mut self, dir: &Path, boot: Boot) -> io::Result<()> {
+        let held = HeldFiles::open(dir)?;
+        let superblock =
+            SuperblockFile::create(dir.join(SUPERBLOCK_FILE), boot, &self.writer, held.last_len())?;
+        self.guards = Some((held, superblock));
+        Ok(())
+    }
+
+    /// Restores the files that another program has deleted, and syncs the superblock.
+    pub(super) fn maintain(&mut self) -> Result<(), WriteError> {
+        let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
+        let restored = held.restore();
+        if self.open.as_ref().is_some_and(|(segment, file)| !held.holds(*segment, file)) {
+            self.open = None;
+        }
+        restored.map_err(WriteError::repeatable)?;
+        if self.steps.is_empty() {
+            superblock.maintain(&self.writer, held.last_len()).map_err(WriteError::repeatable)?;
+        }
+        Ok(())
+    }
+
     /// Returns the counters for writes. The rest of the node may use them too.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
 
-    /// Writes and syncs `batch`.
+    /// Writes and syncs `batch`. An empty one waits for the disk too.
     pub(super) fn write(&mut self, batch: &[Record]) -> Result<(), WriteError> {
         let steps = self.writer.encode(batch);
         let steps = steps.map_err(|error| io::Error::new(ErrorKind::InvalidInput, error))?;
+        if let (Some((_, superblock)), true) = (&mut self.guards, steps.is_empty()) {
+            superblock.probe().map_err(WriteError::repeatable)?;
+        }
         self.perform(steps)
     }
 
@@ -150,6 +189,9 @@ impl LogFiles {
     /// Performs the waiting steps. A step for which there is no space is retried by the next call.
     /// Each step writes to fixed positions, so it can be repeated.
     pub(super) fn go_on(&mut self) -> Result<(), WriteError> {
+        if self.guards.as_mut().is_some_and(|(held, _)| !held.is_last_intact()) {
+            self.maintain()?;
+        }
         while let Some(step) = self.steps.pop_front() {
             match self.perform_one(&step) {
                 Ok(()) => {}
@@ -161,7 +203,8 @@ impl LogFiles {
                 Err(error) => return Err(WriteError::Failed(error)),
             }
         }
-        Ok(())
+        let Some((held, superblock)) = &mut self.guards else { return Ok(()) };
+        superblock.follow(&self.writer, held.last_len()).map_err(WriteError::repeatable)
     }
 
     /// Prepares a file for the next segment, so that no group has to wait for it. Called when the
@@ -263,6 +306,7 @@ impl LogFiles {
                 if self.spares.ready.is_empty() && !self.spares.renamed.is_empty() {
                     self.sync_dir()?;
                 }
+                self.spares.ready.retain(|spare| spare.exists());
                 match self.spares.ready.front() {
                     Some(spare) => {
                         let file = open_file(spare)?;
@@ -276,7 +320,7 @@ impl LogFiles {
         };
         allocate(&file, len).map_err(|error| files::at(&path, error))?;
         self.open = Some((segment, file));
-        Ok(())
+        self.guards.as_mut().map_or(Ok(()), |(held, _)| held.hold(segment))
     }
 
     fn on_file<T>(
@@ -296,6 +340,9 @@ impl LogFiles {
     /// Keeps the segment as a spare if there are few, otherwise removes it.
     fn remove(&mut self, segment: SegmentNumber) -> io::Result<()> {
         let path = file_path(&self.log_dir, segment.0, SEGMENT);
+        if let Some((held, _)) = &mut self.guards {
+            held.release(segment);
+        }
         if self.spares.ready.len() + self.spares.renamed.len() >= self.spares.count_max {
             return files::remove_if_there(&path);
         }

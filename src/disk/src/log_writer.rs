@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cronclave_core::codec::record::Record;
+use cronclave_core::codec::superblock::SYNC_EVERY;
 use cronclave_core::id::{ClusterId, WriteId};
 use cronclave_process::process_limits::First;
 
@@ -92,6 +93,7 @@ impl Disk {
             waiting: None,
             failed: None,
             space: Space::Free,
+            maintained: Instant::now(),
         };
         let thread = Builder::new().name("cronclave-disk".into()).spawn(|| {
             let _first = First::take();
@@ -145,6 +147,8 @@ struct Writer {
     /// Error of a sync that belongs to no write. The next write gets it as its result.
     failed: Option<io::Error>,
     space: Space,
+    /// When [`LogFiles::maintain`] was called last.
+    maintained: Instant,
 }
 
 /// Whether the disk has space, as it was reported last.
@@ -184,6 +188,7 @@ impl Writer {
             if let Some(group) = self.waiting.take() {
                 return Some(group);
             }
+            self.maintain_if_due();
             let order = match self.receiver.try_recv() {
                 Ok(order) => order,
                 Err(_) => self.receive_idle()?,
@@ -197,19 +202,32 @@ impl Writer {
         if let Err(error) = self.files.prepare() {
             self.failed.get_or_insert(error);
         }
-        if self.files.is_sealed() || self.failed.is_some() {
-            return self.receiver.recv().ok();
+        loop {
+            let needs_seal = !self.files.is_sealed() && self.failed.is_none();
+            let pause = if needs_seal {
+                SEAL_AFTER
+            } else {
+                SYNC_EVERY.saturating_sub(self.maintained.elapsed())
+            };
+            let error = match self.receiver.recv_timeout(pause) {
+                Ok(order) => return Some(order),
+                Err(error) => error,
+            };
+            if needs_seal {
+                self.attempt(LogFiles::seal);
+            }
+            if error == RecvTimeoutError::Disconnected {
+                self.attempt(LogFiles::maintain);
+                return None;
+            }
+            self.maintain_if_due();
         }
-        match self.receiver.recv_timeout(SEAL_AFTER) {
-            Ok(order) => Some(order),
-            Err(RecvTimeoutError::Disconnected) => {
-                self.seal();
-                None
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                self.seal();
-                self.receiver.recv().ok()
-            }
+    }
+
+    fn maintain_if_due(&mut self) {
+        if self.maintained.elapsed() >= SYNC_EVERY {
+            self.attempt(LogFiles::maintain);
+            self.maintained = Instant::now();
         }
     }
 
@@ -220,9 +238,13 @@ impl Writer {
         }
     }
 
-    fn seal(&mut self) {
-        match self.files.seal() {
-            // If there is no space, this is done before the next write, which gets the error.
+    /// Does work that belongs to no write, unless the disk has failed.
+    fn attempt(&mut self, work: fn(&mut LogFiles) -> Result<(), WriteError>) {
+        if self.failed.is_some() {
+            return;
+        }
+        match work(&mut self.files) {
+            // If there is no space, this is done later, and the next write gets the error.
             Ok(()) | Err(WriteError::Full(_)) => {}
             Err(WriteError::Failed(error)) => self.failed = Some(error),
         }
@@ -272,7 +294,9 @@ impl Writer {
                     }
                 }
             }
-            written = self.files.go_on();
+            // This closes a replaced snapshot, whose space may be what is missing.
+            self.maintain_if_due();
+            written = self.failed.take().map_or_else(|| self.files.go_on(), |it| Err(it.into()));
         }
         if self.space == Space::Full {
             self.space = Space::Free;

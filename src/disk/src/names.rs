@@ -4,6 +4,8 @@
 pub(super) const NODE_FILE: &str = "node.json";
 /// The new [`NODE_FILE`], before it gets that name.
 pub(super) const NEXT_FILE: &str = "next-node.json";
+/// File that records how far the log is synced.
+pub(super) const SUPERBLOCK_FILE: &str = "superblock";
 /// File that is locked while a process uses the directory.
 pub(super) const LOCK_FILE: &str = "lock";
 /// File that is written to check whether the disk is writable.

@@ -2,16 +2,18 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
+use std::net::SocketAddr;
 use std::path::Path;
 
-use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::log::Owner;
+use cronclave_core::codec::startup::StoredNode;
 use cronclave_core::id::{Boot, ClusterId, Incarnation, NodeId, NodeName};
 use cronclave_core::state::level::Level;
 use serde::{Deserialize, Serialize};
 
 use super::error::DataDirError;
 use super::files;
-use super::names::{LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
+use super::names::NODE_FILE;
 
 /// Format of the whole directory. Any change of the format of a file in it increases this number,
 /// so that an older version rejects the directory before it changes anything.
@@ -29,6 +31,10 @@ pub(super) struct NodeFacts {
     pub(super) boot: Boot,
     /// Feature level of its cluster, as far as the node knows.
     pub(super) level: Level,
+    /// Whether the directory has to have a superblock.
+    pub(super) has_superblock: bool,
+    /// Gossip addresses of the other voters, once they are known.
+    pub(super) peers: Option<Vec<SocketAddr>>,
 }
 
 /// Content of `node.json` as JSON. IDs are hexadecimal, as in logs and errors.
@@ -48,6 +54,11 @@ struct NodeFile {
     boot: Boot,
     #[serde(default, skip_serializing_if = "is_first")]
     level: Level,
+    /// Versions before 0.6.0 keep no superblock, and drop this field when they write the file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    superblock: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    peers: Option<Vec<SocketAddr>>,
 }
 
 fn is_first(level: &Level) -> bool {
@@ -92,24 +103,13 @@ pub(super) fn read_node(dir: &Path) -> Result<Option<NodeFacts>, DataDirError> {
         name: file.name,
         boot: file.boot,
         level: file.level,
+        has_superblock: file.superblock,
+        peers: file.peers,
     };
     if node.id != NodeId::derive(&node.name, node.incarnation) {
         return Err(damaged("id does not match name and incarnation".to_owned()));
     }
     Ok(Some(node))
-}
-
-/// Returns the facts of a new node. If the directory has a log but no `node.json`, that file was
-/// lost.
-pub(super) fn new_node(dir: &Path, name: &NodeName) -> Result<NodeFacts, DataDirError> {
-    for part in [LOG_DIR, SNAPSHOT_DIR] {
-        let has_files = fs::read_dir(dir.join(part)).is_ok_and(|mut files| files.next().is_some());
-        if has_files {
-            let reason = format!("it is missing, but {part} is not empty");
-            return Err(DataDirError::Damaged { path: dir.join(NODE_FILE), reason });
-        }
-    }
-    new_facts(name)
 }
 
 /// Returns the facts of a node with this name, a new random incarnation, and no cluster.
@@ -124,16 +124,18 @@ pub(super) fn new_facts(name: &NodeName) -> Result<NodeFacts, DataDirError> {
         joins: None,
         boot: Boot(0),
         level: Level::FIRST,
+        has_superblock: false,
+        peers: None,
     })
 }
 
 impl NodeFacts {
-    /// Returns why `recovered` cannot be this node's log. A member of a cluster has noted its
-    /// cluster in the log first. With its name and an empty log, it could vote a second time in the
-    /// same term.
-    pub(super) fn emptied(&self, recovered: &Recovered) -> Option<String> {
-        let cluster = self.cluster.filter(|_| *recovered == Recovered::default())?;
-        Some(format!("the log is empty, but {NODE_FILE} names cluster {cluster}"))
+    /// Returns what these facts say about the other files.
+    pub(super) fn stored(&self) -> StoredNode {
+        let mut stored = StoredNode::new(Owner { node: self.id, cluster: self.cluster }, self.boot);
+        stored.has_superblock = self.has_superblock;
+        stored.has_peers = self.peers.as_ref().map(|peers| !peers.is_empty());
+        stored
     }
 }
 
@@ -154,6 +156,8 @@ pub(super) fn write_facts(path: &Path, node: &NodeFacts) -> io::Result<()> {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         boot: node.boot,
         level: node.level,
+        superblock: node.has_superblock,
+        peers: node.peers.clone(),
     };
     let mut text = serde_json::to_string_pretty(&file).map_err(io::Error::other)?;
     text.push('\n');

@@ -9,20 +9,19 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cronclave_core::codec::log::{
-    LogDamage, LogLimits, LogWriter, Owner, RECORD_LEN_MAX, RecoverError, Recovery, recover,
-};
+use cronclave_core::codec::log::{LogLimits, LogWriter, Owner, RECORD_LEN_MAX};
 use cronclave_core::codec::record::{Record, Recovered};
-use cronclave_core::id::{ClusterId, NodeId, NodeName};
+use cronclave_core::codec::startup::StartError;
+use cronclave_core::id::{ClusterId, NodeName};
 use cronclave_core::node::rescue::RescueError;
 use cronclave_process::exit::ExitError;
 
 use super::atomic_renames::{self, Renames};
 use super::error::DataDirError;
-use super::log_files::{self, LogFiles};
-use super::names::{LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
+use super::log_files::LogFiles;
+use super::names::{LOG_DIR, NODE_FILE, SUPERBLOCK_FILE};
 use super::node_file::{self, NodeFacts};
-use super::{data_dir, files, format_check, snapshot_files};
+use super::{contents, data_dir, files, format_check};
 
 /// Directory in which a tool writes new files.
 const STAGE: &str = "stage.tmp";
@@ -128,18 +127,31 @@ impl Offline {
         self.node.as_ref().ok().map(|node| &node.name)
     }
 
-    /// Returns the content of the log and the newest snapshot, without an incomplete end.
+    /// Returns the content of the log and the newest snapshot, without an incomplete end. The log
+    /// may be shorter than its superblock says: an operator can decide to continue with it.
     ///
     /// # Errors
     /// If a file cannot be read. The inner error means that the log is damaged.
     pub(super) fn recover(
         &self,
-        node: NodeId,
-    ) -> Result<Result<Recovered, LogDamage>, DataDirError> {
-        let cluster = self.node().ok().and_then(|node| node.cluster);
-        let owner = Owner { node, cluster };
-        let read = recover_in(&self.path, owner).map_err(DataDirError::Io)?;
+        node: &NodeFacts,
+    ) -> Result<Result<Recovered, StartError>, DataDirError> {
+        let node = NodeFacts { has_superblock: false, ..node.clone() };
+        let mut found =
+            contents::list(&self.path, Some(node.stored())).map_err(DataDirError::Io)?;
+        found.superblock = None;
+        let read = contents::examine(&self.path, &found).map_err(DataDirError::Io)?;
         Ok(read.map(|recovery| recovery.recovered))
+    }
+
+    /// Returns why the node would not start with this directory.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn start_error(&self) -> Result<Option<StartError>, DataDirError> {
+        let found = contents::list(&self.path, self.node().ok().map(NodeFacts::stored));
+        let read = found.and_then(|found| contents::examine(&self.path, &found));
+        Ok(read.map_err(DataDirError::Io)?.err())
     }
 
     /// Returns the name of the next directory for old files with this prefix.
@@ -172,13 +184,18 @@ impl Offline {
             files::create_dir(dir).map_err(DataDirError::Io)?;
         }
         self.write_log(&log, &stage.node, stage.records).map_err(DataDirError::Io)?;
-        node_file::write_node(&beside, &stage.node).map_err(DataDirError::Io)?;
+        // The next start writes the superblock of the new log.
+        let node = NodeFacts { has_superblock: false, ..stage.node };
+        node_file::write_node(&beside, &node).map_err(DataDirError::Io)?;
         let note = beside.join("README.txt");
         files::write_beside(&note, &[stage.note.as_bytes()]).map_err(DataDirError::Io)?;
         let aside = self.free_name(stage.aside)?;
         let mut moves = Renames::default();
-        for part in [LOG_DIR, NODE_FILE].into_iter().chain(stage.also) {
-            moves.add(part, &format!("{aside}/{part}"));
+        for part in [LOG_DIR, NODE_FILE, SUPERBLOCK_FILE].into_iter().chain(stage.also) {
+            // After a crash the renames are repeated, and must not take a new file away.
+            if self.path.join(part).exists() {
+                moves.add(part, &format!("{aside}/{part}"));
+            }
         }
         moves.add(&format!("{STAGE}/README.txt"), &format!("{aside}/README.txt"));
         for part in [LOG_DIR, NODE_FILE] {
@@ -214,25 +231,6 @@ impl Offline {
         log.write(&group)?;
         log.seal()?;
         files::sync_dir(dir)
-    }
-}
-
-/// Reads the log and the newest snapshot in the data directory `path`. Changes nothing.
-pub(super) fn recover_in(path: &Path, owner: Owner) -> io::Result<Result<Recovery, LogDamage>> {
-    let (log, snapshots) = (path.join(LOG_DIR), path.join(SNAPSHOT_DIR));
-    let segments = match log.is_dir() {
-        true => log_files::segment_numbers(&log)?,
-        false => Vec::new(),
-    };
-    let newest = match snapshots.is_dir() {
-        true => snapshot_files::newest(&snapshots, snapshot_files::Keep::State)?.0,
-        false => None,
-    };
-    let load = |segment| log_files::read_segment(&log, segment);
-    match recover(owner, LogLimits::default(), &segments, load, newest) {
-        Ok(recovery) => Ok(Ok(recovery)),
-        Err(RecoverError::Damage(damage)) => Ok(Err(damage)),
-        Err(RecoverError::Load(error)) => Err(error),
     }
 }
 

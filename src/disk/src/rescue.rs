@@ -58,7 +58,7 @@ impl RepairPlan {
         let mut survey = None;
         let mut recovered = None;
         if let Some(node) = &node
-            && let Ok(found) = dir.recover(node.id)?
+            && let Ok(found) = dir.recover(node)?
             && let Ok(said) = rescue::survey(&found)
         {
             survey = Some(said);
@@ -165,7 +165,7 @@ impl RecoverPlan {
 
     fn with(dir: &Offline, peers_file: Option<PeersFile>) -> Result<Self, ToolError> {
         let (node, recovered, survey) = read_whole(dir)?;
-        if survey.raft.voters.iter().eq([&node.id]) {
+        if survey.raft.voters.iter().eq([&node.id]) && dir.start_error()?.is_none() {
             return Err(ToolError::Refused(format!(
                 "{} is already the only voter of its cluster: it needs no recovery",
                 node.name
@@ -229,7 +229,12 @@ impl RecoverPlan {
             more.push((PEERS_FILE.to_owned(), done));
         }
         let stage = Stage {
-            node: NodeFacts { cluster: Some(self.cluster), joins: None, ..self.node },
+            node: NodeFacts {
+                cluster: Some(self.cluster),
+                joins: None,
+                peers: Some(Vec::new()),
+                ..self.node
+            },
             records,
             also: match self.history {
                 HistoryPlan::Stays => Vec::new(),
@@ -266,11 +271,8 @@ fn read_whole(dir: &Offline) -> Result<(NodeFacts, Recovered, NodeSurvey), ToolE
     let damaged =
         |reason: String| ToolError::Damaged(format!("data-dir {}: {reason}", dir.path.display()));
     let node = dir.node().map_err(|error| damaged(reason_of(error)))?.clone();
-    let recovered = dir.recover(node.id)?.map_err(|damage| damaged(damage.to_string()))?;
+    let recovered = dir.recover(&node)?.map_err(|damage| damaged(damage.to_string()))?;
     let survey = rescue::survey(&recovered).map_err(|error| damaged(error.to_string()))?;
-    if let Some(reason) = node.emptied(&recovered) {
-        return Err(damaged(reason));
-    }
     Ok((node, recovered, survey))
 }
 

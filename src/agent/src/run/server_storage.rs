@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cronclave_core::codec::record::{Recovered, Snapshot};
 use cronclave_core::history::retention::Limits;
 use cronclave_core::history::store::{HistoryError, Store};
-use cronclave_disk::history::{Archive, ArchiveEvent};
+use cronclave_disk::history::{Archive, ArchiveError, ArchiveEvent, Space};
 use cronclave_disk::{DataDir, DataDirError, SnapshotEvent, Snapshots, history, is_full};
 use cronclave_process::exit::ExitError;
 use tokio::sync::mpsc;
@@ -40,7 +40,7 @@ fn start_archive(
     recovered: &Recovered,
     events: mpsc::Sender<ArchiveEvent>,
 ) -> Result<Archive, StepError> {
-    let (mut store, space) = history::open(data.path(), limits)?;
+    let (mut store, space) = open_history(data, limits)?;
     if let Some(snapshot) = &recovered.snapshot
         && store.upto() < Some(snapshot.index())
     {
@@ -57,6 +57,20 @@ fn start_archive(
         ))
         .into()
     })
+}
+
+/// Opens the history. A damaged one is moved aside, since snapshot and log have all that it had.
+fn open_history(data: &DataDir, limits: Limits) -> Result<(Store, Space), ArchiveError> {
+    let opened = history::open(data.path(), limits);
+    let Err(ArchiveError::Damaged { path, reason }) = opened else { return opened };
+    let aside = data.path().join("damaged-history.redb");
+    std::fs::rename(path, &aside).map_err(ArchiveError::Io)?;
+    tracing::warn!(
+        reason,
+        kept = %aside.display(),
+        "the execution history is damaged, and is restored from the snapshot and the log"
+    );
+    history::open(data.path(), limits)
 }
 
 /// Replaces the history with that of the snapshot, because it is behind the snapshot. Either the

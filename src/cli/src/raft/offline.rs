@@ -47,7 +47,7 @@ pub(super) fn show(args: &ShowArgs) -> Result<(), ExitError> {
         true => format!("{}\n", json_of(&name, id, cluster, &survey)),
         false => text_of(&name, id, cluster, &survey),
     });
-    Ok(())
+    if args.json { Ok(()) } else { warn_of_loss(&dir) }
 }
 
 fn json_of(
@@ -121,6 +121,7 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
     let plan = RecoverPlan::new(&dir)?;
     let (name, id) = (plan.name.clone(), plan.id);
     say(&text_of(&name, id, plan.old_cluster, &plan.survey));
+    warn_of_loss(&dir)?;
     say(&warning(&plan));
     confirm::name_of_node(Some(&name), args.yes.as_deref())?;
     let cluster = plan.cluster;
@@ -139,6 +140,14 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
 
 /// Returns a text that says which entries are kept for certain, which may be wrong, and which may
 /// be lost.
+/// Says so if the log has less than its server had acknowledged.
+fn warn_of_loss(dir: &Offline) -> Result<(), ExitError> {
+    if let Some(loss) = dir.start_error()? {
+        say(&format!("\nThis server may have LOST acknowledged writes: {loss}.\n"));
+    }
+    Ok(())
+}
+
 fn warning(plan: &RecoverPlan) -> String {
     let (certain, last) = (plan.certain(), plan.last());
     let index = |at: Option<LogIndex>| at.map_or(0, |at| at.0);

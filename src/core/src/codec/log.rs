@@ -47,6 +47,7 @@ use bytes::Bytes;
 pub use self::recover::{
     Cut, DamageReason, LogDamage, RecoverError, Recovery, recover, recover_loaded,
 };
+pub(super) use self::recover::{continues_after, recover_with_end};
 pub use self::survey::{
     LOG_FORMAT, Seen, SegmentEnd, SegmentHeader, SegmentSurvey, newer_format, survey_segment,
 };
@@ -201,6 +202,8 @@ struct Current {
     /// Everything below this offset is then named as synced by a mark that is itself on the disk.
     /// That mark is included.
     sealed: u64,
+    /// Everything below this offset is named as synced by the last mark.
+    marked: u64,
     /// The checksum of the last frame.
     chain: u32,
 }
@@ -254,6 +257,17 @@ impl LogWriter {
     /// when all steps so far are done; `None` while there is no segment.
     pub fn end(&self) -> Option<(SegmentNumber, u64)> {
         self.current.map(|current| (current.number, current.len))
+    }
+
+    /// Returns the node and the cluster to which the log belongs.
+    pub(super) fn owner(&self) -> Owner {
+        self.owner
+    }
+
+    /// Returns the last segment, how much of it a mark names as synced, and how much is synced when
+    /// all steps so far are done. All are 0 while there is no segment.
+    pub(super) fn synced_position(&self) -> (SegmentNumber, u64, u64) {
+        self.current.map_or((SegmentNumber(0), 0, 0), |it| (it.number, it.marked, it.synced))
     }
 
     /// Returns whether damage to any written data would be detected when all steps so far are done.
@@ -452,7 +466,8 @@ impl LogWriter {
         }
         let len = bytes.len() as u64;
         assert_eq!(len, HEADER_LEN as u64 + head_len, "the head is as long as its header says");
-        self.current = Some(Current { number, len, head_end: len, synced: 0, sealed: 0, chain });
+        self.current =
+            Some(Current { number, len, head_end: len, synced: 0, sealed: 0, marked: 0, chain });
         let whole_len = len.saturating_add(self.limits.segment_len.max(len)).saturating_add(SLACK);
         plan.steps.push(Step::Create {
             segment: number,
@@ -463,7 +478,9 @@ impl LogWriter {
     }
 
     fn put_mark(&mut self, plan: &mut Plan) {
-        let Some(current) = self.current else { return };
+        let Some(current) = &mut self.current else { return };
+        current.marked = current.synced;
+        let current = *current;
         let (node, number, at) = (self.owner.node, current.number, current.len);
         let (place, life) = (MarkPlace { node, number, at }, self.life);
         self.append(plan, |bytes, chain| {

@@ -271,6 +271,25 @@ impl MemoryDisk {
         self.files.get(file).map(|file| &file.bytes[..])
     }
 
+    /// Returns the writer of the log.
+    #[doc(hidden)]
+    pub fn writer(&self) -> &LogWriter {
+        &self.writer
+    }
+
+    /// Simulates another program that replaces the file of a segment, or with `None` deletes it.
+    #[doc(hidden)]
+    pub fn replace_file(&mut self, segment: SegmentNumber, bytes: Option<Vec<u8>>) {
+        match (self.names.get(&segment), bytes) {
+            (Some(&id), Some(bytes)) => {
+                let file = MemoryFile { synced: bytes.clone(), bytes, ..MemoryFile::default() };
+                self.files.insert(id, file);
+            }
+            (_, None) | (None, _) => drop(self.names.remove(&segment)),
+        }
+        self.sync_names();
+    }
+
     /// Simulates bit rot: flips the bits of `mask` in one byte of a segment. Does nothing if there
     /// is no such byte.
     pub fn rot(&mut self, segment: SegmentNumber, offset: usize, mask: u8) {

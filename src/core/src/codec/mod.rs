@@ -16,6 +16,10 @@ pub mod memory_disk;
 pub mod memory_snapshots;
 pub mod record;
 pub mod snapshot;
+#[doc(hidden)]
+pub mod startup;
+#[doc(hidden)]
+pub mod superblock;
 pub mod text_encoding;
 pub mod value;
 

@@ -126,9 +126,20 @@ pub fn recover<E>(
     owner: Owner,
     limits: LogLimits,
     segments: &[SegmentNumber],
-    mut load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
+    load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
     snapshot: Option<Snapshot>,
 ) -> Result<Recovery, RecoverError<E>> {
+    recover_with_end(owner, limits, segments, load, snapshot).map(|(recovery, _)| recovery)
+}
+
+/// Like [`recover()`], and also returns the segment and the offset at which the records end.
+pub(in crate::codec) fn recover_with_end<E>(
+    owner: Owner,
+    limits: LogLimits,
+    segments: &[SegmentNumber],
+    mut load: impl FnMut(SegmentNumber) -> Result<Bytes, E>,
+    snapshot: Option<Snapshot>,
+) -> Result<(Recovery, (SegmentNumber, u64)), RecoverError<E>> {
     let mut segments = segments.to_vec();
     segments.sort_unstable();
     let row = segments.split_off(first_of_last_row(&segments));
@@ -148,13 +159,20 @@ pub fn recover<E>(
     }
     let doubt = cut.map(|cut| reader.doubt_after(cut));
     let (mut recovered, mut writer) = reader.finish(limits, first, snapshot)?;
+    let end = writer.end().unwrap_or((SegmentNumber(0), 0));
     let mut repairs = match first {
         Some(_) => writer.begin_life(doubt, anew, unsynced),
         None => Vec::new(),
     };
     repairs.extend(segments.into_iter().map(|segment| Step::Remove { segment }));
     recovered.doubt = writer.ledger.doubt;
-    Ok(Recovery { recovered, writer, repairs, cut })
+    Ok((Recovery { recovered, writer, repairs, cut }, end))
+}
+
+/// Returns whether the damaged segment, which has these bytes, has a group after the damage.
+pub(in crate::codec) fn continues_after(node: NodeId, damage: LogDamage, bytes: &[u8]) -> bool {
+    let from = usize::try_from(damage.offset).unwrap_or(usize::MAX);
+    format::synced_after(node, damage.segment, bytes, from).is_some()
 }
 
 /// Like [`recover()`], but for segments that are already in memory.
@@ -292,7 +310,8 @@ impl Reader {
         let head_end = offset_of(head_end);
         loop {
             let len = offset_of(offset);
-            self.current = Some(Current { number, len, head_end, synced: len, sealed: 0, chain });
+            self.current =
+                Some(Current { number, len, head_end, synced: len, sealed: 0, marked: 0, chain });
             let Some((frame, next)) = self.read_frame(bytes, offset, number, &mut chain)? else {
                 return Ok(());
             };

@@ -1,0 +1,60 @@
+//! Reads a data directory for the [decision at start-up](cronclave_core::codec::startup).
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use cronclave_core::codec::log::{LogLimits, Recovery, SegmentNumber, survey_segment};
+use cronclave_core::codec::startup::{Contents, StartError, StoredNode};
+use cronclave_core::id::ClusterId;
+
+use super::files::{self, SEGMENT};
+use super::history::HISTORY_FILE;
+use super::names::{HISTORY_DIR, LOG_DIR, NODE_FILE, SNAPSHOT_DIR, SUPERBLOCK_FILE};
+use super::{log_files, snapshot_files};
+
+/// More bytes than a superblock has.
+const SUPERBLOCK_LEN_MAX: u64 = 64 << 10;
+
+/// Lists the files of the data directory `dir`, whose `node.json` says `node`.
+pub(super) fn list(dir: &Path, node: Option<StoredNode>) -> io::Result<Contents> {
+    let mut contents = Contents::default();
+    contents.node = node;
+    // First, so that it is not ahead of the log of a running node.
+    let (path, mut bytes) = (dir.join(SUPERBLOCK_FILE), Vec::new());
+    match File::open(&path).and_then(|it| it.take(SUPERBLOCK_LEN_MAX).read_to_end(&mut bytes)) {
+        Ok(_) => contents.superblock = Some(bytes),
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => return Err(files::at(&path, error)),
+    }
+    if dir.join(LOG_DIR).is_dir() {
+        for (number, path) in files::list(&dir.join(LOG_DIR), SEGMENT)? {
+            let file = fs::metadata(&path).map_err(|error| files::at(&path, error))?;
+            contents.segments.insert(SegmentNumber(number), file.len());
+        }
+    }
+    let has_files = |part| fs::read_dir(dir.join(part)).is_ok_and(|mut it| it.next().is_some());
+    contents.has_other_files = [LOG_DIR, SNAPSHOT_DIR].into_iter().any(has_files)
+        || dir.join(HISTORY_DIR).join(HISTORY_FILE).exists()
+        || dir.join(NODE_FILE).exists();
+    Ok(contents)
+}
+
+/// Returns what a start with these contents of `dir` would find. Changes nothing.
+pub(super) fn examine(dir: &Path, contents: &Contents) -> io::Result<Result<Recovery, StartError>> {
+    let (log, snapshots) = (dir.join(LOG_DIR), dir.join(SNAPSHOT_DIR));
+    let newest = match snapshots.is_dir() {
+        true => snapshot_files::newest(&snapshots, snapshot_files::Keep::State)?.0,
+        false => None,
+    };
+    contents.examine(LogLimits::default(), |segment| log_files::read_segment(&log, segment), newest)
+}
+
+/// Returns the cluster of the node, even if only a segment still names it.
+pub(super) fn cluster(dir: &Path, contents: &Contents) -> Option<ClusterId> {
+    let named_by = |segment: &SegmentNumber| {
+        let bytes = log_files::read_segment(&dir.join(LOG_DIR), *segment).ok()?;
+        survey_segment(*segment, &bytes, None, |_, _, _| ()).header?.cluster
+    };
+    contents.cluster().or_else(|| contents.segments.keys().rev().find_map(named_by))
+}

@@ -1,0 +1,74 @@
+//! The file of the [superblock](cronclave_core::codec::superblock): [`SuperblockFile`].
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use cronclave_core::codec::log::LogWriter;
+use cronclave_core::codec::superblock::{SuperblockWrite, SuperblockWriter};
+use cronclave_core::id::Boot;
+
+use super::files;
+use super::held_files::{Condition, HeldFile};
+
+/// The superblock of a running node. All methods that take a log need its steps to be done.
+#[derive(Debug)]
+pub(super) struct SuperblockFile {
+    file: File,
+    held: HeldFile,
+    boot: Boot,
+    writer: SuperblockWriter,
+}
+
+impl SuperblockFile {
+    /// Replaces the file `path`. `file_len` is the length of the file of the log's last segment.
+    pub(super) fn create(
+        path: PathBuf,
+        boot: Boot,
+        log: &LogWriter,
+        file_len: u64,
+    ) -> io::Result<Self> {
+        let (writer, bytes) = SuperblockWriter::new(log, boot, file_len);
+        files::write_beside(&path, &[&bytes])?;
+        let file = File::options().write(true).open(&path).map_err(|it| files::at(&path, it))?;
+        Ok(Self { file, held: HeldFile::open(path)?, boot, writer })
+    }
+
+    /// Records how far the log is synced.
+    pub(super) fn follow(&mut self, log: &LogWriter, file_len: u64) -> io::Result<()> {
+        // The writer advances only with a write that succeeds, so a full disk can be waited for.
+        let mut writer = self.writer.clone();
+        writer.follow(log, file_len).map_or(Ok(()), |write| self.write(writer, &write))
+    }
+
+    /// Writes and syncs the same position again, which returns only if the disk responds.
+    pub(super) fn probe(&mut self) -> io::Result<()> {
+        let mut writer = self.writer.clone();
+        let write = writer.repeat();
+        self.write(writer, &write)
+    }
+
+    /// Syncs the file, and creates it again if another program has deleted or truncated it.
+    pub(super) fn maintain(&mut self, log: &LogWriter, file_len: u64) -> io::Result<()> {
+        if self.held.condition()? != Condition::Intact {
+            *self = Self::create(self.held.path.clone(), self.boot, log, file_len)?;
+        }
+        if !self.writer.is_synced() {
+            self.file.sync_data().map_err(|error| files::at(&self.held.path, error))?;
+            self.writer.on_synced();
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, mut writer: SuperblockWriter, write: &SuperblockWrite) -> io::Result<()> {
+        let at = |error| files::at(&self.held.path, error);
+        self.file.write_all_at(&write.bytes, write.at as u64).map_err(at)?;
+        if write.needs_sync {
+            self.file.sync_data().map_err(at)?;
+            writer.on_synced();
+        }
+        self.writer = writer;
+        Ok(())
+    }
+}
