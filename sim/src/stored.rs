@@ -108,7 +108,7 @@ pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
 
 /// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
 /// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: [&str; 20] = [
+const SELDOM: [&str; 21] = [
     "all or nothing",
     "clock changes",
     "failed syncs",
@@ -117,6 +117,7 @@ const SELDOM: [&str; 20] = [
     "chains",
     "limits",
     "lists of executions",
+    "lost files",
     "lost runs",
     "marks",
     "owners",

@@ -95,7 +95,7 @@ pub(super) fn wiped_holders(size: usize, held: Places, lost: Places) -> Experime
 
 /// Time to replace a disk. While a name belongs to another live server, a new server with this name
 /// is rejected, and asks again after 5 s.
-const SWAPPED: Duration = SILENCE_MAX.saturating_add(Duration::from_secs(1));
+pub(super) const SWAPPED: Duration = SILENCE_MAX.saturating_add(Duration::from_secs(1));
 
 /// D2: the disks of one server more than tolerated are replaced by empty ones. Neither these
 /// servers nor the others may elect a leader or found a cluster. Then each original disk is put
@@ -156,7 +156,7 @@ fn rotten_beyond(size: usize, all: &mut Vec<Experiment>) {
 
 /// Time until a full or hanging disk is noticed, which needs a write. A leader hands over if it
 /// cannot write for 2 s.
-const NOTICED: Duration = Duration::from_secs(3);
+pub(super) const NOTICED: Duration = Duration::from_secs(3);
 
 /// D5: disks are full. As long as a quorum has free space, the cluster works. Otherwise no write is
 /// accepted and nothing starts, until one disk has space again.

@@ -37,6 +37,7 @@ mod run;
 mod script;
 mod sets;
 mod shapes;
+pub mod table;
 #[cfg(test)]
 mod tests;
 

@@ -71,6 +71,12 @@ impl Sim {
             Expect::Full(targets) => self.begin_probe(Expectation::Full, targets),
             Expect::ReadOnly(targets) => self.begin_probe(Expectation::ReadOnly, targets),
             Expect::Writes(targets) => self.begin_probe(Expectation::Writes, targets),
+            Expect::Survivors => {
+                let survivors = std::mem::take(&mut self.tolerance.survivors);
+                if !survivors.is_empty() {
+                    self.begin_probe(Expectation::Progress, &survivors);
+                }
+            }
             Expect::Leader(targets) => {
                 let leader = self.leader();
                 let is_one = targets.iter().any(|&target| Some(self.target(target)) == leader);

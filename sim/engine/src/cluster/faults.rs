@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cronclave_core::codec::log::Step as DiskStep;
 use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::startup::StartError;
 use cronclave_core::consensus::Role;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::Request;
@@ -81,6 +82,10 @@ impl Sim {
                 let host = self.target(*target);
                 self.machines[host].configure(*setting);
             }
+            Action::Lose(target, files) => self.lose_files(self.target(*target), *files),
+            Action::LoseSpare => self.lose_spare(),
+            Action::Move(target) => self.move_machine(self.target(*target)),
+            Action::Publish(target) => self.publish(self.target(*target)),
             Action::Wipe(target) => self.wipe(self.target(*target)),
             Action::Image(target) => {
                 let host = self.target(*target);
@@ -120,10 +125,7 @@ impl Sim {
             Action::Leave(target) => self.leave(self.target(*target)),
             Action::Remove(target) => self.remove(self.target(*target)),
             Action::Lead(target) => self.lead(self.target(*target)),
-            Action::Heal(targets) => {
-                let hosts = self.hosts(targets);
-                self.heal(&hosts);
-            }
+            Action::Heal(targets) => self.heal(&self.hosts(targets)),
             Action::HealAll => {
                 let all: Vec<usize> = (0..self.machines.len()).collect();
                 self.net.set_loss(self.options.loss);
@@ -143,7 +145,7 @@ impl Sim {
     }
 
     /// The power of a machine fails.
-    fn crash(&mut self, host: usize, keep: Keep) {
+    pub(super) fn crash(&mut self, host: usize, keep: Keep) {
         let had = self.machines[host].host.as_ref().and_then(|node| node.status().last);
         self.bury(host, "its power fails");
         self.lose_power(host, keep);
@@ -205,6 +207,7 @@ impl Sim {
         self.turn_off(host);
         let machine = &mut self.machines[host];
         machine.disk.crash(|unsynced| kept(keep, &mut self.draws.crash, unsynced));
+        machine.files.crash(keep);
         if machine.sync_failed.take().is_some_and(|boots| boots < machine.boots) {
             self.checkers.note(Situation::PowerCutAfterFailedSync);
         }
@@ -242,7 +245,7 @@ impl Sim {
         self.show_disk(host, recovered.as_ref(), Loss::Nothing);
     }
 
-    fn show_disk(&mut self, host: usize, recovered: Option<&Recovered>, loss: Loss) {
+    pub(super) fn show_disk(&mut self, host: usize, recovered: Option<&Recovered>, loss: Loss) {
         self.see(&Observation::Down { host, durable: recovered, loss });
     }
 
@@ -292,7 +295,7 @@ impl Sim {
         if self.machines[host].host.is_some() {
             return;
         }
-        self.machines[host].take_new_identity(&self.options, incarnation, cluster, join);
+        self.machines[host].take_new_identity(&self.options, incarnation, Some(cluster), join);
         self.show_disk(host, None, Loss::Disk);
         self.boot(host);
     }
@@ -402,7 +405,7 @@ impl Sim {
         }
     }
 
-    fn break_sessions(&mut self, a: usize, b: usize) {
+    pub(super) fn break_sessions(&mut self, a: usize, b: usize) {
         self.see_break(a, b);
         for (one, other) in [(a, b), (b, a)] {
             if let Some(host) = &mut self.machines[one].host {
@@ -482,6 +485,7 @@ impl Sim {
         for &host in hosts {
             self.delete_copy(host);
             self.certify(host);
+            self.publish(host);
             self.resume(host);
             self.heal_disk(host);
             self.set_clock(host, Clock::Well);
@@ -504,7 +508,9 @@ impl Sim {
     /// operator would replace the disk.
     fn refuses_to_start(&mut self, host: usize) {
         let machine = &self.machines[host];
-        if machine.host.is_none() && machine.disk_faults.is_corrupt && machine.disk.read().is_err()
+        if machine.host.is_none()
+            && machine.disk_faults.is_corrupt
+            && matches!(machine.start_error(), Some(StartError::Damaged(_)))
         {
             self.wipe(host);
         }

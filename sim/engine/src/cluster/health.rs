@@ -163,12 +163,18 @@ impl Sim {
         let off_max = CLOCK_OFF_MAX + Duration::from_millis(self.options.skew.into());
         let has_bad_clock = machine.clock.drifts() || machine.clock.off(self.now) > off_max;
         let is_unwanted = machine.has_left || machine.is_expelled || machine.is_copy();
-        !(has_bad_disk || has_bad_clock || is_unwanted || machine.is_paused || node.stops.is_some())
+        !(has_bad_disk
+            || has_bad_clock
+            || is_unwanted
+            || machine.is_paused
+            || machine.address.is_stale()
+            || node.stops.is_some())
     }
 
     pub(super) fn is_linked(&self, a: usize, b: usize) -> bool {
         let works = |from: usize, to: usize| self.net.is_sound(from, to) && !self.hung[to][from];
-        a == b || (works(a, b) && works(b, a))
+        let can_be_dialed = |host: usize| !self.machines[host].address.is_stale();
+        a == b || (works(a, b) && works(b, a) && can_be_dialed(a) && can_be_dialed(b))
     }
 
     /// Returns whether a leader exchanges packets with a quorum, however slowly.

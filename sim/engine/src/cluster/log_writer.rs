@@ -108,7 +108,8 @@ impl Sim {
     fn sync_next(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         machine.disk.run_to_sync();
-        if machine.disk.pending() == 0 {
+        // Even a group without steps waits for a disk that hangs.
+        if machine.disk.pending() == 0 && !machine.disk_faults.hangs {
             return self.end_write(index);
         }
         let life = machine.life;
@@ -146,6 +147,7 @@ impl Sim {
         let Some((write, number)) = host.writer.current.take() else { return };
         host.writer.done_at = now;
         host.writer.is_sealed = write.is_none();
+        machine.follow_log();
         if let Some(write) = write {
             self.see(&Observation::Synced { host: index, write: number });
             if !self.layer.completes_early() {

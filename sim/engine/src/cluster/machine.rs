@@ -21,7 +21,9 @@ use cronclave_core::node::policy::Policy;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
+use super::addresses::Address;
 use super::clock::Clock;
+use super::data_files::DataFiles;
 use super::job_processes::Process;
 use super::running_node::RunningNode;
 use super::sessions::{GOSSIP_PORT, PEER_PORT, addr_of};
@@ -39,6 +41,8 @@ pub(crate) struct Machine {
     pub(crate) config: NodeConfig,
     pub(crate) disk: MemoryDisk,
     pub(crate) snapshots: MemorySnapshots,
+    pub(crate) files: DataFiles,
+    pub(crate) address: Address,
     /// The snapshots at the start of the node, for a planted fault that never syncs them.
     pub(crate) snapshots_at_boot: Option<MemorySnapshots>,
     /// The file of the execution history.
@@ -104,7 +108,8 @@ pub(crate) struct DiskFaults {
 
 /// A copy of a disk.
 pub(crate) struct Image {
-    disk: MemoryDisk,
+    pub(super) disk: MemoryDisk,
+    files: DataFiles,
     snapshots: MemorySnapshots,
     boots: u64,
     config: NodeConfig,
@@ -120,6 +125,8 @@ impl Machine {
             disk: empty_disk(&config, options),
             snapshots: empty_snapshots(&config),
             config,
+            files: DataFiles::default(),
+            address: Address::default(),
             snapshots_at_boot: None,
             history: MemoryBackend::new(),
             store: None,
@@ -174,6 +181,7 @@ impl Machine {
     pub(crate) fn policy(&self, options: &Options, host: usize) -> Policy {
         let mut policy = Policy::default();
         policy.level = self.level;
+        policy.last_peers.clone_from(&self.files.peers);
         policy.holds_level = self.holds_level;
         policy.leave_drain = Duration::from_secs(options.leave_drain.into());
         policy.max_runs = self.max_runs;
@@ -192,6 +200,7 @@ impl Machine {
         drop(self.store.take());
         self.history = MemoryBackend::new();
         self.boots = 0;
+        self.files = DataFiles::default();
         self.disk_faults.is_corrupt = false;
         self.lost_disks += 1;
     }
@@ -209,14 +218,14 @@ impl Machine {
         &mut self,
         options: &Options,
         incarnation: u64,
-        cluster: ClusterId,
+        cluster: Option<ClusterId>,
         join: Vec<String>,
     ) {
-        let lost_disks = self.lost_disks;
+        let (lost_disks, peers) = (self.lost_disks, std::mem::take(&mut self.files.peers));
         self.wipe(options, incarnation);
         // It was counted when the disk was set back.
         self.lost_disks = lost_disks.max(1);
-        self.config.joins = Some(cluster);
+        (self.config.joins, self.files.peers) = (cluster, peers);
         self.config.join.extend(join);
         self.config.join.sort();
         self.config.join.dedup();
@@ -259,6 +268,7 @@ impl Machine {
         let own = std::mem::replace(&mut self.config, image.config);
         (self.config.gossip_addr, self.config.peer_addr) = (own.gossip_addr, own.peer_addr);
         self.own_config = Some(Box::new(own));
+        self.files = image.files;
         (self.disk, self.snapshots, self.boots) = (image.disk, image.snapshots, image.boots);
         self.disk.crash(|unsynced| 0..unsynced);
         self.snapshots.crash();
@@ -279,6 +289,7 @@ impl Machine {
     pub(crate) fn image(&self) -> Image {
         Image {
             disk: self.disk.clone(),
+            files: self.files.clone(),
             snapshots: self.snapshots.clone(),
             boots: self.boots,
             config: self.config.clone(),
@@ -292,6 +303,7 @@ impl Machine {
         let history = std::mem::replace(&mut self.history, MemoryBackend::new());
         let disk = self.image();
         self.detached.get_or_insert_with(|| Box::new((disk, history)));
+        self.files = DataFiles::default();
         self.config.incarnation = Incarnation(incarnation);
         self.config.joins = None;
         self.disk = empty_disk(&self.config, options);
@@ -302,17 +314,17 @@ impl Machine {
     /// Puts back the disk that was taken out.
     pub(crate) fn attach(&mut self) {
         let Some(detached) = self.detached.take() else { return };
-        let (Image { disk, snapshots, boots, config }, history) = *detached;
+        let (Image { disk, files, snapshots, boots, config }, history) = *detached;
         drop(self.store.take());
         (self.disk, self.snapshots, self.history) = (disk, snapshots, history);
-        (self.boots, self.config) = (boots, config);
+        (self.boots, self.config, self.files) = (boots, config, files);
     }
 
     /// Replaces the contents of the disk by the image. The image has no history: a node rebuilds
     /// that from snapshot and log. Returns false if there is no image.
     pub(crate) fn set_back(&mut self) -> bool {
         let Some(image) = self.image.take() else { return false };
-        self.disk = image.disk;
+        (self.disk, self.files) = (image.disk, image.files);
         self.disk.crash(|_| 0..0);
         self.snapshots = image.snapshots;
         self.snapshots.crash();
@@ -342,7 +354,7 @@ fn empty_disk(config: &NodeConfig, options: &Options) -> MemoryDisk {
     MemoryDisk::new(config.id()).with_segment_len(u64::from(options.segment_kb) * 1_024)
 }
 
-fn empty_snapshots(config: &NodeConfig) -> MemorySnapshots {
+pub(super) fn empty_snapshots(config: &NodeConfig) -> MemorySnapshots {
     MemorySnapshots::new(Origin { cluster: ClusterId(0), node: config.id() })
 }
 

@@ -12,6 +12,7 @@
 //! | `running_node` | one boot of a node, a [`World`](cronclave_core::driver::World) |
 //! | `log_writer`, `snapshots`, `history_store` | how long disks take, and their faults |
 //! | `sessions`, `network` | sessions between nodes, and the fate of packets |
+//! | `data_files`, `addresses` | the decision at a start, and lost files; changes of addresses |
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `receiver` | the webhook or mail server that gets the notifications |
@@ -26,6 +27,7 @@
 //! | `transactions` | changes by clients of all roles: parts, restores, undos, renames |
 //! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
 //! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
+//! | `tolerance` | whether the cluster can lose as many servers as it says |
 //! | `health` | which machines are well, and so have to work |
 //! | `abstract_states` | what a run has reached, as feedback for a search |
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
@@ -37,11 +39,13 @@
 //! | `ending` | the end of a run |
 
 mod abstract_states;
+mod addresses;
 mod admin;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
 mod copies;
+mod data_files;
 mod ending;
 mod expectations;
 mod failover;
@@ -76,6 +80,7 @@ mod situations;
 mod snapshots;
 mod step_clients;
 mod team_clients;
+mod tolerance;
 mod transactions;
 mod tunnels;
 mod zone_rules;
@@ -337,6 +342,7 @@ pub(crate) struct Sim {
     stock: BulkJobs,
     probes: Probes,
     operator: operator::Operator,
+    tolerance: tolerance::Tolerance,
     pauses: random_rules::Pauses,
     streaks: receiver::Streaks,
     pub(crate) checkers: Checkers,
@@ -403,6 +409,7 @@ impl Sim {
             stock: BulkJobs::of(&options),
             probes: Probes::default(),
             operator: operator::Operator::default(),
+            tolerance: tolerance::Tolerance::default(),
             pauses: random_rules::Pauses::default(),
             streaks: receiver::Streaks::new(),
             checkers: observers::checkers(plan),

@@ -165,7 +165,11 @@ fn may_lose(plan: &Plan) -> bool {
     for action in plan.steps.iter().map(|step| &step.action) {
         marks += usize::from(*action == Action::Mark && is_unrepaired);
         is_unrepaired &= *action != Action::HealAll;
-        if let Action::Wipe(target) | Action::SetBack(target) | Action::Rot(target, _) = action {
+        if let Action::Wipe(target)
+        | Action::SetBack(target)
+        | Action::Lose(target, _)
+        | Action::Rot(target, _) = action
+        {
             lost.insert((if matches!(target, Target::After(_)) { marks } else { 0 }, *target));
             is_unrepaired = true;
         }

@@ -35,15 +35,17 @@ const WATCH: Duration = Duration::from_secs(90);
 const CLOCK_OFF: Duration = Duration::from_secs(10);
 
 /// The problems that a cluster has only if something is wrong with its machines or links.
-const OF_FAULTS: [&str; 14] = [
+const OF_FAULTS: [&str; 16] = [
     "clock_off",
     "disk_full",
+    "disk_stalled",
     "history_behind",
     "limit_reached",
     "log_in_doubt",
     "no_leader",
     "not_founded",
     "overloaded",
+    "peer_port_blocked",
     "quorum_lost",
     "schedule_late",
     "separate_clusters",
@@ -71,6 +73,7 @@ impl Sim {
         let statuses = std::mem::take(&mut self.operator.statuses);
         let members = std::mem::take(&mut self.operator.members);
         let before = std::mem::take(&mut self.operator.untruths);
+        self.note_claims(statuses.iter().map(|(host, (status, _))| (*host, status)));
         for (host, (status, processes)) in &statuses {
             let Some(members) = members.get(host).filter(|_| self.is_well(*host)) else { continue };
             self.own_checks.compared(CHECKER, 1);
@@ -149,6 +152,9 @@ impl Sim {
         if status.leader.as_ref() != Some(name) || status.is_leader != (host == leader) {
             wrong.push(format!("does not name {name} as the leader"));
         }
+        let hanging =
+            self.counted_by(status).into_iter().filter(|it| self.machines[*it].disk_faults.hangs);
+        wrong.extend(hanging.map(|it| format!("counts on {}, whose disk hangs", host_name(it))));
         // Agents have sessions only with servers.
         let sees = |other: &usize| status.server || self.options.is_server(*other);
         for other in
@@ -231,7 +237,11 @@ impl Sim {
         let hosts: Vec<usize> = nodes.filter_map(|id| self.host_with_id(id)).collect();
         hosts.iter().all(|a| {
             let (machine, disk) = (&self.machines[*a], self.machines[*a].disk_faults);
-            !(machine.is_paused || disk.is_full || disk.hangs || disk.slow > 0)
+            !(machine.is_paused
+                || machine.address.is_stale()
+                || disk.is_full
+                || disk.hangs
+                || disk.slow > 0)
                 && hosts.iter().all(|b| self.is_linked(*a, *b))
         })
     }

@@ -19,7 +19,7 @@ use super::history_store::{self, Archive, Task};
 use super::log_writer::Writer;
 use super::machine::host_name;
 use super::network::Kind;
-use super::sessions::{GOSSIP_PORT, Links, Packet, addr_of, host_of};
+use super::sessions::{GOSSIP_PORT, Links, Packet};
 use super::{Event, NewIdentity, Sim};
 use crate::check::coverage::Situation;
 use crate::check::observations::{Answer, NodeProfile, Observation, OpId};
@@ -177,6 +177,11 @@ impl Sim {
         if machine.disk_faults.fails_read {
             return self.fail_to_boot(host, "the disk cannot be read");
         }
+        if let Err(error) = self.examine_files(host) {
+            self.checkers.note(Situation::CorruptRecordFound);
+            return self.fail_to_boot(host, &error.to_string());
+        }
+        let machine = &mut self.machines[host];
         machine.boots += 1;
         machine.snapshots_at_boot = Some(machine.snapshots.clone());
         machine.disk.set_snapshot(machine.snapshots.newest());
@@ -186,12 +191,10 @@ impl Sim {
                 return self.fail_to_boot(host, "a simulated sync failed");
             }
             Ok(recovered) => recovered,
-            Err(damage) => {
-                self.checkers.note(Situation::CorruptRecordFound);
-                return self.fail_to_boot(host, &damage.to_string());
-            }
+            Err(damage) => return self.fail_to_boot(host, &damage.to_string()),
         };
         self.repair_log(host, &recovered);
+        self.begin_files(host, &recovered);
         let machine = &mut self.machines[host];
         if machine.config.is_server()
             && let Err(error) = history_store::open(machine, self.options.history)
@@ -479,6 +482,9 @@ impl Sim {
         };
         let mut inputs = host.links.on_packet(now, from, packet);
         for input in &mut inputs {
+            if let Input::Datagram { from: addr, .. } = input {
+                addr.set_ip(self.actual_ip(from));
+            }
             if let Input::Connected { identity, .. } = input {
                 // Every node has a certificate.
                 let peer = &self.machines[from];
@@ -497,6 +503,7 @@ impl Sim {
         let Some(host) = &mut machine.host else { return };
         if !is_paused {
             let inputs = host.links.on_tick(now);
+            machine.maintain_files(now);
             self.give_all(index, inputs);
             self.send_all(index);
         }
@@ -505,14 +512,17 @@ impl Sim {
 
     /// Names are `n1:8946` and so on, or addresses.
     pub(super) fn on_resolved(&mut self, host: usize, name: String) {
-        let address = name.parse().ok().and_then(host_of);
         let number = name.strip_prefix('n').and_then(|rest| rest.split(':').next());
         let named = number.and_then(|number| number.parse::<usize>().ok()?.checked_sub(1));
-        let known = address.or(named).filter(|index| *index < self.machines.len());
-        let result = match known {
-            Some(index) => Ok(vec![addr_of(index, GOSSIP_PORT)]),
-            None => Err("no such host".to_owned()),
-        };
+        let named = named
+            .filter(|index| *index < self.machines.len())
+            .map(|index| (self.published_ip(index), GOSSIP_PORT).into());
+        let result = name
+            .parse()
+            .ok()
+            .or(named)
+            .map(|addr| vec![addr])
+            .ok_or_else(|| "no such host".to_owned());
         self.give(host, Input::Resolved { name, result });
     }
 
@@ -551,7 +561,7 @@ impl Sim {
                 }
             }
             Output::Datagram { to, payload } => {
-                if let Some(to) = host_of(to).filter(|&to| to < self.machines.len()) {
+                if let Some(to) = self.host_at(to) {
                     self.send(index, to, Packet::Datagram { payload });
                 }
             }
@@ -614,7 +624,7 @@ impl Sim {
 
     fn dial(&mut self, index: usize, dial: cronclave_core::node::io::DialId, addr: &str) {
         let now = self.now;
-        let peer = addr.parse().ok().and_then(host_of).filter(|&at| at < self.machines.len());
+        let peer = addr.parse().ok().and_then(|addr| self.host_at(addr));
         self.serial += 1;
         let conn = self.serial;
         let peer = match self.options.dials_out(index) {

@@ -65,6 +65,65 @@ pub enum Place {
     Middle,
 }
 
+impl Place {
+    /// Returns the word for this place in a plan.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::End => "end",
+            Self::Middle => "middle",
+        }
+    }
+}
+
+/// Files that a machine loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Files {
+    /// All segments of the log.
+    Log,
+    /// One segment.
+    Segment,
+    /// The end of one segment.
+    SegmentEnd,
+    /// All that was written to the log since the last [`Action::Image`].
+    NewerLog,
+    /// The snapshot.
+    Snapshot,
+    /// The superblock.
+    Superblock,
+    /// `node.json`.
+    NodeFile,
+}
+
+impl Files {
+    pub(super) const ALL: [Self; 7] = [
+        Self::Log,
+        Self::Segment,
+        Self::SegmentEnd,
+        Self::NewerLog,
+        Self::Snapshot,
+        Self::Superblock,
+        Self::NodeFile,
+    ];
+
+    /// Returns the word for these files in a plan.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Log => "log",
+            Self::Segment => "segment",
+            Self::SegmentEnd => "segment-end",
+            Self::NewerLog => "newer-log",
+            Self::Snapshot => "snapshot",
+            Self::Superblock => "superblock",
+            Self::NodeFile => "node-file",
+        }
+    }
+
+    pub(super) fn read(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|files| files.word() == word)
+    }
+}
+
 /// A fault of a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clock {
@@ -219,6 +278,14 @@ pub enum Action {
     Attach(Target),
     /// A bit of the log is flipped. A running node does not notice.
     Rot(Target, Place),
+    /// The power fails, and files are lost.
+    Lose(Target, Files),
+    /// Kills as many healthy servers as the status has said for a while that the cluster can lose.
+    LoseSpare,
+    /// The machine gets a new IP address. Its name keeps the old one.
+    Move(Target),
+    /// The name of the machine gets its present address.
+    Publish(Target),
     /// Sets a fault of the disk.
     Disk(Target, Disk),
     /// Cuts the link from the first to the second.
@@ -305,6 +372,7 @@ impl Action {
             | Self::Expect(_)
             | Self::Image(_)
             | Self::Attach(_)
+            | Self::Publish(_)
             | Self::Disk(_, Disk::Well)
             | Self::Clock(_, Clock::Well) => false,
             Self::Crash(..)
@@ -318,6 +386,9 @@ impl Action {
             | Self::SetBack(_)
             | Self::Detach(_)
             | Self::Rot(..)
+            | Self::Lose(..)
+            | Self::LoseSpare
+            | Self::Move(_)
             | Self::Disk(..)
             | Self::Cut(..)
             | Self::Partition(_)

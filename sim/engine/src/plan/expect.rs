@@ -9,7 +9,7 @@ use crate::check::coverage::Situation;
 
 /// An expectation.
 ///
-/// The first six are checked by requests to the named servers, from this moment on. The others are
+/// The first seven are checked by requests to the named servers, from this moment on. The others are
 /// checked at this moment. They are about the time since the last [`Action::Mark`](super::Action),
 /// or since the start.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub enum Expect {
     ReadOnly(Vec<Target>),
     /// These servers acknowledge every write.
     Writes(Vec<Target>),
+    /// The healthy servers that the last `lose-spare` has left make progress.
+    Survivors,
     /// One of these servers reports to be the leader.
     Leader(Vec<Target>),
     /// The node has reported this event: the name of a variant of
@@ -55,6 +57,7 @@ impl Expect {
             | Self::Either(_)
             | Self::Full(_)
             | Self::ReadOnly(_)
+            | Self::Survivors
             | Self::Writes(_) => true,
             Self::Leader(_)
             | Self::Event(..)
@@ -77,9 +80,11 @@ impl Expect {
             | Self::Writes(targets)
             | Self::Leader(targets) => targets.clone(),
             Self::Event(target, _) | Self::NoEvent(target, _) => vec![*target],
-            Self::Starts(_) | Self::NoStarts | Self::Situation(_) | Self::NoSituation(_) => {
-                Vec::new()
-            }
+            Self::Starts(_)
+            | Self::NoStarts
+            | Self::Situation(_)
+            | Self::Survivors
+            | Self::NoSituation(_) => Vec::new(),
         }
     }
 
@@ -92,6 +97,7 @@ impl Expect {
             ["full", hosts] => Self::Full(targets(hosts)?),
             ["read-only", hosts] => Self::ReadOnly(targets(hosts)?),
             ["writes", hosts] => Self::Writes(targets(hosts)?),
+            ["survivors"] => Self::Survivors,
             ["leader", hosts] => Self::Leader(targets(hosts)?),
             ["event", host, name] => Self::Event(target(host)?, name.to_owned()),
             ["no", "event", host, name] => Self::NoEvent(target(host)?, name.to_owned()),
@@ -123,6 +129,7 @@ impl fmt::Display for Expect {
             Self::Event(target, name) => write!(f, "event {target} {name}"),
             Self::NoEvent(target, name) => write!(f, "no event {target} {name}"),
             Self::Starts(count) => write!(f, "starts {count}"),
+            Self::Survivors => f.write_str("survivors"),
             Self::NoStarts => f.write_str("no starts"),
             Self::Situation(situation) => write!(f, "situation {}", situation.as_str()),
             Self::NoSituation(situation) => write!(f, "no situation {}", situation.as_str()),

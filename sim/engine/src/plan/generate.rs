@@ -5,6 +5,7 @@ mod incidents;
 mod link_faults;
 mod machine_faults;
 mod operations;
+mod tolerance;
 
 use std::time::Duration;
 
@@ -137,6 +138,7 @@ pub fn generate(seed: u64) -> Plan {
     draft.make_transactions(seed);
     draft.reset_sessions(seed);
     draft.heal();
+    draft.test_tolerance(seed);
     draft.end_in_silence(seed);
     draft.into_plan()
 }

@@ -31,7 +31,9 @@ use std::fmt;
 use std::time::Duration;
 
 pub(crate) use self::action::CHANGING_ZONE;
-pub use self::action::{Action, Clock, Disk, During, Keep, Place, Rollout, Setting, Target, Way};
+pub use self::action::{
+    Action, Clock, Disk, During, Files, Keep, Place, Rollout, Setting, Target, Way,
+};
 pub use self::expect::Expect;
 pub use self::generate::generate;
 pub(crate) use self::options::ALERTS_MAX;

@@ -9,7 +9,8 @@ use cronclave_core::state::level::Level;
 use super::options_text::number;
 use super::{ALERTS_MAX, Setting, Target, Way};
 use super::{
-    Action, Clock, Disk, During, Expect, Keep, Options, Place, Plan, Range, Rollout, Seconds, Step,
+    Action, Clock, Disk, During, Expect, Files, Keep, Options, Place, Plan, Range, Rollout,
+    Seconds, Step,
 };
 use crate::planted::Mutant;
 
@@ -131,13 +132,16 @@ impl fmt::Display for Action {
             Self::Stop(target) => write!(f, "stop {target}"),
             Self::Restart(target) => write!(f, "restart {target}"),
             Self::Config(target, setting) => write!(f, "config {target} {setting}"),
+            Self::Lose(target, files) => write!(f, "lose {target} {}", files.word()),
+            Self::LoseSpare => f.write_str("lose-spare"),
+            Self::Move(target) => write!(f, "move {target}"),
+            Self::Publish(target) => write!(f, "publish {target}"),
             Self::Wipe(target) => write!(f, "wipe {target}"),
             Self::Image(target) => write!(f, "image {target}"),
             Self::SetBack(target) => write!(f, "set-back {target}"),
             Self::Detach(target) => write!(f, "detach {target}"),
             Self::Attach(target) => write!(f, "attach {target}"),
-            Self::Rot(target, Place::End) => write!(f, "rot {target} end"),
-            Self::Rot(target, Place::Middle) => write!(f, "rot {target} middle"),
+            Self::Rot(target, place) => write!(f, "rot {target} {}", place.word()),
             Self::Disk(target, disk) => match disk {
                 Disk::Full => write!(f, "disk {target} full"),
                 Disk::Slow(factor) => write!(f, "disk {target} slow={factor}"),
@@ -290,6 +294,12 @@ impl FromStr for Action {
             ["stop", host] => Self::Stop(target(host)?),
             ["restart", host] => Self::Restart(target(host)?),
             ["config", host, what] => Self::Config(target(host)?, what.parse()?),
+            ["lose", host, what] => {
+                Self::Lose(target(host)?, Files::read(what).ok_or("unknown files")?)
+            }
+            ["lose-spare"] => Self::LoseSpare,
+            ["move", host] => Self::Move(target(host)?),
+            ["publish", host] => Self::Publish(target(host)?),
             ["wipe", host] => Self::Wipe(target(host)?),
             ["image", host] => Self::Image(target(host)?),
             ["set-back", host] => Self::SetBack(target(host)?),
@@ -506,6 +516,7 @@ impl Action {
             Self::Mark
             | Self::Ambush(..)
             | Self::NoAmbush
+            | Self::LoseSpare
             | Self::Loss(_)
             | Self::Rest(_)
             | Self::Tick(_)
@@ -525,6 +536,9 @@ impl Action {
             | Self::Detach(target)
             | Self::Attach(target)
             | Self::Rot(target, _)
+            | Self::Lose(target, _)
+            | Self::Move(target)
+            | Self::Publish(target)
             | Self::Disk(target, _)
             | Self::Burst(target, _)
             | Self::Isolate(target, _)

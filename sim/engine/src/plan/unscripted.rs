@@ -35,7 +35,7 @@ const LEVEL_MIN: u32 = Level::CLOCK.0;
 const FLEET_RUN_MAX: u64 = 12_000_000;
 
 /// Number of the kinds of [`outage`].
-const KINDS: usize = 23;
+const KINDS: usize = 24;
 
 /// Draws a number whose order of magnitude is uniform.
 fn wide(rng: &mut StdRng, from: u64, to: u64) -> u64 {
@@ -198,6 +198,10 @@ fn outage(
                 |it| [Action::Stop(it), Action::Config(it, Setting::Level(Level::KNOWN.0))];
             (all().flat_map(upgrade).collect(), all().map(Action::Restart).collect())
         }
+        22 => {
+            let restart = [Action::Kill(it), Action::Move(it), Action::Restart(it)];
+            (pick(rng, &[&restart[..], &restart[1..2]]).to_vec(), vec![Action::Publish(it)])
+        }
         _ => {
             let folder = Rollout::Random(count.min(20));
             let changes = [Rollout::Transactions(count), Rollout::Owners(count), folder];
@@ -227,7 +231,11 @@ fn is_mutable(plan: &Plan) -> bool {
     let needs_script = |action: &Action| {
         let loses_data = matches!(
             action,
-            Action::Wipe(_) | Action::SetBack(_) | Action::Detach(_) | Action::Rot(..)
+            Action::Wipe(_)
+                | Action::SetBack(_)
+                | Action::Detach(_)
+                | Action::Rot(..)
+                | Action::Lose(..)
         );
         let is_downgrade =
             matches!(action, Action::Config(_, Setting::Level(it)) if *it < Level::KNOWN.0);

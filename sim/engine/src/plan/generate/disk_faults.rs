@@ -5,6 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Draft, FOUNDED, Kind, RECOGNIZED};
+use crate::plan::options::NEWER_OPTIONS_FROM;
 use crate::plan::{Action, Disk, Keep, Place, Range, Target};
 
 impl Draft {
@@ -48,6 +49,14 @@ impl Draft {
                 self.push(at, Action::Rot(target, Place::End));
                 self.push(until, Action::Restart(target));
                 return;
+            }
+            Kind::RotMiddle | Kind::Wipe | Kind::SetBack
+                if can_lose
+                    && self.options.seed >= NEWER_OPTIONS_FROM
+                    && self.rng.random_ratio(1, 2) =>
+            {
+                self.lost.push(host);
+                return self.lose_files(target, at, until);
             }
             Kind::RotMiddle if can_lose => {
                 self.lost.push(host);

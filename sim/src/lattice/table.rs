@@ -1,0 +1,147 @@
+//! The table of quorum size and failure tolerance, for each kind of failure: [`verify`].
+//!
+//! With as many failed servers as tolerated, the leader among them, the others work. With one more,
+//! the cluster stops. In both cases every checker watches that nothing is lost or invented.
+
+use cronclave_sim_engine::plan::{Action, Disk, Files, Keep, Plan, Target, Way};
+use cronclave_sim_engine::run::World;
+
+use super::disks::{NOTICED, SWAPPED};
+use super::script::Script;
+use super::sets::{Places, quorum, tolerated};
+use crate::stored::{self, QUORUM, quorum_plans};
+
+/// A way in which servers fail: a column of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outage {
+    /// The power fails.
+    Crashed,
+    /// No packet reaches or leaves the server.
+    Partitioned,
+    /// The server starts on an empty disk.
+    Wiped,
+    /// The server starts with some files missing, truncated or older.
+    FilesLost,
+    /// The server runs, but its syncs never end.
+    DiskHangs,
+}
+
+impl Outage {
+    /// All of them, with their headings.
+    pub const ALL: [(Self, &str); 5] = [
+        (Self::Crashed, "crashed"),
+        (Self::Partitioned, "partitioned"),
+        (Self::Wiped, "wiped"),
+        (Self::FilesLost, "files lost"),
+        (Self::DiskHangs, "disk hangs"),
+    ];
+}
+
+/// What the runs have shown for one size and one kind of failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cell {
+    /// The number of failed servers with which the others have worked.
+    pub works_with: usize,
+    /// The number with which they have stopped. `None` for a single server that is wiped: it cannot
+    /// be told from a new one.
+    pub stops_with: Option<usize>,
+}
+
+/// Runs the plans of one cell under madsim.
+///
+/// # Errors
+/// If a run has a violation.
+pub fn verify(size: usize, outage: Outage) -> Result<Cell, String> {
+    let (everyone, most) = (Places::all(size), tolerated(size));
+    let stops_with = ((size, outage) != (1, Outage::Wiped)).then_some(most + 1);
+    let script = |part: &str| Script::new(format!("table/n{size}/{outage:?}/{part}"), size);
+    let mut plans = vec![within(script("within"), everyone, most, outage)];
+    plans.extend(stops_with.map(|count| beyond(script("beyond"), everyone, count, outage)));
+    if most > 0 && matches!(outage, Outage::Wiped | Outage::FilesLost) {
+        plans.push(only_copies(script("only-copies"), size, outage));
+    }
+    for plan in plans {
+        let verdict = stored::judge(&plan, World::Madsim, "replay FILE");
+        verdict.map_err(|error| format!("{error}\nFILE:\n{plan}"))?;
+    }
+    if outage == Outage::Crashed {
+        quorum_plans(size).try_for_each(|name| stored::replay(QUORUM, &name, World::Madsim))?;
+    }
+    Ok(Cell { works_with: most, stops_with })
+}
+
+fn within(mut script: Script, everyone: Places, count: usize, outage: Outage) -> Plan {
+    let failed = everyone.first(count);
+    fail(&mut script, failed, outage);
+    script.progress(everyone.without(failed));
+    script.into_plan()
+}
+
+fn beyond(mut script: Script, everyone: Places, count: usize, outage: Outage) -> Plan {
+    let failed = everyone.first(count);
+    let loses_data = matches!(outage, Outage::Wiped | Outage::FilesLost);
+    if loses_data {
+        script.crash(failed, Keep::All);
+        script.each(failed, Action::Image);
+    }
+    fail(&mut script, failed, outage);
+    match outage {
+        Outage::DiskHangs => script.read_only(everyone),
+        Outage::Crashed | Outage::Partitioned => script.still(everyone.without(failed)),
+        Outage::Wiped | Outage::FilesLost => script.still(everyone),
+    }
+    if loses_data {
+        // An operator finds the data again, so that the run can end.
+        script.each(failed, Action::SetBack);
+        script.wait(SWAPPED);
+    }
+    script.into_plan()
+}
+
+/// The last writes are on exactly a quorum. As many of its servers as tolerated lose data, and the
+/// leader crashes. They must not elect a leader with the servers that never had these writes.
+fn only_copies(mut script: Script, size: usize, outage: Outage) -> Plan {
+    let (everyone, leader) = (Places::all(size), Places::one(0));
+    let held = everyone.first(quorum(size));
+    let failed = held.without(leader).first(tolerated(size));
+    script.each(failed, Action::Image);
+    script.part(&[held, everyone.without(held)]);
+    script.progress(held);
+    script.crash(leader, Keep::All);
+    script.each(failed, |it| match outage == Outage::Wiped {
+        true => Action::Wipe(it),
+        false => Action::Lose(it, Files::NewerLog),
+    });
+    // A restart makes the others forget how much these servers had.
+    script.each(everyone.without(leader).without(failed), Action::Kill);
+    script.heal(everyone.without(leader));
+    script.still(everyone.without(leader));
+    script.heal(everyone);
+    script.progress(everyone.without(failed));
+    script.into_plan()
+}
+
+/// Lets servers fail. Those that lose data start again.
+fn fail(script: &mut Script, failed: Places, outage: Outage) {
+    const LOST: [Files; 4] = [Files::Log, Files::SegmentEnd, Files::Superblock, Files::NodeFile];
+    let first = script.draws.index(LOST.len());
+    for (place, it) in failed.iter().map(|place| (place, Target::After(place))) {
+        script.act(match outage {
+            Outage::Crashed => Action::Crash(it, Keep::None),
+            Outage::Partitioned => Action::Isolate(it, Way::Both),
+            Outage::Wiped => Action::Wipe(it),
+            Outage::FilesLost => Action::Lose(it, LOST[(first + place) % LOST.len()]),
+            Outage::DiskHangs => Action::Disk(it, Disk::Hang),
+        });
+    }
+    match outage {
+        Outage::Crashed | Outage::Partitioned => {}
+        Outage::DiskHangs => script.wait(NOTICED),
+        Outage::Wiped | Outage::FilesLost => {
+            script.wait(SWAPPED);
+            script.restart(failed);
+        }
+    }
+}
