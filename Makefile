@@ -20,6 +20,7 @@
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
 #   make test-containers             the executor docker, the images and compose.yaml, with Podman
 #   make test-dial-out               an agent without open ports, behind NAT, nginx and a forward proxy
+#   make test-half-broken            servers on IPv6 that lose files, hang and change their addresses
 #   make test-plugins                plugins of Dkron, with one that is written in Go
 #   make test-kubernetes             pods of jobs and the chart, with the API server of Kubernetes
 #   make test-systems                checks that the client commands compile for macOS and Windows
@@ -136,6 +137,12 @@ test-services:
 test-dial-out:
 	$(TEST) -q --no-run --test processes
 	tests/dial-out/run.sh
+
+# With the program of `test`. Needs root. It takes two minutes, so it is a part of `soak`.
+.PHONY: test-half-broken
+test-half-broken:
+	$(TEST) -q --no-run --test processes
+	tests/half-broken/run.sh
 
 # Plugins of Dkron, with one that is built on HashiCorp's library. Needs Go, and the build of `test`.
 test-plugins:
