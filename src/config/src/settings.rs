@@ -140,6 +140,7 @@ settings! {
     bind_addr: Text = "{{ GetPrivateIP }}:8946";
     /// Address at which other nodes reach this one (default: bind-addr).
     /// Needed if other nodes have to use another address, for example behind NAT.
+    /// A host name is resolved again every two seconds.
     advertise_addr: Text;
     /// Port for connections between nodes (TCP).
     rpc_port: Port = "6868";

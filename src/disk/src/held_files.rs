@@ -13,7 +13,6 @@ use std::path::{Path, PathBuf};
 use cronclave_core::codec::log::SegmentNumber;
 
 use super::files::{self, SEGMENT, TEMPORARY};
-use super::log_files::segment_numbers;
 use super::names::{LOCK_FILE, LOG_DIR, NODE_FILE, SNAPSHOT_DIR};
 use super::snapshot_files::SNAPSHOT;
 
@@ -43,7 +42,9 @@ impl HeldFiles {
             segments: BTreeMap::new(),
             closed: BTreeMap::new(),
         };
-        segment_numbers(&dir.join(LOG_DIR))?.into_iter().try_for_each(|it| held.hold(it))?;
+        for number in files::list(&dir.join(LOG_DIR), SEGMENT)?.into_keys() {
+            held.hold(SegmentNumber(number))?;
+        }
         held.follow_snapshot();
         Ok(held)
     }

@@ -362,12 +362,6 @@ impl LogFiles {
     }
 }
 
-/// Returns the numbers of the segments in `dir`, in ascending order.
-pub(super) fn segment_numbers(dir: &Path) -> io::Result<Vec<SegmentNumber>> {
-    let files = files::list(dir, SEGMENT)?;
-    Ok(files.into_keys().map(SegmentNumber).collect())
-}
-
 /// Reads a segment in `dir`, without the unwritten end of its file.
 pub(super) fn read_segment(dir: &Path, number: SegmentNumber) -> io::Result<Bytes> {
     let path = file_path(dir, number.0, SEGMENT);

@@ -9,7 +9,7 @@ use crate::check::coverage::Situation;
 
 /// An expectation.
 ///
-/// The first seven are checked by requests to the named servers, from this moment on. The others are
+/// The first seven are checked by requests to their servers, from this moment on. The others are
 /// checked at this moment. They are about the time since the last [`Action::Mark`](super::Action),
 /// or since the start.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -137,7 +137,7 @@ fn a_later_boot_is_heard_and_an_earlier_or_repeated_one_is_told_that_it_was_set_
 }
 
 #[test]
-fn servers_hear_once_how_another_stands_and_how_far_its_disk_goes() {
+fn log_state_is_sent_once_and_the_durable_position_each_time() {
     let mut pair = Pair::new(hello("a", 1, 1), hello("b", 1, 1));
     pair.meet();
     let (standing, footing) = (pair.a.me.standing.clone(), pair.a.me.footing);
@@ -149,9 +149,9 @@ fn servers_hear_once_how_another_stands_and_how_far_its_disk_goes() {
         pair.a.send_footing(footing);
         take(&mut pair.b, now.mono, pair.a.flush(now), &Known::default()).len()
     };
-    assert_eq!(frames(&standing, footing), 0, "nothing has changed");
+    assert_eq!(frames(&standing, footing), 1, "nothing has changed");
     assert_eq!(frames(&other, further), 2);
-    assert_eq!(frames(&other, further), 0);
+    assert_eq!(frames(&other, further), 1);
 }
 
 #[test]
