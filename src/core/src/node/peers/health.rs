@@ -34,7 +34,11 @@ struct MissingSession {
 impl Peers {
     /// Returns why a node, which may be this one, is not healthy even if it answers.
     pub(in crate::node) fn ailment_of(&self, id: NodeId) -> Option<Ailment> {
-        self.reported_ailment(id).or_else(|| self.leadership.watched()?.ailments.get(&id).copied())
+        let is_unheard =
+            id == self.id() && self.unheard_since.is_some_and(|at| self.now >= at + HEALTHY_WITHIN);
+        self.reported_ailment(id)
+            .or_else(|| self.leadership.watched()?.ailments.get(&id).copied())
+            .or(is_unheard.then_some(Ailment::CutOff))
     }
 
     /// Returns the ailment that a node has found in itself. Without a session that is unknown.
@@ -81,7 +85,10 @@ impl Peers {
 
     /// Reports the voters that answer the leader, but from which this server hears nothing.
     pub(super) fn report_missing_sessions(&mut self) {
-        let Some(watch) = self.leadership.watched() else { return };
+        let watch = self.leadership.watched();
+        let is_unheard = watch.is_some_and(|watch| watch.silent.contains(&self.id()));
+        self.unheard_since = is_unheard.then(|| self.unheard_since.unwrap_or(self.now));
+        let Some(watch) = watch else { return };
         let mut unreached = Vec::new();
         for (id, missing) in &mut self.missing_sessions.0 {
             if watch.silent.contains(id) || is_planted(Fault::CutOffVoterCounts) {

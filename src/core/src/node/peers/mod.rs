@@ -122,6 +122,8 @@ pub(super) struct Peers {
     leadership: Leadership,
     stalled_leader: StalledLeader,
     missing_sessions: MissingSessions,
+    /// Since when the leader says that this server does not answer it.
+    unheard_since: Option<Mono>,
     dial_out: DialOut,
     /// On an agent: the servers that a leader has named last.
     named_servers: Vec<(NodeId, String)>,
@@ -159,6 +161,7 @@ impl Peers {
             leadership: Leadership::new(now, config.is_server()),
             stalled_leader: StalledLeader::default(),
             missing_sessions: MissingSessions::default(),
+            unheard_since: None,
             dial_out: DialOut::default(),
             named_servers: Vec::new(),
             foreign_clusters: ForeignClusters::default(),
