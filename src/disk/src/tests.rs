@@ -81,7 +81,7 @@ fn only_the_owner_can_read_what_is_in_it() {
     let snapshots = Fixture::start(&dir);
     snapshots.build(0);
     let files = files_below(&path);
-    assert_eq!(files.len(), 4, "{files:?}");
+    assert_eq!(files.len(), 5, "{files:?}");
     for file in files {
         assert_eq!(mode(&file), 0o600, "{}", file.display());
     }

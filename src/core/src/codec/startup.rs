@@ -169,10 +169,12 @@ impl Contents {
         let Recovered { vote, entries, checkpoint, locals, snapshot, doubt, .. } = recovered;
         let is_empty =
             vote.is_none() && entries.is_empty() && checkpoint.is_none() && locals.is_empty();
-        if is_empty && (node.owner.cluster.is_some() || snapshot.is_some()) {
+        let superblock = self.superblock();
+        if is_empty && (node.owner.cluster.is_some() || snapshot.is_some() && superblock.is_none())
+        {
             return Some(DataLoss::Log);
         }
-        let Some(Superblock { segment, marked, synced, file_len, .. }) = self.superblock() else {
+        let Some(Superblock { segment, marked, synced, file_len, .. }) = superblock else {
             return node.has_superblock.then_some(DataLoss::Superblock);
         };
         let Some(&len) = self.segments.get(&segment) else {

@@ -141,8 +141,8 @@ fn a_torn_end_is_no_damage_and_a_rotten_middle_is() {
     let path = dir.path();
     let used = usize::try_from(inspect(path).segments[0].used).unwrap();
     let whole = fs::read(segment(path)).unwrap();
-    let mut torn = whole[..used].to_vec();
-    torn.extend_from_slice(b"half a re");
+    let mut torn = whole.clone();
+    torn[used..][..9].copy_from_slice(b"half a re");
     fs::write(segment(path), torn).unwrap();
     let seen = inspect(path);
     assert_eq!((seen.damage.len(), seen.torn.unwrap().offset), (0, Some(used as u64)));
