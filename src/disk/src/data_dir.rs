@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use cronclave_core::codec::log::{DamageReason, LOG_FORMAT, LogLimits, Recovery};
@@ -45,6 +46,8 @@ pub struct DataDir {
     log_limits: LogLimits,
     /// Whether a recovery has written the first superblock, which `node` does not say yet.
     wrote_superblock: AtomicBool,
+    /// The thread that stores new peers, and returns the facts with them.
+    storing: Option<JoinHandle<io::Result<NodeFacts>>>,
 }
 
 impl DataDir {
@@ -97,6 +100,7 @@ impl DataDir {
             node,
             log_limits: LogLimits::default(),
             wrote_superblock: AtomicBool::new(false),
+            storing: None,
         })
     }
 
@@ -174,8 +178,19 @@ impl DataDir {
         Ok((recovered, files))
     }
 
-    /// Stores and syncs new facts of the node.
+    /// Waits until the peers that [`DataDir::set_peers`] got last are stored.
+    fn finish_storing(&mut self) -> Result<(), DataDirError> {
+        if let Some(thread) = self.storing.take() {
+            let stored = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            self.node = stored.map_err(DataDirError::Io)?;
+        }
+        Ok(())
+    }
+
+    /// Stores and syncs new facts of the node, other than its peers.
     fn store(&mut self, mut node: NodeFacts) -> Result<(), DataDirError> {
+        self.finish_storing()?;
+        node.peers.clone_from(&self.node.peers);
         node.has_superblock |= *self.wrote_superblock.get_mut();
         write_node(&self.path, &node).map_err(DataDirError::Io)?;
         self.node = node;
@@ -237,18 +252,32 @@ impl DataDir {
         self.store(NodeFacts { cluster: Some(cluster), joins: None, ..self.node.clone() })
     }
 
-    /// Stores and syncs the gossip addresses of the other voters, unless they say nothing new.
+    /// Begins to store the gossip addresses of the other voters, unless they say nothing new or
+    /// earlier ones are still being stored. It does not wait for the disk: all servers get here in
+    /// the middle of a change of the voters, and have to keep answering.
     ///
     /// # Errors
-    /// If the file cannot be written.
+    /// If the earlier ones could not be written.
     pub fn set_peers(&mut self, peers: Vec<SocketAddr>) -> Result<(), DataDirError> {
+        if self.storing.as_ref().is_some_and(|thread| !thread.is_finished()) {
+            return Ok(());
+        }
+        self.finish_storing()?;
         let covers = |known: &Vec<SocketAddr>| {
             known.is_empty() == peers.is_empty() && peers.iter().all(|it| known.contains(it))
         };
         if self.node.peers.as_ref().is_some_and(covers) {
             return Ok(());
         }
-        self.store(NodeFacts { peers: Some(peers), ..self.node.clone() })
+        let has_superblock = self.node.has_superblock || *self.wrote_superblock.get_mut();
+        let node = NodeFacts { peers: Some(peers), has_superblock, ..self.node.clone() };
+        let (path, lock) = (self.path.clone(), Arc::clone(&self.lock));
+        let thread = Builder::new().spawn(move || {
+            let _lock = lock;
+            write_node(&path, &node).map(|()| node)
+        });
+        self.storing = Some(thread.map_err(DataDirError::Io)?);
+        Ok(())
     }
 
     /// Returns the stored gossip addresses of the other voters.
@@ -295,7 +324,8 @@ impl DataDir {
     /// # Errors
     /// If something cannot be written or renamed. Unfinished renames are completed when the
     /// directory is opened next.
-    pub fn put_aside(self, cluster: ClusterId) -> Result<PathBuf, DataDirError> {
+    pub fn put_aside(mut self, cluster: ClusterId) -> Result<PathBuf, DataDirError> {
+        self.finish_storing()?;
         replaced_data::put_aside(&self.path, &self.node.name, Some(&self.node), Some(cluster))
     }
 
