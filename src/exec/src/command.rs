@@ -92,7 +92,7 @@ pub(super) enum StartError {
     Reference(String),
     /// The arguments or the variables exceed a limit of the system.
     #[error(
-        "the command is too long with its values: Linux allows 128 KiB for an argument or a \
+        "Argument list too long: Linux allows 128 KiB for an argument or a \
          variable, and usually 2 MiB for all; set shell to \"true\", and pass a long value as \
          input: printf %s VALUE | PROGRAM"
     )]
