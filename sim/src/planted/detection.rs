@@ -121,7 +121,9 @@ impl From<Fault> for Detection {
             Fault::AgentStaysWithItsServer => {
                 by(&["dialling out"]).plan("scenarios/agents_that_dial_out")
             }
-            Fault::AgentIgnoresMaxRuns => by(&["fleet"]).plan("scenarios/fleet_through_outages"),
+            Fault::AgentIgnoresMaxRuns => {
+                by(&["fleet"]).plan_with("scenarios/fleet_through_outages", 3..=20)
+            }
             Fault::DrainIgnored
             | Fault::DrainNeverEnds
             | Fault::FailuresAddUp
@@ -320,7 +322,7 @@ impl From<Fault> for Detection {
                 .plan_with("scenarios/pauses_while_an_agent_restarts", 7..=7)
                 .seen_in(CRONCLAVE),
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
-                .plan_with("scenarios/agents_later_than_the_new_leader", 1..=1)
+                .plan_with("scenarios/agents_later_than_the_new_leader", 1..=20)
                 .seen_in("etcd #7331, RedisRaft PR 22, raft-rs 8c95a3f"),
             Fault::RefusalHidesEarlierAttempt => {
                 by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
