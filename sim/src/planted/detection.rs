@@ -246,7 +246,7 @@ impl From<Fault> for Detection {
             }
             Fault::LimitOffByOne => by(&["limits"]).plan("scenarios/rules_of_runs"),
             Fault::LostRunAlwaysRetried => {
-                by(&["lost runs"]).plan_with("scenarios/nodes_away_for_minutes", 3..=4)
+                by(&["lost runs"]).plan_with("scenarios/nodes_away_for_minutes", 1..=20)
             }
             Fault::LostStaysInItsDay => {
                 by(&["job counters"]).plan("scenarios/lost_runs_end_after_all")
@@ -328,7 +328,7 @@ impl From<Fault> for Detection {
                 by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
             }
             Fault::ResultBehindADeletion => by(&["notices"])
-                .plan_with("corpus/result-behind-the-deletion-of-its-rule", 4..=4)
+                .plan_with("corpus/result-behind-the-deletion-of-its-rule", 1..=100)
                 .seen_in(CRONCLAVE),
             Fault::ResultForADeletedRule => {
                 by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
