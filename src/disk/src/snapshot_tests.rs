@@ -116,6 +116,13 @@ fn open(parent: &TempDir, name: &str) -> DataDir {
     DataDir::open(&parent.path().join(name), &NodeName::new(name).unwrap()).unwrap()
 }
 
+/// Opens a directory and recovers its log, as a node does before it stores a snapshot.
+fn start(parent: &TempDir, name: &str) -> DataDir {
+    let dir = open(parent, name);
+    assert_eq!(recovered(&dir), None);
+    dir
+}
+
 fn files(dir: &DataDir) -> Vec<String> {
     let files = fs::read_dir(dir.path().join("snapshots")).unwrap();
     let mut names: Vec<_> =
@@ -131,7 +138,7 @@ fn recovered(dir: &DataDir) -> Option<Snapshot> {
 #[test]
 fn a_snapshot_is_built_with_its_history_and_takes_the_place_of_the_one_before() {
     let parent = TempDir::new().unwrap();
-    let dir = open(&parent, "alpha");
+    let dir = start(&parent, "alpha");
     let fixture = Fixture::start(&dir);
     fixture.rows.set(3);
     fixture.build(4);
@@ -150,7 +157,7 @@ fn a_snapshot_is_built_with_its_history_and_takes_the_place_of_the_one_before() 
 #[test]
 fn a_snapshot_that_came_in_is_installed_with_its_history() {
     let parent = TempDir::new().unwrap();
-    let (alpha, beta) = (open(&parent, "alpha"), open(&parent, "beta"));
+    let (alpha, beta) = (start(&parent, "alpha"), start(&parent, "beta"));
     let (from, to) = (Fixture::start(&alpha), Fixture::start(&beta));
     from.rows.set(4);
     to.build(2);
