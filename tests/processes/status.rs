@@ -58,6 +58,8 @@ fn servers_with_empty_disks_are_no_quorum_and_say_so() {
         cluster.kill(node);
         fs::remove_dir_all(cluster.nodes[node].dir.join("data")).expect("the directory is ours");
     }
+    // A leader that has not stepped down yet would send its log to the empty servers.
+    wait("the loss of the leader", || check(&cluster, 1).1.starts_with("no leader").then_some(()));
     [0, 2].into_iter().for_each(|node| cluster.spawn(node));
     let said = wait("the servers to be seen", || {
         let (_, said) = check(&cluster, 1);
