@@ -147,7 +147,7 @@ struct Writer {
     /// Error of a sync that belongs to no write. The next write gets it as its result.
     failed: Option<io::Error>,
     space: Space,
-    /// When [`LogFiles::maintain`] was called last.
+    /// Time of the last call of [`LogFiles::maintain`].
     maintained: Instant,
 }
 

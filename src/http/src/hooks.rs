@@ -37,12 +37,12 @@ use super::{ApiCall, BODY_TIMEOUT, read_body};
 #[derive(JsonSchema, Serialize)]
 #[serde(untagged)]
 pub(super) enum Delivered {
-    /// It has a run.
+    /// The delivery has a run.
     Run {
         /// The id of the run.
         run: String,
     },
-    /// It is from GitLab, and was refused.
+    /// The delivery is from GitLab, and was refused.
     Refused {
         /// Description of the error, for users.
         error: String,

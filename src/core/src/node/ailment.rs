@@ -18,7 +18,7 @@ pub enum Ailment {
     DiskStalled,
     /// The end of its log was cut after a crash, so it does not vote yet.
     InDoubt,
-    /// It has not confirmed committed entries in time.
+    /// The server has not confirmed committed entries in time.
     Behind,
     /// It has no session with another healthy voter, so the two could not elect a leader.
     CutOff,

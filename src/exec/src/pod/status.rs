@@ -41,7 +41,7 @@ pub(super) struct Observed {
     is_gone: bool,
     /// When the pod was first seen to be deleted before its end, and its grace period.
     deleted: Option<(Instant, Duration)>,
-    /// When all containers were first seen to have ended.
+    /// Time of the first status in which all containers had ended.
     ended_at: Option<Instant>,
 }
 

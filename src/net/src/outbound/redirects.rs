@@ -22,7 +22,7 @@ pub(super) const REDIRECTS_MAX: usize = 10;
 pub enum Redirects {
     /// None.
     Never,
-    /// For the API of a service: no exceptions.
+    /// Only the redirects that the rules of this module allow. For the API of a service.
     #[default]
     Service,
     /// For a service whose servers pass clients on to each other, as a standby of Vault does:

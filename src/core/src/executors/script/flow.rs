@@ -22,11 +22,11 @@ const ROUNDS_MAX: usize = 8;
 /// The way in which a value would be run, the most certain one first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Danger {
-    /// It is written in the script of `sh -c` or in the here-document of a shell.
+    /// The value is written in the script of `sh -c` or in the here-document of a shell.
     InScript(String),
-    /// It can get into the code that this program runs.
+    /// The value can reach the code that this program runs.
     Code(String),
-    /// It can get into the name of a program.
+    /// The value can reach the name of a program.
     Program,
     /// The script cannot be followed.
     Unclear,

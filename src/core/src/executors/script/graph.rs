@@ -33,7 +33,7 @@ pub(super) enum Name {
 /// The nodes, and the ways between them.
 #[derive(Debug, Default)]
 pub(super) struct Graph {
-    /// For each node, those from which data gets into it.
+    /// The nodes whose data flows into each node, by its index.
     sources: Vec<Vec<Node>>,
     pub(super) names: BTreeMap<Name, Node>,
 }

@@ -10,11 +10,11 @@ pub(super) enum Runner {
     /// It joins its arguments to a script. With the options that have a value, and the number of
     /// operands before the script.
     Joins(&'static str, usize),
-    /// It passes its input to a shell.
+    /// The program passes its input to a shell.
     Input,
-    /// It runs a file in the present shell.
+    /// The program runs a file in the current shell.
     Source,
-    /// It passes remote paths to a shell.
+    /// The program passes remote paths to a shell.
     Copy,
     /// It runs the code after one of these options, a file, or its input.
     Interpreter(&'static str),
