@@ -118,6 +118,8 @@ pub struct Agent {
     forgotten_max: ExecutionId,
     term_max: Term,
     stopping: bool,
+    /// Whether the node stops after the executions that it has accepted.
+    is_draining: bool,
     held: bool,
     /// Whether the node stops and leaves its executions to its next start.
     is_detached: bool,
@@ -262,7 +264,7 @@ impl Agent {
             Some("it comes from an earlier leader")
         } else if execution <= self.forgotten_max && self.forgotten.contains(&execution) {
             Some("it ended and was acknowledged")
-        } else if self.stopping || self.is_detached {
+        } else if self.stopping || self.is_draining || self.is_detached {
             Some("the node is stopping")
         } else if self.held {
             Some("the disk is full")
@@ -450,6 +452,11 @@ impl Agent {
     /// Returns the total length in bytes of the results that no leader has acknowledged.
     pub fn results_len(&self) -> u64 {
         self.outbox.len()
+    }
+
+    /// Refuses orders from now on. What was accepted is still launched.
+    pub(crate) fn refuse_orders(&mut self) {
+        self.is_draining = true;
     }
 
     /// Refuses orders from now on, and starts nothing that has not started yet.

@@ -1,9 +1,9 @@
 //! Stop of a node: it waits for its running executions, and may leave the cluster before.
 //!
-//! A stop can take hours, because the node waits for its running executions. Meanwhile it starts no
-//! executions, and leads only if no other server can. But it votes and answers clients like any
-//! other server. When no execution runs any more, it closes: it rejects requests of clients, and
-//! ends as soon as its disk is idle.
+//! A stop can take hours, because the node waits for the executions that it has accepted. Meanwhile
+//! it accepts no others, and leads only if no other server can. But it votes and answers clients
+//! like any other server. When no execution runs any more, it closes: it rejects requests of
+//! clients, and ends as soon as its disk is idle.
 //!
 //! A node that leaves is removed from the Raft configuration before it waits. It is no server any
 //! more then, and keeps its sessions only to report the results of its executions, because it may
@@ -41,8 +41,10 @@ pub(super) enum LifecycleEffect {
     RefuseAll,
     /// Inform the other nodes that this one stops, so that it is assigned no more executions.
     Stop,
-    /// Start no executions any more.
+    /// Accept no executions any more.
     RefuseOrders,
+    /// Do not even start the executions that were accepted, because no time is left for them.
+    StartNothing,
     /// Inform the other nodes that this one has left the cluster.
     Leave,
     /// Hand over leadership, if this node has it.
@@ -145,7 +147,7 @@ impl Lifecycle {
         }
     }
 
-    /// Stops the node without leaving the cluster: it hands over leadership, starts no executions,
+    /// Stops the node without leaving the cluster: it hands over leadership, takes no new orders,
     /// and lets running ones end. If it is called again, the earlier of the two deadlines applies.
     pub(super) fn stop(&mut self, now: Mono, drain: Duration, agent: &Agent) {
         self.begin_stop(now, drain, false, agent);
@@ -312,6 +314,7 @@ impl Lifecycle {
         stop.killed |= is_late;
         let Stop { since, killed, is_closed, .. } = *stop;
         if is_late && !agent.is_detached() {
+            self.effects.extend((!agent.is_settled()).then_some(LifecycleEffect::StartNothing));
             self.kill_all(agent, NODE_STOPPED);
         }
         // What waits for room on a full disk was acknowledged to nobody. Stopping without writing

@@ -98,3 +98,30 @@ fn whoever_waits_for_rows_is_refused_when_the_last_run_of_a_stopping_server_ends
     bench.finish(execution, 9);
     assert_eq!(bench.error(read), Some(RequestError::Stopping));
 }
+
+#[test]
+fn a_stop_runs_what_is_being_journaled_unless_no_time_is_left() {
+    for (drain, launches) in [(Duration::MAX, 1), (Duration::from_secs(5), 1), (Duration::ZERO, 0)]
+    {
+        let mut bench = Bench::start();
+        bench.write(Write::PutJob(spec("a")));
+        let request = Request::Write(Write::RunJob(name("a")));
+        bench.node.push(bench.now, Input::Request { id: RequestId(99), request });
+        turn(&mut bench);
+        while !bench.node.agent.has_unreported() {
+            let (write, _) = bench.writes.pop_front().unwrap();
+            bench.node.push(bench.now, Input::Persisted { write });
+            turn(&mut bench);
+        }
+        assert!(bench.launched.is_empty(), "the order is accepted, and not synced yet");
+        bench.node.push(bench.now, Input::Shutdown { drain });
+        turn(&mut bench);
+        bench.settle();
+        assert_eq!(bench.launched.len(), launches, "{drain:?}");
+        if let Some(execution) = bench.launched.pop_front() {
+            assert!(!bench.has_stopped);
+            bench.finish(execution, 9);
+        }
+        assert!(bench.has_stopped && bench.killed.is_empty());
+    }
+}
