@@ -15,7 +15,7 @@
 //! | `cluster` | the simulated cluster |
 //! | `heap`, `madsim_world` | the two worlds that move it; madsim needs the feature `sim` |
 //! | [`random`] | independent streams of random numbers |
-//! | `trace` | a hash of all inputs and outputs of a run |
+//! | `trace` | a hash of all outputs and states of a run |
 //! | `mailbox` | a queue between two tasks of madsim |
 //! | [`check`] | the checkers, and the reference model of jobs and runs |
 //! | [`planted`] | the known faults that a plan can plant |

@@ -11,6 +11,8 @@ pub use crate::cluster::{Counts, Detail};
 use crate::heap::Heap;
 use crate::plan::Plan;
 use crate::story::{Moment, Story, What};
+use crate::trace::Trace;
+pub use crate::trace::TraceEntry;
 use crate::words;
 
 /// The world in which a plan runs.
@@ -28,7 +30,7 @@ pub enum World {
 pub struct Look {
     /// How much goes into the log of the run.
     pub detail: Detail,
-    /// Whether all inputs and outputs of the nodes are hashed, which takes time.
+    /// Whether all outputs and states of the nodes are hashed, which takes time.
     pub traced: bool,
     /// Whether the checkers get observations. A run without them only measures the speed.
     pub watched: bool,
@@ -100,7 +102,7 @@ pub struct Report {
     pub counts: Counts,
     /// The simulated time.
     pub simulated: Duration,
-    /// A hash of all random numbers and, if the run was traced, of all inputs and outputs.
+    /// A hash of all random numbers and, if the run was traced, of all outputs and states.
     pub hash: u64,
     /// The recorded events.
     pub story: Story,
@@ -119,16 +121,24 @@ impl Report {
 /// If the simulator itself has an error. Errors of nodes are in the report.
 pub fn run(plan: &Plan, world: World, look: Look) -> Report {
     match world {
-        World::Heap => on_heap(plan, look),
+        World::Heap => on_heap(plan, look, look.traced.then(Trace::default)),
         #[cfg(all(feature = "sim", madsim))]
         World::Madsim => crate::madsim_world::run(plan, look),
     }
 }
 
-fn on_heap(plan: &Plan, look: Look) -> Report {
+/// Runs a plan on the event heap, and shows `listener` everything that goes into its trace.
+///
+/// # Panics
+/// See [`run`].
+pub fn run_traced(plan: &Plan, listener: impl FnMut(&TraceEntry<'_>) + Send + 'static) -> Report {
+    on_heap(plan, Look::default(), Some(Trace::with_listener(Box::new(listener))))
+}
+
+fn on_heap(plan: &Plan, look: Look, trace: Option<Trace>) -> Report {
     #[cfg(feature = "planted-faults")]
     let _planted = crate::planted::plant(plan);
-    let mut sim = Sim::new(plan, look);
+    let mut sim = Sim::with_trace(plan, look, trace);
     let mut heap = Heap::default();
     while !sim.is_finished() && heap.advance(&mut sim) {}
     finish(sim)
@@ -169,6 +179,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
             }));
         }
     }
+    sim.trace_final_states();
     let (counts, hash) = (sim.counts(), sim.hash());
     let coverage = sim.checkers.coverage().clone();
     let (names, states) = (sim.names(), sim.take_states_reached());

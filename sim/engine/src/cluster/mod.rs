@@ -385,14 +385,18 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
 impl Sim {
     pub(crate) fn new(plan: &Plan, look: Look) -> Self {
-        let mut sim = Self::switched_off(plan, look);
+        Self::with_trace(plan, look, look.traced.then(Trace::default))
+    }
+
+    pub(crate) fn with_trace(plan: &Plan, look: Look, traced: Option<Trace>) -> Self {
+        let mut sim = Self { traced, ..Self::switched_off(plan, look) };
         sim.begin();
         sim
     }
 
     /// Returns the machines of a plan, on which nothing runs yet.
     fn switched_off(plan: &Plan, look: Look) -> Self {
-        let Look { detail, traced, watched } = look;
+        let Look { detail, watched, .. } = look;
         let options = plan.options.clone();
         let count = options.machines();
         let mut draws = Streams::new(options.seed);
@@ -437,7 +441,7 @@ impl Sim {
             control: Vec::new(),
             draws,
             detail,
-            traced: traced.then(Trace::default),
+            traced: None,
             is_watched: watched,
             diverted: None,
             launches: None,
@@ -513,9 +517,9 @@ impl Sim {
         }
     }
 
-    /// Returns a hash of all random numbers, and of all inputs and outputs if the run is traced.
+    /// Returns a hash of all random numbers, and of all outputs and states if the run is traced.
     pub(crate) fn hash(&self) -> u64 {
-        let traced = self.traced.as_ref().map_or(0, |trace| trace.value().0);
+        let traced = self.traced.as_ref().map_or(0, Trace::value);
         traced ^ self.draws.hash().rotate_left(17) ^ self.net.hash()
     }
 

@@ -1,9 +1,10 @@
 //! What the checkers and the log of a run are shown.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
+use cronclave_core::node::io::Output;
+use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
 
 use super::Sim;
@@ -232,9 +233,24 @@ impl Sim {
         }
     }
 
-    pub(super) fn trace(&mut self, host: usize, what: &impl fmt::Debug) {
+    pub(super) fn trace_output(&mut self, host: usize, output: &Output) {
         if let Some(trace) = &mut self.traced {
-            trace.add(host, self.machines[host].clock.now(self.now), what);
+            trace.add_output(self.now.saturating_since(MONO_BEGIN), host, output);
+        }
+    }
+
+    pub(super) fn trace_state(&mut self, host: usize, state: &State) {
+        if let Some(trace) = &mut self.traced {
+            trace.add_state(self.now.saturating_since(MONO_BEGIN), host, state);
+        }
+    }
+
+    pub(crate) fn trace_final_states(&mut self) {
+        for host in 0..self.machines.len() {
+            if let Some(state) = self.machines[host].host.as_ref().and_then(|it| it.view().state())
+            {
+                self.trace_state(host, &state);
+            }
         }
     }
 

@@ -424,6 +424,7 @@ impl Sim {
             && let Some(state) = node.state()
         {
             self.checkers.on_state(index, &state);
+            self.trace_state(index, &state);
         }
         if let Some(host) = &mut self.machines[index].host {
             host.node = Some(node);
@@ -681,13 +682,12 @@ impl World for Port<'_> {
     fn next_input(&mut self) -> Option<Input> {
         let input = self.sim.machines[self.index].host.as_mut()?.inbox.pop_front()?;
         self.acted = true;
-        self.sim.trace(self.index, &input);
         Some(input)
     }
 
     fn perform(&mut self, output: Output) {
         self.acted = true;
-        self.sim.trace(self.index, &output);
+        self.sim.trace_output(self.index, &output);
         self.work += take_spent();
         self.sim.perform(self.index, output);
         take_spent();

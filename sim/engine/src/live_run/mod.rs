@@ -64,7 +64,7 @@ pub struct LiveRun {
 }
 
 impl LiveRun {
-    /// Starts the run of a plan. If it is `traced`, its hash covers all inputs and outputs.
+    /// Starts the run of a plan. If it is `traced`, its hash covers all outputs and states.
     pub fn new(plan: Plan, traced: bool) -> Self {
         #[cfg(feature = "planted-faults")]
         let planted = crate::planted::plant(&plan);

@@ -10,6 +10,7 @@ macro_rules! println {
     };
 }
 
+mod digest;
 mod hunt;
 mod judge;
 mod mutants;
@@ -84,7 +85,7 @@ struct Show {
     #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "http://127.0.0.1:8642/", conflicts_with = "world")]
     lab: Option<String>,
-    /// Hashes all inputs and outputs of the nodes, and prints the hash.
+    /// Hashes all outputs and states of the nodes, and prints the hash.
     #[arg(long)]
     traced: bool,
 }
@@ -149,6 +150,8 @@ enum Command {
         /// The seed.
         seed: u64,
     },
+    /// Runs a plan and prints a hash of all outputs and states, which `make same` compares.
+    Digest(digest::Digest),
     /// Verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table.
     Quorum,
     /// Runs every set of crashed servers, partition and lost disk of clusters of 1 to 7 servers.
@@ -199,6 +202,7 @@ fn main() -> ExitCode {
             one::shrink(&what, world.into(), seconds, mutant, out)
         }
         Command::Twice { seed } => one::twice(seed),
+        Command::Digest(digest) => digest.run(),
         Command::Quorum => quorum::print_table(),
         Command::Lattice { jobs, page, only, unpatched } => {
             mutants::lattice(jobs, page, only, unpatched)

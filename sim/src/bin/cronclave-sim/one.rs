@@ -44,7 +44,7 @@ pub(crate) fn replay(path: &Path, seed: Option<u64>, show: &Show) -> u8 {
     }
 }
 
-fn read(path: &Path) -> Result<Plan, String> {
+pub(crate) fn read(path: &Path) -> Result<Plan, String> {
     let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     text.parse().map_err(|error| format!("{}: {error}", path.display()))
 }
