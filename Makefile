@@ -8,6 +8,7 @@
 #   make demo-kill                   the same, and its leader is killed now and then
 #   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/lab.md
 #   make sim SEED=7 N=100            simulated clusters, N of them from SEED on
+#   make same BASE=REV               shows that simulated nodes produce the same bytes as at that commit
 #   make hunt MINUTES=30             a guided search for violations, under every fault; 2 runs at a time
 #   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
 #   make quorum                      verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table
@@ -170,6 +171,11 @@ alerts:
 
 sim:
 	CRONCLAVE_SIM_SEED=$(SEED) CRONCLAVE_SIM_COUNT=$(N) $(TEST) --test simulations seeds::
+
+# The options of sim/same.py go into WITH.
+.PHONY: same
+same:
+	sim/same.py $(BASE) --jobs $(JOBS) $(WITH)
 
 # The first half runs what ships. The second one continues with assertions, and prints the branches that it has not reached.
 HUNT = hunt --minutes $(shell expr \( $(MINUTES) + 1 \) / 2) --jobs $(JOBS)
