@@ -89,7 +89,7 @@ audit:
 
 # The gate has the same lints, in the pass that compiles the tests: .ci/lint-rustc.
 lint:
-	$(CARGO) clippy --locked --workspace --all-targets --features sim -- -D warnings
+	$(CARGO) clippy --locked --all-targets --features sim -- -D warnings
 
 # The pure half, alone and for wasm: the simulator's event heap runs in a browser too. Only with -p,
 # because features are unified over the workspace.
@@ -220,10 +220,10 @@ test-future:
 	$(FUTURE) --tests
 	TZDATA=new $(FUTURE) --test processes -- golden:: released:: status:: zone_rules::
 
-# The tests of the core that take minutes.
+# The tests of the scheduler that take minutes.
 .PHONY: test-exhaustive
 test-exhaustive:
-	$(TEST) --test core -- --ignored soak::
+	$(TEST) --test scheduler -- --ignored soak::
 
 # Private items are documented too, so a link to one leads somewhere. There are no examples: the flag brings
 # the libraries of tests in, so that those are used which `lint` has checked already.
@@ -234,7 +234,7 @@ doc:
 # What ships has neither madsim nor planted faults. Cargo unifies features over all packages of a
 # command, so the tree is that of the build in `dist`, which selects the simulator too. With
 # the simulator's features the same question has to find them, or it would find nothing at all.
-PLANTED = $(CARGO) tree --locked -e normal -i cronclave-core --depth 0 -f '{p} {f}'
+PLANTED = $(CARGO) tree --locked -e normal -i cronclave-base --depth 0 -f '{p} {f}'
 shipped:
 	@if $(CARGO) tree --locked -e normal --prefix none | grep -w madsim; then \
 	  echo "shipped: the binary depends on madsim, which only sim/ may"; exit 1; \

@@ -29,7 +29,13 @@
 //!
 //! | crate | contents |
 //! |---|---|
-//! | `core` | the state machine; none of its libraries can open a socket or start a thread |
+//! | `base` | clocks, ids, containers, and the encoding of values |
+//! | `consensus` | Raft, membership, bootstrap and the log; it knows nothing of jobs |
+//! | `schedule` | schedules, time zones, and values as people write them |
+//! | `jobs` | definitions of jobs and executors, and the records of their runs |
+//! | `history` | the store of ended executions and of the audit log |
+//! | `scheduler` | the replicated state; when and where a job runs; it knows nothing of Raft |
+//! | `core` | the state machine that connects these, and the list of their released items |
 //! | `formats` | files and texts for people: YAML, JSON, jobs, time zone rules |
 //! | `process` | this process and its children: signals, limits, environment, exit codes |
 //! | `handle` | what the others hold of a running node: requests, events, counters, callers |
@@ -46,11 +52,12 @@
 //! | `cli` | the command line |
 //! | `rehearse` | the program `cronclave-rehearse`, which simulates the jobs of a backup |
 //!
+//! The crates up to `core` are pure: none of their libraries can open a socket or start a thread.
 //! The crates from `formats` to `agent` are called the shell. The simulator is in `sim/`: `engine`
 //! has the simulated cluster and its checkers, `lab` runs it in a browser, and `src` has the tools
 //! that run seeds, stored plans and planted faults. `tests/` has the tests with real processes.
 //!
-//! # Modules of the core
+//! # Modules of the pure crates
 //!
 //! | module | contents |
 //! |---|---|

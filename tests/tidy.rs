@@ -19,78 +19,45 @@ const LINE_LEN_MAX: usize = 100;
 /// The longest file, in lines, tests included.
 const FILE_LEN_MAX: usize = 800;
 
-/// The modules of the core, the lowest first, and which of those before it a module may use
-/// besides [`BASE`]. `None` stands for all of them.
-const LAYERS: [(&str, Option<&[&str]>); 18] = [
-    ("time", Some(&[])),
-    ("id", Some(&[])),
-    ("planted", Some(&[])),
-    ("quorum", Some(&[])),
-    ("collections", Some(&[])),
-    ("schedule", Some(&[])),
-    ("values", Some(&["schedule"])),
-    ("codec", Some(&[])),
-    ("executors", Some(&["collections", "schedule", "values"])),
-    ("jobs", Some(&["collections", "schedule", "values", "executors"])),
-    ("history", Some(&["collections", "codec", "jobs"])),
-    ("state", Some(&["collections", "schedule", "executors", "jobs", "history"])),
-    ("consensus", Some(&["quorum", "schedule", "codec"])),
-    ("membership", Some(&["quorum", "schedule", "values", "codec"])),
-    (
-        "dispatch",
-        Some(&[
-            "collections",
-            "schedule",
-            "values",
-            "codec",
-            "executors",
-            "jobs",
-            "history",
-            "state",
-        ]),
-    ),
-    ("node", None),
-    ("driver", None),
-    ("fuzzing", None),
+/// The crates that decide, so that the same inputs give the same outputs, and which others each of
+/// them may use.
+const PURE: [(&str, &[&str]); 7] = [
+    ("base", &[]),
+    ("consensus", &["base"]),
+    ("schedule", &["base"]),
+    ("jobs", &["base", "schedule"]),
+    ("history", &["base", "jobs", "schedule"]),
+    ("scheduler", &["base", "jobs", "schedule"]),
+    ("core", &["base", "consensus", "history", "jobs", "schedule", "scheduler"]),
 ];
 
-/// The modules that all others may use.
-const BASE: [&str; 3] = ["time", "id", "planted"];
-
-/// The modules that decide: the same inputs give the same outputs.
-const PURE: [&str; 16] = [
-    "time",
-    "id",
-    "quorum",
-    "collections",
-    "schedule",
-    "values",
-    "codec",
-    "executors",
-    "jobs",
-    "history",
-    "state",
-    "consensus",
-    "membership",
-    "dispatch",
-    "node",
-    "driver",
+/// Modules, and the modules of their own crates that they do not use.
+const APART: [(&str, &[&str]); 9] = [
+    ("codec", &["consensus", "membership"]),
+    ("consensus", &["membership"]),
+    ("membership", &["consensus"]),
+    ("schedule", &["values"]),
+    ("executors", &["jobs", "history"]),
+    ("jobs", &["history"]),
+    ("state", &["dispatch", "view"]),
+    ("node", &["driver", "fuzzing"]),
+    ("driver", &["fuzzing"]),
 ];
 
 /// Folders whose modules do not import each other in a loop.
 const WITHOUT_LOOPS: [&str; 23] = [
     "src/agent/src",
     "src/cli/src",
-    "src/core/src/collections",
-    "src/core/src/consensus",
-    "src/core/src/dispatch",
-    "src/core/src/executors",
-    "src/core/src/history",
-    "src/core/src/history/store",
-    "src/core/src/jobs",
-    "src/core/src/membership",
+    "src/base/src/collections",
+    "src/consensus/src/consensus",
+    "src/scheduler/src/dispatch",
+    "src/jobs/src/executors",
+    "src/jobs/src/history",
+    "src/history/src/store",
+    "src/jobs/src/jobs",
+    "src/consensus/src/membership",
     "src/core/src/node",
-    "src/core/src/state",
+    "src/scheduler/src/state",
     "src/disk/src",
     "src/exec/src",
     "src/formats/src",
@@ -104,7 +71,7 @@ const WITHOUT_LOOPS: [&str; 23] = [
     "src/telemetry/src",
 ];
 
-/// The line that a pure module begins with, after its documentation.
+/// The line that a pure crate begins with, after its documentation.
 const DENY: &str = "#![deny(clippy::disallowed_methods, clippy::disallowed_types)]";
 
 /// What is never committed. Put together from halves, so that this file does not hold it itself.
@@ -131,14 +98,16 @@ struct File {
 }
 
 impl File {
-    /// The top-level module of the core that it belongs to.
+    /// The top-level module of a pure crate that it belongs to.
     fn module(&self) -> Option<&str> {
-        let inside = self.path.strip_prefix("src/core/src/")?.strip_suffix(".rs")?;
-        inside.split('/').next().filter(|module| *module != "lib")
+        let (name, inside) = self.path.strip_prefix("src/")?.split_once("/src/")?;
+        let module = inside.strip_suffix(".rs")?.split('/').next()?;
+        (PURE.iter().any(|it| it.0 == name) && !["lib", "released"].contains(&module))
+            .then_some(module)
     }
 
     fn is_pure(&self) -> bool {
-        self.module().is_some_and(|module| PURE.contains(&module))
+        self.module().is_some_and(|module| !["planted", "fuzzing"].contains(&module))
     }
 
     /// Its lines with their numbers, up to the tests at its end. A file of tests has none.
@@ -251,29 +220,26 @@ fn nothing_is_left_over() {
 #[test]
 fn arrows_point_one_way() {
     let mut broken = Vec::new();
+    for (name, allowed) in PURE {
+        let manifest = fs::read_to_string(root().join(format!("src/{name}/Cargo.toml"))).unwrap();
+        let lines = manifest.lines().take_while(|line| *line != "[dev-dependencies]");
+        let used = lines.filter_map(|line| line.strip_prefix("cronclave-")).map(first_name);
+        broken
+            .extend(used.filter(|it| !allowed.contains(it)).map(|it| format!("{name} uses {it}")));
+    }
     for file in files() {
-        // Every module may ask whether the simulator has planted a fault in it.
-        let Some(module) = file.module().filter(|module| *module != "planted") else { continue };
-        let layer_of = |module: &str| LAYERS.iter().position(|(name, _)| *name == module);
-        let Some(layer) = layer_of(module) else {
-            broken.push(format!("{}: the module {module} is in no layer", file.path));
+        let Some((module, others)) = APART.iter().find(|it| file.module() == Some(it.0)) else {
             continue;
-        };
-        let may_use = |used: &str| match LAYERS[layer].1 {
-            Some(allowed) => {
-                allowed.contains(&used) || (BASE.contains(&used) && !BASE.contains(&module))
-            }
-            None => layer_of(used).is_some_and(|below| below < layer),
         };
         for (at, line) in file.production() {
             for used in used_modules(without_comment(line)) {
-                if used != module && layer_of(used).is_some() && !may_use(used) {
+                if others.contains(&used) {
                     broken.push(format!("{}:{at}: {module} uses {used}", file.path));
                 }
             }
         }
     }
-    let rule = "A module uses only those below it, as LAYERS says";
+    let rule = "A crate or module uses only those below it, as PURE and APART say";
     report(rule, "Move the type down, or let the module above carry the fact over", &broken);
 }
 
@@ -316,7 +282,7 @@ fn first_name(path: &str) -> &str {
 fn the_pure_half_has_no_locks_and_no_tasks() {
     let mut broken = Vec::new();
     // A database takes its file by a shared reference; in memory that needs a lock.
-    let shared = |file: &File| file.path == "src/core/src/history/memory_backend.rs";
+    let shared = |file: &File| file.path == "src/history/src/memory_backend.rs";
     let hosted = |file: &File| file.module() == Some("consensus") || shared(file);
     let pure = |file: &File| file.is_pure() && !hosted(file);
     for file in files().iter().filter(|file| pure(file)) {
@@ -337,28 +303,19 @@ fn the_pure_half_has_no_locks_and_no_tasks() {
 }
 
 #[test]
-fn every_pure_module_denies_clocks_and_random_orders() {
-    let pure: Vec<File> = files().into_iter().filter(File::is_pure).collect();
-    let mut broken = Vec::new();
-    for module in PURE {
-        let (dir, single) =
-            (format!("src/core/src/{module}/mod.rs"), format!("src/core/src/{module}.rs"));
-        let head = pure.iter().find(|file| file.path == dir || file.path == single);
-        match head {
-            None => broken.push(format!("src/core/src/{module}: not found")),
-            // Files of plain types and sums have nothing that could be denied.
-            Some(_) if ["time", "id", "quorum", "driver"].contains(&module) => {}
-            Some(file) if file.text.lines().any(|line| line == DENY) => {}
-            Some(file) => broken.push(file.path.clone()),
-        }
-    }
-    report("A pure module denies what .clippy.toml lists", &format!("Add {DENY}"), &broken);
+fn every_pure_crate_denies_clocks_and_random_orders() {
+    let mut broken: Vec<String> =
+        PURE.iter().map(|(name, _)| format!("src/{name}/src/lib.rs")).collect();
+    broken.retain(|path| !fs::read_to_string(root().join(path)).unwrap().contains(DENY));
+    report("A pure crate denies what .clippy.toml lists", &format!("Add {DENY}"), &broken);
 }
 
-/// The workspace takes every folder of `src` as a member, and tests it by default.
+/// The workspace takes every folder of `src` as a member. `cargo test` has to reach its tests.
 #[test]
 fn src_holds_only_crates_of_the_usual_form() {
     let mut broken = Vec::new();
+    let workspace = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    let default_members = workspace.split(']').find(|it| it.contains("default-members")).unwrap();
     for entry in fs::read_dir(root().join("src")).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap();
@@ -367,12 +324,18 @@ fn src_holds_only_crates_of_the_usual_form() {
             && path.join("src/lib.rs").exists();
         let map = fs::read_to_string(root().join("src/lib.rs")).unwrap();
         let is_in_map = map.contains(&format!("//! | `{name}` |"));
-        if !(is_crate && is_in_map || ["lib.rs", "main.rs", "released.rs"].contains(&name)) {
+        let has =
+            |file, text: String| fs::read_to_string(root().join(file)).unwrap().contains(&text);
+        let is_tested = has("sim/Cargo.toml", format!("\"../src/{name}/src/lib.rs\""))
+            || default_members.contains(&format!("\"src/{name}\""));
+        if !(is_crate && is_in_map && is_tested
+            || ["lib.rs", "main.rs", "released.rs"].contains(&name))
+        {
             broken.push(format!("src/{name}"));
         }
     }
     let rule = "src/NAME is the crate cronclave-NAME, with a row in the map of src/lib.rs";
-    report(rule, "Move it into a crate, or make it one", &broken);
+    report(rule, "Move it into a crate, or make it one and add it to default-members", &broken);
 }
 
 /// To look for examples takes seconds in each crate, so only the package `cronclave` does it.

@@ -4,7 +4,20 @@
 use super::{files, report, without_comment};
 
 /// The crates that are built for all systems.
-const PORTABLE: [&str; 6] = ["core", "formats", "process", "handle", "net", "cli"];
+const PORTABLE: [&str; 12] = [
+    "base",
+    "consensus",
+    "schedule",
+    "jobs",
+    "history",
+    "scheduler",
+    "core",
+    "formats",
+    "process",
+    "handle",
+    "net",
+    "cli",
+];
 
 /// The beginnings of their paths that are built only for some systems.
 const SPECIFIC: [&str; 16] = [

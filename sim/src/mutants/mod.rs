@@ -29,7 +29,7 @@ pub mod schema;
 pub mod trials;
 
 use places::Place;
-use schema::{MODULES, Schema};
+use schema::Schema;
 use trials::{Bench, Fate, parallel};
 
 /// Number of seeds that are mapped for each seed that a fault gets: not every seed reaches it.
@@ -145,7 +145,7 @@ fn sample<'a>(places: &'a [Place], options: &Options) -> Vec<&'a Place> {
         hasher.finish()
     };
     let mut chosen = Vec::new();
-    for module in MODULES {
+    for module in all.iter().map(|place| place.module()).collect::<BTreeSet<_>>() {
         let mut own: Vec<&Place> =
             all.iter().copied().filter(|place| place.module() == module).collect();
         let share = (own.len() * count).div_ceil(all.len());

@@ -4,7 +4,7 @@
 //! is negated. Each consists of insertions around the existing code, so a file holds all of its
 //! faults at once, and each asks its own switch. Constants, patterns, types, macros and tests are
 //! left alone: there a switch cannot be asked, or nothing would be learned. So are the
-//! branches of the known faults in `src/core/src/planted.rs`.
+//! branches of the known faults in `src/base/src/planted.rs`.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "the syntax trees of syn are open to new variants"
@@ -56,7 +56,7 @@ pub struct Place {
 impl Place {
     /// The module of the crate that the fault is in.
     pub fn module(&self) -> &str {
-        let inside = self.file.strip_prefix("src/core/src/").unwrap_or(&self.file);
+        let inside = self.file.rsplit("/src/").next().unwrap_or(&self.file);
         inside.split(['/', '.']).next().unwrap_or(inside)
     }
 }

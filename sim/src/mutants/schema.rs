@@ -17,21 +17,18 @@ use super::edits::apply;
 use super::places::{Place, find, test_modules};
 use crate::planted::build::{first_error, mirror};
 
-/// The modules that are changed.
-pub const MODULES: [&str; 9] = [
-    "collections",
-    "executors",
-    "jobs",
-    "history",
-    "state",
-    "dispatch",
-    "membership",
-    "consensus",
-    "node",
+/// The folders that are changed: crates, and modules in them.
+const FOLDERS: [(&str, &[&str]); 6] = [
+    ("base", &["collections"]),
+    ("jobs", &["executors", "jobs", "history"]),
+    ("history", &[""]),
+    ("scheduler", &[""]),
+    ("consensus", &["membership", "consensus"]),
+    ("core", &["node"]),
 ];
 
 /// The most rounds in which faults that do not compile are removed.
-const ROUNDS_MAX: u32 = 25;
+const ROUNDS_MAX: u32 = 60;
 
 /// The module with the switch.
 const SWITCH: &str = include_str!("switch.txt");
@@ -112,15 +109,15 @@ impl Schema {
         Err(SchemaError::Compile(format!("not after {ROUNDS_MAX} rounds either")))
     }
 
-    /// Builds the unit tests of the library.
+    /// Builds the unit tests of the changed crates, one program for each.
     ///
     /// # Errors
     /// If they do not compile.
-    pub fn build_tests(&self) -> Result<PathBuf, SchemaError> {
+    pub fn build_tests(&self) -> Result<Vec<PathBuf>, SchemaError> {
         // To optimise all faults takes minutes, and unit tests take seconds.
-        let plain = ["--config", "profile.test.package.cronclave-core.opt-level=0"];
-        let package = ["test", "--no-run", "-p", "cronclave-core", "--lib"];
-        self.cargo.program(&[&package[..], &plain].concat())
+        let build =
+            |name| ["test", "--no-run", "--profile", "dev", "-p", "cronclave-sim", "--test", name];
+        FOLDERS.iter().map(|(name, _)| self.cargo.program(&build(name))).collect()
     }
 
     /// Builds the simulator, and writes the list of its branches beside it.
@@ -151,9 +148,12 @@ struct Changed {
 impl Sources {
     fn read(workspace: &Path) -> Result<Self, SchemaError> {
         let mut paths = BTreeSet::new();
-        for module in MODULES {
-            collect(&workspace.join("src/core/src").join(module), &mut paths)?;
+        for (name, modules) in FOLDERS {
+            for module in modules {
+                collect(&workspace.join(format!("src/{name}/src/{module}")), &mut paths)?;
+            }
         }
+        paths.retain(|path| !path.ends_with("lib.rs"));
         let mut texts = Vec::new();
         let mut of_tests = BTreeSet::new();
         for path in paths {
@@ -217,13 +217,16 @@ fn changes(workspace: &Path, planted: &[Changed]) -> io::Result<BTreeMap<PathBuf
     let text_of = |changed: &Changed| changed.planted.text.clone().into_bytes();
     let mut files: BTreeMap<PathBuf, Vec<u8>> =
         planted.iter().map(|changed| (PathBuf::from(&changed.file), text_of(changed))).collect();
-    let lib = PathBuf::from("src/core/src/lib.rs");
-    // A fault may overflow, which the compiler notices only when it generates code.
-    let mut text = b"#![allow(arithmetic_overflow, unconditional_panic)]\n".to_vec();
-    text.extend(fs::read(workspace.join(&lib))?);
-    text.extend_from_slice(b"\n#[doc(hidden)]\npub mod switch;\n");
-    files.insert(lib, text);
-    files.insert(PathBuf::from("src/core/src/switch.rs"), SWITCH.as_bytes().to_vec());
+    for (name, _) in FOLDERS {
+        let lib = PathBuf::from(format!("src/{name}/src/lib.rs"));
+        // A fault may overflow, which the compiler notices only when it generates code.
+        let mut text = b"#![allow(arithmetic_overflow, unconditional_panic)]\n".to_vec();
+        text.extend(fs::read(workspace.join(&lib))?);
+        let switch = if name == "base" { "pub mod switch;" } else { "use cronclave_base::switch;" };
+        text.extend(switch.bytes());
+        files.insert(lib, text);
+    }
+    files.insert(PathBuf::from("src/base/src/switch.rs"), SWITCH.as_bytes().to_vec());
     Ok(files)
 }
 

@@ -132,6 +132,7 @@ not reached:
 
 #[test]
 fn a_sample_has_a_share_of_every_module() {
+    const MODULES: [&str; 6] = ["consensus", "dispatch", "jobs", "membership", "node", "state"];
     let mut next = 1;
     let mut places = Vec::new();
     for module in MODULES {

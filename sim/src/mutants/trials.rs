@@ -53,14 +53,16 @@ pub enum Fate {
     Unreached,
 }
 
+/// The unit tests that reach a place, the ones that reach little else first.
+type ByTests = BTreeMap<u32, Vec<String>>;
+
 /// The programs, and what reaches which place.
 #[derive(Debug)]
 pub struct Bench {
-    tests: Program,
+    /// The test program of each crate.
+    tests: Vec<(Program, ByTests)>,
     simulator: Option<Program>,
-    /// The unit tests that reach a place, the ones that reach little else first.
-    by_tests: BTreeMap<u32, Vec<String>>,
-    /// The seeds that do.
+    /// The seeds that reach a place.
     by_seeds: BTreeMap<u32, Vec<u64>>,
     /// The plans that do, as the tests.
     by_plans: BTreeMap<u32, Vec<PathBuf>>,
@@ -78,8 +80,11 @@ impl Bench {
             fs::remove_dir_all(&dir).map_err(failed)?;
         }
         fs::create_dir_all(&dir).map_err(failed)?;
-        let tests = schema.build_tests().map_err(|error| error.to_string())?;
-        let by_tests = map_tests(&tests, &dir.join("tests"), jobs)?;
+        let mut tests = Vec::new();
+        for path in schema.build_tests().map_err(|error| error.to_string())? {
+            let by_tests = map_tests(&path, &dir.join(format!("tests-{}", tests.len())), jobs)?;
+            tests.push((Program::new(path).with_limits(TESTS_MAX, MEMORY_KB), by_tests));
+        }
         let simulator = (seeds > 0).then(|| schema.build_simulator()).transpose();
         let simulator = simulator.map_err(|error| error.to_string())?.map(Program::new);
         let simulator = simulator.map(|program| program.with_limits(SEED_MAX, MEMORY_KB));
@@ -94,8 +99,7 @@ impl Bench {
             reached.sort_by_key(|(_, places)| places.len());
             by_plans = by_place(&reached);
         }
-        let tests = Program::new(tests).with_limits(TESTS_MAX, MEMORY_KB);
-        Ok(Self { tests, simulator, by_tests, by_seeds, by_plans })
+        Ok(Self { tests, simulator, by_seeds, by_plans })
     }
 
     /// Switches a fault on, and returns what finds it: unit tests, up to `seeds` seeds, or plans.
@@ -104,17 +108,22 @@ impl Bench {
     /// If a program cannot be run.
     pub fn judge(&self, place: &Place, seeds: usize) -> Result<Fate, String> {
         let value = place.id.to_string();
-        let by_tests = self.by_tests.get(&place.id).map_or(&[][..], Vec::as_slice);
-        let module = format!("{}::", place.module());
-        let (own, other): (Vec<_>, Vec<_>) =
-            by_tests.iter().partition(|test| test.starts_with(&module));
-        let tests = self.tests.clone().with_variable(VARIABLE, value.clone());
-        let chunks = own.chunks(TESTS_AT_ONCE).chain(other.chunks(TESTS_AT_ONCE));
-        for chunk in chunks {
-            let head = ["--exact", "--test-threads", "1"].into_iter().map(OsString::from);
-            let arguments: Vec<OsString> = head.chain(chunk.iter().map(OsString::from)).collect();
-            if !tests.run_with(&arguments)?.violated.is_empty() {
-                return Ok(Fate::Tests);
+        let mut is_tested = false;
+        for (tests, by_tests) in &self.tests {
+            let Some(by_tests) = by_tests.get(&place.id) else { continue };
+            is_tested = true;
+            let module = format!("{}::", place.module());
+            let (own, other): (Vec<_>, Vec<_>) =
+                by_tests.iter().partition(|test| test.starts_with(&module));
+            let tests = tests.clone().with_variable(VARIABLE, value.clone());
+            let chunks = own.chunks(TESTS_AT_ONCE).chain(other.chunks(TESTS_AT_ONCE));
+            for chunk in chunks {
+                let head = ["--exact", "--test-threads", "1"].into_iter().map(OsString::from);
+                let arguments: Vec<OsString> =
+                    head.chain(chunk.iter().map(OsString::from)).collect();
+                if !tests.run_with(&arguments)?.violated.is_empty() {
+                    return Ok(Fate::Tests);
+                }
             }
         }
         let by_seeds = self.by_seeds.get(&place.id).map_or(&[][..], Vec::as_slice);
@@ -130,7 +139,7 @@ impl Bench {
                 }
             }
         }
-        let is_reached = !(by_tests.is_empty() && by_seeds.is_empty() && by_plans.is_empty());
+        let is_reached = is_tested || !(by_seeds.is_empty() && by_plans.is_empty());
         Ok(if is_reached { Fate::Unseen } else { Fate::Unreached })
     }
 }
@@ -213,7 +222,7 @@ fn by_place<T: Clone>(reached: &[Reached<T>]) -> BTreeMap<u32, Vec<T>> {
 }
 
 /// Returns the unit tests that reach each place. A test that fails without a fault is left out.
-fn map_tests(tests: &Path, map: &Path, jobs: usize) -> Result<BTreeMap<u32, Vec<String>>, String> {
+fn map_tests(tests: &Path, map: &Path, jobs: usize) -> Result<ByTests, String> {
     let said = |command: &mut Command| {
         let output = command.output();
         let output = output.map_err(|error| format!("{}: {error}", tests.display()))?;

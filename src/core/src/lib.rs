@@ -4,24 +4,15 @@
 //! no thread and reads no clock. The crate `cronclave` has the map of all modules, the rules for a
 //! driver and an example; it re-exports every module of this crate.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-pub mod codec;
-pub mod collections;
-pub mod consensus;
-pub mod dispatch;
 pub mod driver;
-pub mod executors;
 #[doc(hidden)]
 pub mod fuzzing;
-pub mod history;
-pub mod id;
-pub mod jobs;
-pub mod membership;
 pub mod node;
+mod released;
+
 #[doc(hidden)]
-pub mod planted;
-pub mod quorum;
-pub mod schedule;
-pub mod state;
-pub mod time;
-pub mod values;
+pub use cronclave_base::{faults, planted};
+
+pub use self::released::*;

@@ -2,6 +2,6 @@
 
 pub mod log;
 pub mod node_inputs;
-pub mod schedule;
 pub mod wire;
-pub mod zone_rules;
+
+pub use cronclave_schedule::fuzzing::{schedule, zone_rules};

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_scheduler::state::permissions::Action;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::string_map::StringMap;
@@ -30,7 +31,6 @@ use crate::state::acknowledgements::Acknowledge;
 use crate::state::command::{ClusterRule, Counts};
 use crate::state::command_result::Applied;
 use crate::state::parts::Part;
-use crate::state::permissions::Action;
 use crate::state::run_command::RunCommand;
 use crate::time::Wall;
 

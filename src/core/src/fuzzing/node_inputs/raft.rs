@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use cronclave_consensus::consensus::types::{Membership, StoredMembership};
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 
 use super::choices::Choices;
 use crate::codec::encode;
-use crate::consensus::types::{Membership, StoredMembership};
 use crate::consensus::{
     Appended, Ballot, Entry, LogId, Message, Payload, Peer, RpcId, SnapshotMeta, TransferRefused,
     Vote,

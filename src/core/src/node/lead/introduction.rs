@@ -1,11 +1,12 @@
 //! What a leader writes to the replicated state about the cluster itself: its id, its default time
 //! zone, its level, the notification rules of the configuration, and the nodes that have joined.
 
+use cronclave_scheduler::dispatch::plan::owners::FROM_SETTINGS;
+
 use std::collections::BTreeMap;
 
 use super::proposals::Own;
 use super::{Context, Lead};
-use crate::dispatch::plan::owners::FROM_SETTINGS;
 use crate::id::{Boot, NodeId, NodeName};
 use crate::jobs::definitions::Definition;
 use crate::node::peers::message::Hello;

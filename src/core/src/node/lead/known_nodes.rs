@@ -66,7 +66,9 @@ impl Lead {
             }
         }
         for described in described.chunks(NODES_MAX) {
-            self.propose_news(wall, NodeNews { described: described.into(), ..Default::default() });
+            let mut news = NodeNews::default();
+            news.described = described.into();
+            self.propose_news(wall, news);
         }
     }
 
@@ -141,18 +143,14 @@ fn has_short_texts(hello: &Hello) -> bool {
 fn profile(hello: &Hello, team: Option<&str>) -> NodeProfile {
     let texts = || (hello.gossip_addr.clone(), hello.peer_addr.clone(), hello.tags.clone());
     let (gossip_addr, peer_addr, tags) = has_short_texts(hello).then(texts).unwrap_or_default();
-    NodeProfile {
-        name: hello.name.clone(),
-        id: hello.id,
-        gossip_addr,
-        peer_addr,
-        tags,
-        team: team.map(str::to_owned),
-        runs_jobs: !hello.refuses_jobs,
-        max_runs: hello.max_runs,
-        dials_out: hello.dials_out,
-        has_left: hello.left,
-    }
+    let mut profile = NodeProfile::new(hello.name.clone(), hello.id);
+    (profile.gossip_addr, profile.peer_addr, profile.tags) = (gossip_addr, peer_addr, tags);
+    profile.team = team.map(str::to_owned);
+    profile.runs_jobs = !hello.refuses_jobs;
+    profile.max_runs = hello.max_runs;
+    profile.dials_out = hello.dials_out;
+    profile.has_left = hello.left;
+    profile
 }
 
 /// Returns whether `known` is the [`profile`] of a node, without making a copy of its tags.

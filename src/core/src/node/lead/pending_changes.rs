@@ -1,11 +1,12 @@
 //! Changes that are in the leader's log and not yet in its state: [`PendingChanges`].
 
+use cronclave_scheduler::state::command_properties::ChangedTimes;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{CommandId, JobName};
 use crate::state::State;
 use crate::state::command::{ClusterRule, Command};
-use crate::state::command_properties::ChangedTimes;
 use crate::time::Wall;
 
 /// Changes that this leader has proposed and that are not applied yet: those of jobs, with the

@@ -2,6 +2,8 @@
 //! [`dispatch`](crate::dispatch::leader), proposes what this returns, and records the reports of
 //! the nodes.
 
+use cronclave_scheduler::state::node_table::KnownNodes;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -23,7 +25,6 @@ use crate::state::State;
 use crate::state::command::{Command, Placement};
 use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
-use crate::state::node_table::KnownNodes;
 use crate::time::{Now, Wall};
 
 /// The nodes that can run jobs, and the version of the peers, the teams and the known nodes for
@@ -231,7 +232,9 @@ impl Lead {
         let command = leader.on_report(report);
         // First, so that the retry of this execution does not go to the same node.
         if let Some(node) = avoided.filter(|_| context.state.level() >= Level::FLEET) {
-            self.propose_news(wall, NodeNews { avoided: vec![node], ..NodeNews::default() });
+            let mut news = NodeNews::default();
+            news.avoided.push(node);
+            self.propose_news(wall, news);
         }
         if let Some(command) = command {
             let ack = has_ended.then_some(from);

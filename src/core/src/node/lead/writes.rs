@@ -9,6 +9,9 @@
 //! - An execution that waited gets its nodes by the definition that its job has at that time. While
 //!   a change of the job is in the log and not applied, the execution continues to wait.
 
+use cronclave_scheduler::dispatch::leader::{fits, in_entries};
+use cronclave_scheduler::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +21,6 @@ use super::levels::{awaits_level, check_level};
 use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading};
 use crate::codec::encode;
-use crate::dispatch::leader::{fits, in_entries};
-use crate::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 use crate::dispatch::{moved_runs, run_times, timing};
 use crate::executors::Quoted;
 use crate::history::audit_entry::Author;
@@ -321,14 +322,9 @@ impl Lead {
             claim.plan = match (request.filter(|_| is_asked), settings) {
                 (Some(request), settings) => {
                     let request = Arc::new(request);
-                    Plan::Asked(Box::new(Asked {
-                        targets,
-                        is_forced,
-                        settings,
-                        request,
-                        id,
-                        is_hook,
-                    }))
+                    Plan::Asked(Box::new(Asked::new(
+                        targets, is_forced, settings, request, id, is_hook,
+                    )))
                 }
                 (None, Some(settings)) => Plan::With { targets, is_forced, settings },
                 (None, None) if is_forced => Plan::Force(targets),
@@ -364,11 +360,13 @@ fn request_of(
     let time = Some(options.time.trim()).filter(|text| !text.is_empty());
     let time = time.map(|text| run_times::meant_by(state, job, text, now)).transpose()?;
     let params = options.params_for(job)?;
-    Ok(RunRequest { time, params, ..RunRequest::default() })
+    let mut request = RunRequest::default();
+    (request.time, request.params) = (time, params);
+    Ok(request)
 }
 
 /// Checks that an acknowledgement names a problem, and is within its limits.
-fn check_note(Acknowledge { jobs, problem, note }: &Acknowledge) -> Result<(), String> {
+fn check_note(Acknowledge { jobs, problem, note, .. }: &Acknowledge) -> Result<(), String> {
     let is_known = match jobs.is_empty() {
         true => problems::NAMES.contains(&problem.as_str()),
         false => Kind::ALL.iter().any(|kind| kind.as_str() == problem),

@@ -3,7 +3,6 @@
 //! An agent has none. There the state is empty, and nothing is ever applied.
 
 mod machine;
-mod pieces;
 
 use std::io::Read;
 use std::sync::Arc;

@@ -1,18 +1,18 @@
 //! A change of any size, as a client hands it to a server: [`Transaction`].
 
+use cronclave_scheduler::state::transactions::PARTS_MAX;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Write;
 use crate::dispatch::plan::edits::Plan;
-use crate::id::CommandId;
 use crate::jobs::definitions::{Edit, Progress};
 use crate::jobs::run_status::Counts;
 use crate::state::command::{Command, Timing};
 use crate::state::level::Level;
 use crate::state::parts::Part;
-use crate::state::transactions::PARTS_MAX;
 use crate::time::Wall;
 
 /// How long a server tries to get one part into the log. That is enough for some elections, and for
@@ -47,8 +47,7 @@ impl Transaction {
     /// Returns a transaction with these parts, for a cluster of level 9 or later.
     pub fn in_parts(parts: &[&[Edit]]) -> Self {
         let write = |(number, edits): (u32, &&[Edit])| {
-            let (is_last, edits) = (number as usize + 1 == parts.len(), Arc::new(edits.to_vec()));
-            Write::Part(Part { transaction: CommandId::default(), number, is_last, edits })
+            Write::Part(Part::new(number, parts.len(), edits.to_vec()))
         };
         Self { writes: (0..).zip(parts).map(write).collect() }
     }

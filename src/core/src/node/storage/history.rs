@@ -13,6 +13,8 @@
 //! - The changes that are output before a snapshot or a read cover every entry that is applied by
 //!   then.
 
+use cronclave_jobs::jobs::run_values::len_of;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -20,7 +22,6 @@ use crate::history::change::Change;
 use crate::history::query::Query;
 use crate::id::{LogIndex, RequestId};
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, RunResult};
-use crate::jobs::run_values::len_of;
 use crate::node::io::{Event, Output};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};

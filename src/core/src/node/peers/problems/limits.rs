@@ -1,5 +1,7 @@
 //! Problems that come from the fixed limits of a cluster.
 
+use cronclave_scheduler::state::{NODE_COUNT_MAX, State};
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Found, Known, LATE_AFTER, Severity, count_of, names};
@@ -9,7 +11,6 @@ use crate::membership::roster::MEMBERS_MAX;
 use crate::node::request::MemberStatus;
 use crate::state::limits::OPEN_PER_JOB_MAX;
 use crate::state::outlet::{KEPT_FOR, WAITING_MAX};
-use crate::state::{NODE_COUNT_MAX, State};
 
 const REACHED: (&str, Severity) = ("limit_reached", Severity::Warning);
 

@@ -1,10 +1,11 @@
 //! The problem that more runs are due than the cluster can start.
 
+use cronclave_scheduler::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Found, Known, Severity, names};
-use crate::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
 use crate::id::{JobName, NodeName};
 use crate::jobs::execution::Outcome;
 use crate::jobs::late_times::Span;

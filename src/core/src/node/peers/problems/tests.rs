@@ -1,5 +1,7 @@
 //! Tests that each problem is found, and that a cluster that works as it was set up has none.
 
+use cronclave_scheduler::state::NODE_COUNT_MAX;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,7 +14,6 @@ use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
 use crate::membership::roster::MEMBERS_MAX;
 use crate::node::request::{Division, Observed};
-use crate::state::NODE_COUNT_MAX;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{ClusterRule, Command, Role, Stamped, Timing};
 use crate::state::delivery::{DeliveryResult, RecipientError, SentMessage};
@@ -343,7 +344,8 @@ fn mail_that_was_given_up_is_a_problem_that_names_the_recipient() {
     let mut commands = vec![(30, save_rule()), (30, by_hand(1, Plan::Miss(String::new())))];
     let notice = Arc::clone(&state(commands.clone()).outlet("ops").unwrap().waiting[0]);
     let sent = vec![SentMessage::new(&[notice], vec![RecipientError::rejected("ada", "550")])];
-    let result = DeliveryResult { sent, ..DeliveryResult::whole("ops".into(), 1, String::new()) };
+    let mut result = DeliveryResult::whole("ops".into(), 1, String::new());
+    result.sent = sent;
     commands.push((30, Command::Delivery(Box::new(result))));
     let found = found(&status(&["s1"]), &[], &state(commands));
     let text = &found.iter().find(|it| it.name == "notifications_dropped").unwrap().text;

@@ -1,0 +1,717 @@
+//! The engine: Raft for one server, driven by inputs, with effects as its outputs.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::io::Read;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use openraft::errors::{
+    ChangeMembershipError, ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError,
+    RaftError,
+};
+use openraft::rt::{MpscReceiver as _, WatchReceiver as _};
+use openraft::{ChangeMembers, Config, RaftMetrics, ReadPolicy};
+
+use super::channels::{lock, mpsc, watch};
+use super::config::{BootError, EngineConfig, MULTIPLIER_MAX};
+use super::durable_position::{DurablePosition, Promise};
+use super::effect::{Change, ChangeError, Effect, Effects, NotLeader, ProposeError};
+use super::fast_election::Campaign;
+use super::incoming::Incoming;
+use super::machine::Machine;
+use super::message::Message;
+use super::network::{Limits, Net};
+use super::peer_log_state::Doubts;
+use super::reading::Reading;
+use super::runtime::{Host, Ran};
+use super::snapshots::{TaskIds, unreadable};
+use super::state_machine::{Phase, StateMachine};
+use super::status::{Role, Status};
+use super::store::{LogStore, StoreLimits, Sync};
+use super::types::{
+    Callback, LogId, Payload, Peer, Snapshot, SnapshotMeta, TypeConfig, Vote, index_of, term_of,
+};
+use crate::codec::record::Recovered;
+use crate::codec::{DecodeError, decode};
+use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
+use crate::time::Mono;
+
+/// Maximum number of polls in one turn. An engine that needs more is broken and halts.
+const POLLS_MAX: u32 = 2_000_000;
+
+/// The part of `snapshot_after_bytes` that stays uncompressed in memory: one eighth.
+const WHOLE_PART: u64 = 8;
+/// Maximum number of proposals that may wait for Raft to take them.
+const PROPOSALS_MAX: usize = 16_384;
+
+pub(crate) type Raft<M> = Arc<openraft::Raft<TypeConfig, StateMachine<M>>>;
+
+/// Raft for one server. See the documentation of the module [`consensus`](super).
+pub struct Engine<M: Machine> {
+    pub(crate) config: EngineConfig,
+    raft_config: Arc<Config>,
+    /// Present factor for all times: that of `config`, or more.
+    pub(crate) multiplier: u32,
+    pub(crate) host: Host,
+    pub(crate) raft_tasks: RaftTasks<M>,
+    pub(crate) net: Net,
+    pub(crate) store: LogStore,
+    pub(crate) machine: StateMachine<M>,
+    pub(crate) effects: Effects<M>,
+    pub(crate) now: Mono,
+    pub(crate) status: Arc<Status>,
+    /// The reading from which `status` was built.
+    pub(crate) status_of: Option<Arc<Reading>>,
+    pub(crate) turn: Turn,
+    /// The snapshot that is being received.
+    pub(crate) incoming: Option<Incoming<M>>,
+    pub(crate) tasks: TaskIds,
+    /// Requests that wait until a vote is durable, with their sessions.
+    pub(crate) held: VecDeque<(NodeId, u64, Message)>,
+    pub(crate) serving: BTreeMap<NodeId, Arc<()>>,
+    /// Last entry known to be the same as in a leader's log, with that leader's vote.
+    pub(crate) agreed: Option<(Vote, LogId)>,
+    /// The leader from which this server heard last, and when.
+    pub(crate) heard: Option<(NodeId, Mono)>,
+    /// The early election after the session with the leader was lost.
+    pub(crate) campaign: Option<Campaign>,
+    pub(crate) upkeep: Upkeep,
+    pub(crate) doubts: Doubts,
+    /// Time of the last run, if nothing has arrived since: another run at the same time would do
+    /// nothing.
+    pub(crate) quiet_at: Option<Mono>,
+}
+
+/// State of the Raft tasks.
+pub(crate) enum RaftTasks<M: Machine> {
+    /// Raft runs.
+    On {
+        raft: Raft<M>,
+        proposals: mpsc::Sender<(CommandId, Bytes)>,
+        metrics: watch::Receiver<RaftMetrics<TypeConfig>>,
+        reading: Arc<Reading>,
+    },
+    /// Raft was stopped, and starts again when every write is durable.
+    Restarting,
+    /// The engine cannot continue.
+    Halted,
+}
+
+/// Requests and appends that have arrived since openraft last had nothing left to do.
+#[derive(Default)]
+pub(crate) struct Turn {
+    pub(crate) reads: Vec<u64>,
+    /// The vote and the last entry of the appends that are waiting.
+    pub(crate) tail: Option<(Vote, Option<LogId>)>,
+    /// The greatest commit position named by them.
+    pub(crate) commit: Option<u64>,
+    /// Whether anything is waiting.
+    pub(crate) is_dirty: bool,
+}
+
+/// State of the periodic work between turns.
+#[derive(Debug, Default)]
+pub(crate) struct Upkeep {
+    /// Last entry covered by the current snapshot when the last new one was requested.
+    pub(super) asked_beyond: Option<Option<LogIndex>>,
+    /// Earliest time to request a new snapshot again if the current one is still the same.
+    pub(super) next_snapshot: Mono,
+    /// Last entry for which a purge was requested.
+    pub(super) purged_upto: Option<u64>,
+    /// The leadership transfer that is under way: its term and its deadline.
+    pub(super) transfer: Option<(Term, Mono)>,
+    /// Earliest time of the next leadership transfer because of a slow disk.
+    pub(super) next_handover: Mono,
+    /// Earliest time of the next snapshot because the current one may be damaged.
+    pub(super) next_rewrite: Mono,
+    /// Whether the disk is full. The owner of the engine deals with that.
+    pub(super) is_disk_full: bool,
+    /// Earliest time of the next attempt to complete a joint membership.
+    pub(super) next_flatten: Mono,
+    pub(super) time: Time,
+}
+
+/// How openraft's timers are driven.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Time {
+    /// By openraft's own clock.
+    #[default]
+    Ticks,
+    /// Not at all until this time, or until something happens.
+    Rests(Option<Mono>),
+    /// By this engine: the server is the leader, and sent its last heartbeats at this time.
+    Beats(Mono),
+}
+
+impl<M: Machine> fmt::Debug for Engine<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Engine").field("id", &self.config.id).finish_non_exhaustive()
+    }
+}
+
+impl<M: Machine> Engine<M> {
+    /// Starts Raft from the data on disk. `seed` determines all random choices.
+    ///
+    /// # Errors
+    /// If the settings contradict each other or the data on disk is damaged.
+    pub fn boot(
+        config: EngineConfig,
+        seed: u64,
+        recovered: &Recovered,
+        now: Mono,
+    ) -> Result<Self, BootError> {
+        Self::boot_silent(config, seed, recovered, None, now)
+    }
+
+    /// Like [`Engine::boot`], but entries up to and including `told` are
+    /// [replayed](Machine::replay).
+    ///
+    /// # Errors
+    /// As [`Engine::boot`].
+    pub fn boot_silent(
+        config: EngineConfig,
+        seed: u64,
+        recovered: &Recovered,
+        told: Option<LogIndex>,
+        now: Mono,
+    ) -> Result<Self, BootError> {
+        let mut state = recovered.snapshot.as_ref().map_or(&[][..], |it| &it.data);
+        Self::boot_reading(config, seed, (recovered, &mut state), told, now)
+    }
+
+    /// Like [`Engine::boot_silent`], but the state of the snapshot is read from `state`.
+    #[doc(hidden)]
+    pub fn boot_reading(
+        config: EngineConfig,
+        seed: u64,
+        (recovered, state): (&Recovered, &mut dyn Read),
+        told: Option<LogIndex>,
+        now: Mono,
+    ) -> Result<Self, BootError> {
+        let raft_config = Arc::new(config.raft()?);
+        let host = Host::with_seed(seed);
+        host.set_now(now);
+        let entered = host.enter();
+        let limits = StoreLimits {
+            batch_bytes: config.batch_bytes,
+            whole_bytes: config.log.snapshot_after_bytes / WHOLE_PART,
+        };
+        let store = LogStore::recover(recovered, limits, Sync::OnCompletion)
+            .map_err(|error| BootError::Log(error.to_string()))?;
+        let found = recover_snapshot::<M>(recovered, state, &store)?;
+        let effects = Effects::default();
+        let (snapshot, decoded) = found.unzip();
+        let tasks = TaskIds::default();
+        let machine = StateMachine::new(tasks.clone(), effects.clone(), snapshot, told);
+        if let Some((meta, state)) = decoded {
+            meta.last_log_id.into_iter().for_each(|last| store.follow_snapshot(last));
+            machine.keep_decoded(meta, state);
+        }
+        let limits = Limits {
+            append: Duration::from_secs(1).max(config.heartbeat * config.multiplier * 4),
+            snapshot: Duration::from_secs(10) * config.multiplier,
+        };
+        let net = Net::new(config.id, host.draw(), limits, tasks.clone());
+        let mut engine = Self {
+            multiplier: config.multiplier,
+            config,
+            raft_config,
+            host,
+            raft_tasks: RaftTasks::Restarting,
+            net,
+            store,
+            machine,
+            effects,
+            now,
+            status: Arc::default(),
+            status_of: None,
+            turn: Turn::default(),
+            incoming: None,
+            tasks,
+            held: VecDeque::new(),
+            serving: BTreeMap::new(),
+            agreed: None,
+            heard: None,
+            campaign: None,
+            upkeep: Upkeep::default(),
+            doubts: Doubts::default(),
+            quiet_at: None,
+        };
+        engine.start()?;
+        engine.machine.set_phase(Phase::Live);
+        engine.read_status();
+        drop(entered);
+        Ok(engine)
+    }
+
+    /// Starts the tasks of Raft. The host must be entered.
+    pub(crate) fn start(&mut self) -> Result<(), BootError> {
+        let started = Arc::new(Mutex::new(None));
+        let slot = Arc::clone(&started);
+        let enable_elect = self.store.doubt().is_none();
+        let config = Arc::new(Config { enable_elect, ..Config::clone(&self.raft_config) });
+        let id = self.config.id;
+        let (net, store) = (self.net.clone(), self.store.clone());
+        let machine = self.machine.clone();
+        self.host.spawn(async move {
+            let raft = openraft::Raft::new(id, config, net, store, machine).await;
+            *lock(&slot) = Some(raft);
+        });
+        let ran = self.host.run(POLLS_MAX);
+        let raft = match lock(&started).take() {
+            Some(Ok(raft)) => Arc::new(raft),
+            Some(Err(fatal)) => return Err(BootError::Raft(fatal.to_string())),
+            None => return Err(BootError::Raft(format!("it did not start ({ran:?})"))),
+        };
+        let (proposals, waiting) = mpsc::channel(PROPOSALS_MAX);
+        self.host.spawn(propose_all(Arc::clone(&raft), waiting, self.effects.clone()));
+        let mut metrics = raft.metrics();
+        let reading = Arc::new(Reading::new(metrics.borrow_and_update().clone(), None));
+        self.raft_tasks = RaftTasks::On { raft, proposals, metrics, reading };
+        Ok(())
+    }
+
+    /// Handles the start of a session with `peer`.
+    pub fn on_connected(&mut self, peer: NodeId) {
+        self.quiet_at = None;
+        let _entered = self.host.enter();
+        self.net.connect(peer);
+        self.interrupt_incoming(peer);
+        self.doubts.forget(peer);
+        if let Some(raft) = self.raft() {
+            self.host.spawn(async move {
+                // If Raft has stopped, its metrics show that.
+                drop(raft.trigger().reset_backoff([peer]).await);
+            });
+        }
+    }
+
+    /// Handles the end of the session with `peer`.
+    pub fn on_disconnected(&mut self, peer: NodeId) {
+        self.quiet_at = None;
+        let _entered = self.host.enter();
+        self.net.disconnect(peer);
+        self.interrupt_incoming(peer);
+        self.doubts.forget(peer);
+        self.on_leader_lost(peer);
+    }
+
+    /// Adds bytes that the owner has written to the log itself to the size of the log.
+    pub fn count_others(&mut self, bytes: u64) {
+        self.store.count_others(bytes);
+    }
+
+    /// Confirms that the write `write` is durable.
+    pub fn on_persisted(&mut self, write: WriteId) {
+        self.quiet_at = None;
+        let _entered = self.host.enter();
+        // A write that is unknown here was given up when Raft was restarted.
+        self.store.on_persisted(write);
+    }
+
+    /// Proposes a command. [`Effect::Proposed`] reports the result.
+    pub fn propose(&mut self, id: CommandId, payload: Bytes) {
+        self.quiet_at = None;
+        let _entered = self.host.enter();
+        let refused = self.refuse_as_leader().or_else(|| self.refuse_as_full());
+        let result = match (&self.raft_tasks, refused) {
+            (_, Some(error)) => Err(error),
+            (RaftTasks::On { proposals, .. }, None) => {
+                proposals.try_send((id, payload)).map_err(|_| ProposeError::Busy)
+            }
+            (RaftTasks::Restarting | RaftTasks::Halted, None) => {
+                Err(ProposeError::NotLeader { leader: None })
+            }
+        };
+        if let Err(error) = result {
+            self.effects.push(Effect::Proposed { id, result: Err(error) });
+        }
+    }
+
+    /// Requests the index from which a linearizable read may be answered. [`Effect::ReadIndex`]
+    /// reports it.
+    pub fn read_index(&mut self, id: u64) {
+        self.quiet_at = None;
+        match self.refuse_as_leader() {
+            Some(error) => {
+                let leader = match error {
+                    ProposeError::NotLeader { leader } => leader,
+                    ProposeError::LeaseExpired
+                    | ProposeError::Busy
+                    | ProposeError::LogFull
+                    | ProposeError::Unknown => None,
+                };
+                self.effects.push(Effect::ReadIndex { id, result: Err(NotLeader { leader }) });
+            }
+            None => self.turn.reads.push(id),
+        }
+    }
+
+    /// Founds the cluster with these members. Only one of them may do this, and only once.
+    pub fn initialize(&mut self, members: BTreeMap<NodeId, Peer>) {
+        self.quiet_at = None;
+        let Some(raft) = self.raft() else { return };
+        let _entered = self.host.enter();
+        let effects = self.effects.clone();
+        self.host.spawn(async move {
+            let result = raft.initialize(members).await;
+            let result = result.map_err(|error| ChangeError::Refused(error.to_string()));
+            effects.push(Effect::MembershipDone { change: Change::Initialize, result });
+        });
+    }
+
+    /// Adds a server as a learner.
+    pub fn add_learner(&mut self, id: NodeId, peer: Peer) {
+        let members = ChangeMembers::AddNodes(BTreeMap::from([(id, peer)]));
+        self.change(Change::AddLearner(id), members, Removed::StayLearners);
+    }
+
+    /// Changes the voters through a joint membership. Voters that are not in the new set are
+    /// removed from the cluster.
+    pub fn change_voters(&mut self, voters: BTreeSet<NodeId>) {
+        let members = ChangeMembers::ReplaceAllVoters(voters.clone());
+        self.change(Change::Voters(voters), members, Removed::Go);
+    }
+
+    /// Removes a learner.
+    pub fn remove_learner(&mut self, id: NodeId) {
+        let members = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
+        self.change(Change::RemoveLearner(id), members, Removed::StayLearners);
+    }
+
+    /// Changes the address of a member. Each session begins with the identity of the peer, so a
+    /// wrong address cannot connect this server to another one unnoticed.
+    pub fn readdress(&mut self, id: NodeId, peer: Peer) {
+        let members = ChangeMembers::SetNodes(BTreeMap::from([(id, peer)]));
+        self.change(Change::Readdress(id), members, Removed::StayLearners);
+    }
+
+    fn change(&mut self, change: Change, members: ChangeMembers<NodeId, Peer>, removed: Removed) {
+        self.quiet_at = None;
+        let Some(raft) = self.raft() else { return };
+        let _entered = self.host.enter();
+        let effects = self.effects.clone();
+        self.host.spawn(async move {
+            let retain = removed == Removed::StayLearners;
+            let result = raft.change_membership(members, retain).await;
+            let result = result.map(drop).map_err(change_error);
+            effects.push(Effect::MembershipDone { change, result });
+        });
+    }
+
+    #[doc(hidden)]
+    pub fn set_now(&mut self, now: Mono) {
+        self.now = self.now.max(now);
+        self.host.set_now(self.now);
+    }
+
+    /// Changes the factor for all times, also for timers that are running. Returns whether it was
+    /// another one before.
+    pub fn set_multiplier(&mut self, now: Mono, multiplier: u32) -> bool {
+        let multiplier = multiplier.clamp(self.config.multiplier, MULTIPLIER_MAX);
+        if multiplier == self.multiplier {
+            return false;
+        }
+        self.set_now(now);
+        self.host.set_speed(self.now, self.config.multiplier, multiplier);
+        (self.multiplier, self.quiet_at) = (multiplier, None);
+        true
+    }
+
+    /// Returns how long an answer of a follower or a quorum stays valid at the present factor.
+    pub fn lease(&self) -> Duration {
+        self.config.election_max * self.multiplier
+    }
+
+    /// Processes everything that has arrived, up to `now`.
+    pub fn run(&mut self, now: Mono) {
+        if matches!(self.raft_tasks, RaftTasks::Halted) {
+            return;
+        }
+        if self.quiet_at == Some(now) {
+            return;
+        }
+        let host = self.host.clone();
+        let _entered = host.enter();
+        self.set_now(now);
+        if matches!(self.raft_tasks, RaftTasks::Restarting) {
+            self.restart_when_synced();
+        }
+        self.start_reads();
+        self.settle();
+        self.take_held();
+        self.settle();
+        self.keep_up();
+        self.settle();
+        self.weigh_doubt();
+        if let Some((write, records)) = self.store.flush() {
+            self.effects.push(Effect::Persist { write, records });
+        }
+        for (peer, reason) in self.net.take_rejected() {
+            self.effects.push(Effect::Rejected { peer, reason });
+        }
+        let before = Arc::clone(&self.status);
+        self.read_status();
+        if !Arc::ptr_eq(&self.status, &before) && !self.status.is_same_shape(&before) {
+            self.effects.push(Effect::StatusChanged);
+        }
+        self.quiet_at = Some(now);
+    }
+
+    /// Returns the next effect. Drain it to `None` after every [`Engine::run`].
+    pub fn poll_effect(&mut self) -> Option<Effect<M>> {
+        if let Some(effect) = self.effects.pop() {
+            return Some(effect);
+        }
+        if matches!(self.raft_tasks, RaftTasks::Halted) {
+            return None;
+        }
+        if let Some((id, task)) = self.net.poll_task() {
+            return Some(Effect::Snapshot { id, task });
+        }
+        let (peer, message) = self.net.poll_send()?;
+        Some(Effect::Send { peer, message })
+    }
+
+    /// Returns the latest time for the next call of [`Engine::run`].
+    pub fn poll_timeout(&self) -> Option<Mono> {
+        match self.raft_tasks {
+            RaftTasks::On { .. } => {
+                self.host.next_deadline().into_iter().chain(self.next_beat()).min()
+            }
+            RaftTasks::Restarting | RaftTasks::Halted => None,
+        }
+    }
+
+    /// Returns the status at the end of the last turn. It is the same `Arc` as long as nothing
+    /// changes.
+    pub fn status(&self) -> &Arc<Status> {
+        &self.status
+    }
+
+    /// Returns the term of the vote and the last entry that are durable, for the peers to remember.
+    pub fn footing(&self) -> DurablePosition {
+        self.store.footing()
+    }
+
+    /// Returns the log position that `peer` has confirmed to this server as its leader, and behind
+    /// which it must never fall back.
+    pub fn promise_of(&self, peer: NodeId) -> Option<Promise> {
+        self.net.promise_of(peer)
+    }
+
+    /// Returns the term of the entry at `index` in the log as Raft sees it, durable or not; `None`
+    /// if the entry does not exist or is purged.
+    pub fn term_at(&self, index: LogIndex) -> Option<Term> {
+        self.store.term_at(index)
+    }
+
+    /// Returns the replicated state as of [`Status::applied`].
+    pub fn machine(&self) -> M {
+        self.machine.machine()
+    }
+
+    /// Calls `read` with the replicated state, without cloning it.
+    pub fn read_machine<T>(&self, read: impl FnOnce(&M) -> T) -> T {
+        self.machine.read(read)
+    }
+
+    /// Returns a hash over every random number drawn so far, for checks of determinism.
+    pub fn draws(&self) -> u64 {
+        self.host.draws()
+    }
+
+    pub(crate) fn raft(&self) -> Option<Raft<M>> {
+        match &self.raft_tasks {
+            RaftTasks::On { raft, .. } => Some(Arc::clone(raft)),
+            RaftTasks::Restarting | RaftTasks::Halted => None,
+        }
+    }
+
+    /// Returns the latest reading of openraft's metrics.
+    pub(crate) fn reading(&self) -> Option<&Arc<Reading>> {
+        match &self.raft_tasks {
+            RaftTasks::On { reading, .. } => Some(reading),
+            RaftTasks::Restarting | RaftTasks::Halted => None,
+        }
+    }
+
+    /// Polls the tasks until none is ready. The host must be entered.
+    pub(crate) fn settle(&mut self) {
+        if self.host.run(POLLS_MAX) == Ran::OverBudget {
+            self.halt("a bug: a turn needed too many polls".to_owned());
+        }
+        if let RaftTasks::On { metrics, reading, .. } = &mut self.raft_tasks
+            && metrics.has_changed()
+        {
+            let news = metrics.borrow_and_update().clone();
+            *reading = Arc::new(Reading::new(news, Some(reading)));
+        }
+        self.turn.tail = None;
+        self.turn.commit = None;
+        self.turn.is_dirty = false;
+    }
+
+    pub(crate) fn halt(&mut self, reason: String) {
+        if !matches!(self.raft_tasks, RaftTasks::Halted) {
+            self.raft_tasks = RaftTasks::Halted;
+            self.effects.push(Effect::Halt { reason });
+        }
+    }
+
+    /// Returns the reason if this node may not act as leader now.
+    fn refuse_as_leader(&self) -> Option<ProposeError> {
+        if self.status.leader == Some(self.config.id) {
+            None
+        } else if self.status.role == Role::Leader {
+            Some(ProposeError::LeaseExpired)
+        } else {
+            Some(ProposeError::NotLeader { leader: self.status.leader })
+        }
+    }
+
+    /// Returns the reason if the log of this leader is full.
+    fn refuse_as_full(&self) -> Option<ProposeError> {
+        let covered = self.machine.snapshot_file().map(|file| file.index);
+        let is_full = self.store.bytes_above(covered) >= self.config.log.bytes_max;
+        is_full.then_some(ProposeError::LogFull)
+    }
+
+    /// Starts one round of the ReadIndex protocol for all reads of a turn.
+    fn start_reads(&mut self) {
+        let reads = std::mem::take(&mut self.turn.reads);
+        if reads.is_empty() {
+            return;
+        }
+        let effects = self.effects.clone();
+        let Some(raft) = self.raft() else {
+            answer_reads(&effects, &reads, Err(NotLeader { leader: None }));
+            return;
+        };
+        self.host.spawn(async move {
+            let result = match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
+                Ok(linearizer) => Ok(LogIndex(linearizer.read_log_id().index())),
+                Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
+                    Err(NotLeader { leader: forward.leader_id })
+                }
+                Err(
+                    RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))
+                    | RaftError::Fatal(_),
+                ) => Err(NotLeader { leader: None }),
+            };
+            answer_reads(&effects, &reads, result);
+        });
+    }
+}
+
+impl<M: Machine> Drop for Engine<M> {
+    fn drop(&mut self) {
+        let _entered = self.host.enter();
+        self.raft_tasks = RaftTasks::Halted;
+        self.host.clear();
+    }
+}
+
+/// What happens to servers that are no longer voters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removed {
+    Go,
+    StayLearners,
+}
+
+type Decoded<M> = (Snapshot, (SnapshotMeta, M));
+
+fn recover_snapshot<M: Machine>(
+    recovered: &Recovered,
+    state: &mut dyn Read,
+    store: &LogStore,
+) -> Result<Option<Decoded<M>>, BootError> {
+    let Some(found) = &recovered.snapshot else {
+        if store.has_purged() {
+            return Err(BootError::Snapshot("it is missing, but the log needs it".to_owned()));
+        }
+        return Ok(None);
+    };
+    let damaged = |error: DecodeError| BootError::Snapshot(error.to_string());
+    let meta: SnapshotMeta = decode("snapshot meta", &found.meta).map_err(damaged)?;
+    let state = M::read_snapshot(state).map_err(unreadable).map_err(damaged)?;
+    let snapshot = Snapshot { meta: meta.clone(), snapshot: found.file };
+    Ok(Some((snapshot, (meta, state))))
+}
+
+fn answer_reads<M: Machine>(
+    effects: &Effects<M>,
+    reads: &[u64],
+    result: Result<LogIndex, NotLeader>,
+) {
+    for &id in reads {
+        effects.push(Effect::ReadIndex { id, result });
+    }
+}
+
+/// Passes proposals to Raft, in order.
+async fn propose_all<M: Machine>(
+    raft: Raft<M>,
+    mut waiting: mpsc::Receiver<(CommandId, Bytes)>,
+    effects: Effects<M>,
+) {
+    while let Some((id, payload)) = waiting.recv().await {
+        let effects = effects.clone();
+        let done = Callback::new(move |outcome| {
+            let result = match outcome {
+                Some(Ok::<openraft::raft::ClientWriteResponse<TypeConfig>, _>(written)) => {
+                    Ok((index_of(&written.log_id), term_of(&written.log_id)))
+                }
+                Some(Err(error)) => Err(propose_error(error)),
+                None => Err(ProposeError::Unknown),
+            };
+            effects.push(Effect::Proposed { id, result });
+        });
+        if raft.client_write_ff(Payload(payload), Some(done)).await.is_err() {
+            // Raft has stopped, which its metrics show. The callback has already been called.
+            return;
+        }
+    }
+}
+
+fn propose_error(error: ClientWriteError<TypeConfig>) -> ProposeError {
+    match error {
+        ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id, reason, .. }) => {
+            match reason {
+                ForwardReason::NotLeader | ForwardReason::LeadershipTransfer => {
+                    ProposeError::NotLeader { leader: leader_id }
+                }
+                ForwardReason::LeaseExpired => ProposeError::LeaseExpired,
+            }
+        }
+        ClientWriteError::LogEntryDiscarded(_)
+        | ClientWriteError::ChangeMembershipError(_)
+        | ClientWriteError::PreconditionFailed(_) => ProposeError::Unknown,
+    }
+}
+
+fn change_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ChangeError {
+    match error {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
+            ChangeError::NotLeader { leader: forward.leader_id }
+        }
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_) => {
+            ChangeError::Unknown
+        }
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
+            ChangeMembershipError::InProgress(_)
+            | ChangeMembershipError::UncommittedLeaderLog(_) => ChangeError::InProgress,
+            error @ (ChangeMembershipError::EmptyMembership(_)
+            | ChangeMembershipError::LearnerNotFound(_)
+            | ChangeMembershipError::UnsupportedMembershipTransition(_)
+            | ChangeMembershipError::NodeMetadataChanged(_)) => {
+                ChangeError::Refused(error.to_string())
+            }
+        },
+        RaftError::APIError(ClientWriteError::PreconditionFailed(error)) => {
+            ChangeError::Refused(error.to_string())
+        }
+    }
+}

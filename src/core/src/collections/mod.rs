@@ -1,6 +1,0 @@
-//! General containers.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-
-pub mod boxed_default;
-pub(crate) mod persistent_map;
-pub mod string_map;

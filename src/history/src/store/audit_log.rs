@@ -1,0 +1,194 @@
+//! The tables of the audit log.
+//!
+//! | table | key | value |
+//! |---|---|---|
+//! | `deeds` | the entry's id | a CRC-32C, then the [`AuditEntry`] as [`codec::value`] writes it |
+//! | `deeds_by_job` | a job's name, the entry's id | nothing |
+//!
+//! The newest [`DEEDS_MAX`] entries are kept, but at most [`DEEDS_LEN_MAX`] bytes of them. The
+//! oldest change counts as one entry, so one of any size stays whole, and can be undone, until the
+//! later ones alone fill the log. Entries are kept when their jobs are deleted.
+
+use std::sync::Arc;
+
+use redb::{
+    ReadOnlyTable, ReadTransaction, ReadableTable, Table, TableDefinition, TableError,
+    WriteTransaction,
+};
+
+use super::error::HistoryError;
+use super::tables::{Meta, OldestChange};
+use crate::codec;
+use crate::history::audit_entry::AuditEntry;
+use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX, DEEDS_PAGE_MAX};
+use crate::id::{ExecutionId, JobName, LogIndex};
+
+/// The most entries that are deleted when one is added.
+const DROPS_MAX: u64 = 64;
+
+const CRC_LEN: usize = 4;
+
+type AuditKey = (u64, u32);
+
+const DEEDS: TableDefinition<'_, AuditKey, &[u8]> = TableDefinition::new("deeds");
+const BY_JOB: TableDefinition<'_, (&str, u64, u32), ()> = TableDefinition::new("deeds_by_job");
+
+/// The tables of the audit log in a write transaction.
+pub(super) struct AuditTables<'t> {
+    deeds: Table<'t, AuditKey, &'static [u8]>,
+    by_job: Table<'t, (&'static str, u64, u32), ()>,
+}
+
+impl<'t> AuditTables<'t> {
+    /// Opens the tables, and creates them if they do not exist.
+    pub(super) fn open(txn: &'t WriteTransaction) -> Result<Self, HistoryError> {
+        Ok(Self { deeds: txn.open_table(DEEDS)?, by_job: txn.open_table(BY_JOB)? })
+    }
+
+    pub(super) fn clear(txn: &WriteTransaction) -> Result<(), HistoryError> {
+        txn.delete_table(DEEDS)?;
+        txn.delete_table(BY_JOB)?;
+        Ok(())
+    }
+
+    /// Adds an entry, and deletes the oldest ones if there are too many.
+    pub(super) fn put(&mut self, entry: &AuditEntry, meta: &mut Meta) -> Result<(), HistoryError> {
+        let mut bytes = vec![0; CRC_LEN];
+        bytes.extend_from_slice(&codec::encode(entry));
+        let crc = crc32c::crc32c(&bytes[CRC_LEN..]);
+        bytes[..CRC_LEN].copy_from_slice(&crc.to_le_bytes());
+        let (claim, slot) = key_of(entry.id);
+        self.deeds.insert((claim, slot), &*bytes)?;
+        if let Some(job) = &entry.job {
+            self.by_job.insert((job.as_str(), claim, slot), ())?;
+        }
+        meta.deeds += 1;
+        meta.deeds_len += bytes.len() as u64;
+        for _ in 0..DROPS_MAX {
+            if (meta.deeds <= DEEDS_MAX && meta.deeds_len <= DEEDS_LEN_MAX)
+                || !self.drop_oldest(claim, meta)?
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the oldest entry, unless the log is within its limits without the other entries of
+    /// the same change. `newest` is the change that is being added. Returns whether it has.
+    fn drop_oldest(&mut self, newest: u64, meta: &mut Meta) -> Result<bool, HistoryError> {
+        let first = self.deeds.first()?.map(|(key, value)| (key.value(), value.value().len()));
+        let Some((key, len)) = first.filter(|(key, _)| key.0 != newest) else { return Ok(false) };
+        let (oldest, len) = (&mut meta.oldest_change, len as u64);
+        if oldest.index != key.0 || oldest.count == 0 {
+            *oldest = OldestChange { index: key.0, count: 0, len: 0 };
+            for item in self.deeds.range(key..=(key.0, u32::MAX))? {
+                oldest.count += 1;
+                oldest.len += item?.1.value().len() as u64;
+            }
+        }
+        (oldest.count, oldest.len) =
+            (oldest.count.saturating_sub(1), oldest.len.saturating_sub(len));
+        if meta.deeds <= DEEDS_MAX + oldest.count && meta.deeds_len <= DEEDS_LEN_MAX + oldest.len {
+            (oldest.count, oldest.len) = (oldest.count + 1, oldest.len + len);
+            return Ok(false);
+        }
+        let entry = self.deeds.remove(key)?.map(|value| decode(value.value())).transpose()?;
+        if let Some(job) = entry.and_then(|entry| entry.job) {
+            self.by_job.remove((job.as_str(), key.0, key.1))?;
+        }
+        meta.deeds = meta.deeds.saturating_sub(1);
+        meta.deeds_len = meta.deeds_len.saturating_sub(len);
+        Ok(true)
+    }
+}
+
+/// Returns a table if it exists. Stores of earlier versions do not have it before the first write.
+fn there<T>(table: Result<T, TableError>) -> Result<Option<T>, HistoryError> {
+    match table {
+        Ok(table) => Ok(Some(table)),
+        Err(TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the newest entries before `before`: those of `job`, or all.
+pub(super) fn recent(
+    txn: &ReadTransaction,
+    job: Option<&JobName>,
+    before: Option<ExecutionId>,
+    limit: u64,
+) -> Result<Vec<Arc<AuditEntry>>, HistoryError> {
+    let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(Vec::new()) };
+    let end = before.map_or((u64::MAX, u32::MAX), key_of);
+    let limit = usize::try_from(limit.min(DEEDS_PAGE_MAX)).unwrap_or(usize::MAX);
+    match job {
+        None => {
+            let newest = deeds.range((0, 0)..end)?.rev().take(limit);
+            newest.map(|item| decode(item?.1.value()).map(Arc::new)).collect()
+        }
+        Some(job) => {
+            let Some(by_job) = there(txn.open_table(BY_JOB))? else { return Ok(Vec::new()) };
+            let name = job.as_str();
+            let newest = by_job.range((name, 0, 0)..(name, end.0, end.1))?.rev().take(limit);
+            let newest = newest.map(|item| {
+                let (_, claim, slot) = item?.0.value();
+                read(&deeds, (claim, slot)).map(Arc::new)
+            });
+            newest.collect()
+        }
+    }
+}
+
+/// Passes all entries to `take`, oldest first.
+pub(super) fn each(
+    txn: &ReadTransaction,
+    take: &mut dyn FnMut(&AuditEntry) -> Result<(), HistoryError>,
+) -> Result<(), HistoryError> {
+    each_encoded(txn, &mut |bytes| take(&decode_checked(bytes)?))
+}
+
+/// Passes all entries to `take` as they are encoded, oldest first. Their checksums are right.
+pub(super) fn each_encoded(
+    txn: &ReadTransaction,
+    take: &mut dyn FnMut(&[u8]) -> Result<(), HistoryError>,
+) -> Result<(), HistoryError> {
+    let Some(deeds) = there(txn.open_table(DEEDS))? else { return Ok(()) };
+    for item in deeds.iter()? {
+        take(checked(item?.1.value())?)?;
+    }
+    Ok(())
+}
+
+fn read(
+    deeds: &ReadOnlyTable<AuditKey, &'static [u8]>,
+    key: AuditKey,
+) -> Result<AuditEntry, HistoryError> {
+    let value = deeds.get(key)?;
+    decode(value.ok_or_else(|| damaged("an entry is missing"))?.value())
+}
+
+fn decode(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
+    decode_checked(checked(bytes)?)
+}
+
+/// Checks the checksum of a stored value, and returns the encoded entry behind it.
+fn checked(bytes: &[u8]) -> Result<&[u8], HistoryError> {
+    let (crc, bytes) = bytes.split_first_chunk().ok_or_else(|| damaged("an entry is too short"))?;
+    if crc32c::crc32c(bytes) != u32::from_le_bytes(*crc) {
+        return Err(damaged("an entry has a wrong checksum"));
+    }
+    Ok(bytes)
+}
+
+fn decode_checked(bytes: &[u8]) -> Result<AuditEntry, HistoryError> {
+    codec::decode("deed", bytes).map_err(|error| damaged(&error.to_string()))
+}
+
+fn damaged(reason: &str) -> HistoryError {
+    HistoryError::Damaged(format!("audit log: {reason}"))
+}
+
+fn key_of(ExecutionId { claim: LogIndex(claim), slot }: ExecutionId) -> AuditKey {
+    (claim, slot)
+}

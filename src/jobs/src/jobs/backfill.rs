@@ -1,0 +1,201 @@
+//! Runs of a job for the scheduled times of a past period: [`Backfill`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cronclave_base::constructor;
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ExecutionId, JobName, Revision};
+use crate::jobs::run_values::Values;
+use crate::time::Wall;
+
+/// The most scheduled times of one backfill.
+pub const TIMES_MAX: usize = 100_000;
+
+/// The most scheduled times of all backfills that have not ended. Servers hold them in memory.
+pub const ALL_TIMES_MAX: usize = 2_000_000;
+
+/// The most backfills of a cluster that have not ended.
+pub const BACKFILLS_MAX: usize = 1_000;
+
+/// The most runs of a backfill at the same time.
+pub const AT_ONCE_MAX: u32 = 100;
+
+/// A backfill pauses after this many failed runs in a row.
+pub const FAILURES_IN_ROW_MAX: u32 = 3;
+
+/// The most failed times that a backfill lists.
+pub const FAILED_TIMES_MAX: usize = 100;
+
+/// Which scheduled times run although they have run before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Redo {
+    /// Those that have not succeeded.
+    #[default]
+    Failed,
+    /// None.
+    None,
+    /// All.
+    All,
+}
+
+impl Redo {
+    /// All values.
+    pub const ALL: [Self; 3] = [Self::Failed, Self::None, Self::All];
+
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::None => "none",
+            Self::All => "all",
+        }
+    }
+}
+
+/// What a client has asked of a backfill.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackfillOptions {
+    /// The start of the period, which is included.
+    pub from: Wall,
+    /// The end of the period, which is included.
+    pub to: Wall,
+    /// The most runs at the same time; 0 counts as 1.
+    pub at_once: u32,
+    /// Whether the newest time runs first.
+    pub is_newest_first: bool,
+    /// Which times run again.
+    pub redo: Redo,
+    /// Whether child jobs follow its runs.
+    pub has_children: bool,
+    /// The values of the job's parameters.
+    pub params: Values,
+}
+
+/// The scheduled times that a backfill runs, by one definition of its job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BackfillTimes {
+    /// The job.
+    pub job: JobName,
+    /// The revision of the job by which the times were calculated.
+    pub revision: Revision,
+    /// What the client has asked for.
+    pub options: BackfillOptions,
+    /// The times, in the order in which they run.
+    pub times: Arc<Vec<Wall>>,
+}
+
+constructor! { BackfillTimes {
+    job: JobName, revision: Revision, options: BackfillOptions, times: Arc<Vec<Wall>>
+} }
+
+/// State or result of a backfill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum BackfillStatus {
+    /// The backfill creates runs.
+    Running,
+    /// It creates no runs until it is resumed. Active ones continue.
+    Paused,
+    /// All its runs have ended.
+    Done,
+    /// A client has ended it.
+    Cancelled,
+}
+
+impl BackfillStatus {
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Done => "done",
+            Self::Cancelled => "cancelled",
+        }
+    }
+
+    /// Returns whether the backfill creates no more runs.
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::Done | Self::Cancelled)
+    }
+}
+
+/// A backfill and its progress. A job keeps its last one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Backfill {
+    /// Its id, from the same sequence as the ids of executions.
+    pub id: ExecutionId,
+    /// Its job and its times. The times are dropped when it ends.
+    pub plan: BackfillTimes,
+    /// The number of those times that have had their turn.
+    pub position: usize,
+    /// The last time that has had its turn.
+    pub reached: Option<Wall>,
+    /// The number of all its times.
+    pub total: u64,
+    /// Its state or result.
+    pub status: BackfillStatus,
+    /// Why the backfill is paused or cancelled.
+    pub reason: String,
+    /// Its runs that have not ended.
+    pub active: BTreeSet<ExecutionId>,
+    /// The number of its runs that have succeeded.
+    pub succeeded: u64,
+    /// The number of its runs that have not succeeded.
+    pub failed: u64,
+    /// The number of times that it left out, because another run for them was active.
+    pub left_out: u64,
+    /// The times of the first failed runs.
+    pub failed_times: Vec<Wall>,
+    /// The number of runs that have failed since the last success or resume.
+    #[doc(hidden)]
+    pub failed_in_row: u32,
+    /// The run that has ended last.
+    #[doc(hidden)]
+    pub last_run: Option<ExecutionId>,
+    /// When the backfill was created.
+    pub created_at: Wall,
+    /// When the backfill ended.
+    pub ended_at: Option<Wall>,
+}
+
+impl Backfill {
+    /// Returns a backfill that has started no run yet.
+    #[doc(hidden)]
+    pub fn new(id: ExecutionId, plan: &BackfillTimes, created_at: Wall) -> Self {
+        Self {
+            id,
+            plan: plan.clone(),
+            position: 0,
+            reached: None,
+            total: plan.times.len() as u64,
+            status: BackfillStatus::Running,
+            reason: String::new(),
+            active: BTreeSet::new(),
+            succeeded: 0,
+            failed: 0,
+            left_out: 0,
+            failed_times: Vec::new(),
+            failed_in_row: 0,
+            last_run: None,
+            created_at,
+            ended_at: None,
+        }
+    }
+
+    /// Returns the times that have not had their turn.
+    pub fn remaining(&self) -> &[Wall] {
+        self.plan.times.get(self.position..).unwrap_or_default()
+    }
+
+    /// Returns its progress in words.
+    pub fn progress(&self) -> String {
+        let Self { succeeded, failed, total, .. } = self;
+        format!("{succeeded} of {total} runs succeeded, {failed} failed")
+    }
+}

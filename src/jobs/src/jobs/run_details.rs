@@ -1,0 +1,81 @@
+//! What an execution knows about its run: [`RunRequest`], [`RunTimes`], [`StepExecution`].
+
+use cronclave_base::constructor;
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ExecutionId, NodeName};
+use crate::jobs::run_values::{Datum, Values};
+use crate::time::Wall;
+
+/// The time and the values with which a run was created. All its attempts share them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunRequest {
+    /// The scheduled time that the run is for, if a client or a backfill has chosen one.
+    pub time: Option<Wall>,
+    /// The values of the job's parameters.
+    pub params: Values,
+    /// The results of the parent job, if the job has only one.
+    pub inputs: Values,
+    /// The backfill that has created the run.
+    pub backfill: Option<ExecutionId>,
+    /// Whether no child jobs follow the run.
+    pub is_without_children: bool,
+}
+
+impl RunRequest {
+    /// Returns the request for a run with these values.
+    #[doc(hidden)]
+    pub fn new(params: Values, inputs: Values) -> Self {
+        Self { params, inputs, ..Self::default() }
+    }
+}
+
+/// The time that a run is for and the scheduled time before it, as processes get them: in RFC 3339,
+/// with the offset of the job's time zone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunTimes {
+    /// The time that the run is for.
+    pub time: String,
+    /// The scheduled time before it; `None` if the schedule has none.
+    pub previous: Option<String>,
+}
+
+constructor!(RunTimes { time: String, previous: Option<String> });
+
+/// The place of an execution in the run of a workflow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StepExecution {
+    /// The id of the run.
+    pub run: ExecutionId,
+    /// The round of the run: 1, and one more for each repeat.
+    pub round: u32,
+    /// The name of the step.
+    pub name: String,
+    /// The position of the step among those of the round.
+    #[doc(hidden)]
+    pub position: usize,
+    /// The position of the element of `for_each`; 0 for other steps.
+    pub part: usize,
+    /// The element of `for_each`.
+    pub item: Option<Datum>,
+    /// The only nodes that can run it; empty for all that match its tags.
+    #[doc(hidden)]
+    pub nodes: Vec<NodeName>,
+    /// Whether it waits for the decision of a person, and needs no node.
+    pub is_approval: bool,
+}
+
+/// The place of an execution among those of a run that go through their nodes in turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct InTurn {
+    /// The most executions of the run that may have been started and not have ended.
+    pub at_once: u32,
+    /// The position of its node. A retry keeps it.
+    pub place: u32,
+}
+
+constructor!(InTurn { at_once: u32, place: u32 });

@@ -1,0 +1,262 @@
+//! The rules by which steps begin, end, and do not run: [`WorkflowRun::advance`].
+
+use std::sync::Arc;
+
+use super::{PARTS_MAX, Part, StepProgress, StepStatus, WorkflowRun};
+use crate::executors::references::{self, Kinds, Subject};
+use crate::id::NodeName;
+use crate::jobs::options::steps::{
+    ELEMENTS_AT_ONCE, ELEMENTS_MAX, Elements, Source, Step, StepRunOn,
+};
+use crate::jobs::run_values::Precision;
+use crate::jobs::text_ends::head;
+use crate::planted::{Fault, is_planted};
+use crate::time::Wall;
+
+/// The reason of steps and elements that a cancel keeps from running.
+const CANCELLED: &str = "the run was cancelled";
+
+/// What follows from a decision, for the caller to carry out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// This part of this step needs an execution.
+    Begins(usize, usize),
+    /// This step has ended without an execution, and needs a record.
+    Passed(usize),
+}
+
+/// The decision about a step.
+enum Verdict {
+    Runs(Vec<Part>),
+    LeftOut(String),
+    /// It is blocked by the failure of a step, or else by a cancel.
+    Blocked(Option<usize>),
+}
+
+impl WorkflowRun {
+    /// Decides all steps whose parents have ended, begins the parts that have their turn, and ends
+    /// the steps whose parts have ended.
+    #[doc(hidden)]
+    pub fn advance(&mut self, now: Wall, precision: Precision) -> Vec<Event> {
+        let (definition, mut events) = (self.definition.clone(), Vec::new());
+        loop {
+            let mut has_ended = false;
+            for (at, step) in definition.all().iter().enumerate().take(self.steps.len()) {
+                let before = self.steps[at].status;
+                if before == StepStatus::Pending && self.is_ready(step, at) {
+                    self.decide(step, at, now, precision, &mut events);
+                }
+                if self.steps[at].status == StepStatus::Active {
+                    self.advance_parts(step, at, now, &mut events);
+                }
+                has_ended |= !before.has_ended() && self.steps[at].status.has_ended();
+            }
+            if !has_ended {
+                return events;
+            }
+        }
+    }
+
+    /// Returns whether a cancel of the run applies to a step.
+    #[doc(hidden)]
+    pub fn is_cancelled(&self, step: &Step) -> bool {
+        let is_spared = step.run_on == StepRunOn::Always && !is_planted(Fault::CancelSkipsAlways);
+        self.cancels > u32::from(is_spared)
+    }
+
+    /// Returns the steps on which the decision about a step depends, with their positions.
+    fn parents<'a>(
+        &'a self,
+        step: &'a Step,
+        at: usize,
+    ) -> impl Iterator<Item = (usize, &'a Step, &'a StepProgress)> {
+        let all = step.parents.iter().chain(&self.steps[at].also_after);
+        all.filter_map(|at| self.step(*at).map(|(step, progress)| (*at, step, progress)))
+    }
+
+    fn is_ready(&self, step: &Step, at: usize) -> bool {
+        if step.run_on == StepRunOn::Always {
+            return self
+                .iter()
+                .all(|(it, is)| it.run_on == StepRunOn::Always || is.status.has_ended());
+        }
+        let ended = || self.parents(step, at).map(|(_, _, progress)| progress.status.has_ended());
+        ended().all(|it| it) || (is_planted(Fault::StepAfterItsFirstParent) && ended().any(|it| it))
+    }
+
+    fn decide(
+        &mut self,
+        step: &Step,
+        at: usize,
+        now: Wall,
+        precision: Precision,
+        events: &mut Vec<Event>,
+    ) {
+        let (status, reason, blocked_by) = match self.verdict(step, at, precision) {
+            Ok(Verdict::Runs(parts)) => {
+                let len = |parts: &[Part]| parts.iter().map(Part::len).sum::<usize>();
+                let others = self.results_len.saturating_sub(len(&self.steps[at].parts));
+                self.results_len = others + len(&parts);
+                Arc::make_mut(&mut self.steps[at]).parts = parts;
+                (StepStatus::Active, String::new(), None)
+            }
+            Ok(Verdict::LeftOut(why)) => (StepStatus::LeftOut, format!("left out: {why}"), None),
+            Ok(Verdict::Blocked(by)) => {
+                let failed = by.and_then(|by| self.step(by)).map(|(it, _)| &it.name);
+                let why = failed.map_or(CANCELLED.to_owned(), |name| format!("{name} has failed"));
+                (StepStatus::Blocked, format!("blocked: {why}"), by)
+            }
+            Err(why) => (StepStatus::Failed, why, None),
+        };
+        let progress = Arc::make_mut(&mut self.steps[at]);
+        (progress.status, progress.reason, progress.blocked_by) = (status, reason, blocked_by);
+        (progress.round, progress.began_at) = (self.round, Some(now));
+        progress.ended_at = status.has_ended().then_some(now);
+        if status.has_ended() || progress.parts.iter().all(|part| part.status.has_ended()) {
+            events.push(Event::Passed(at));
+        }
+    }
+
+    /// Returns the decision about a step whose parents have ended, or why it fails at once.
+    fn verdict(&self, step: &Step, at: usize, precision: Precision) -> Result<Verdict, String> {
+        if self.is_cancelled(step) {
+            return Ok(Verdict::Blocked(None));
+        }
+        let mut failed = self.parents(step, at).filter_map(|(at, parent, it)| match it.status {
+            StepStatus::Failed if !parent.may_fail => Some(Some(at)),
+            StepStatus::Blocked => Some(it.blocked_by),
+            StepStatus::Failed
+            | StepStatus::Pending
+            | StepStatus::Active
+            | StepStatus::Succeeded
+            | StepStatus::LeftOut => None,
+        });
+        let is_left_out =
+            |at: &usize| self.step(*at).is_some_and(|(_, it)| it.status == StepStatus::LeftOut);
+        let none_ran = !step.parents.is_empty() && step.parents.iter().all(is_left_out);
+        match (step.run_on, failed.next()) {
+            (StepRunOn::Success, Some(by)) => return Ok(Verdict::Blocked(by)),
+            (StepRunOn::Success, None) if none_ran => {
+                return Ok(Verdict::LeftOut("none of its parents has run".to_owned()));
+            }
+            (StepRunOn::Failure, None) => {
+                return Ok(Verdict::LeftOut("none of its parents has failed".to_owned()));
+            }
+            _ => {}
+        }
+        for condition in &step.conditions {
+            let value =
+                self.value(&condition.source).or_else(|why| condition.or.clone().ok_or(why))?;
+            if let Some(why) = condition.objection(&value, precision)? {
+                return Ok(Verdict::LeftOut(why));
+            }
+        }
+        needs(step).try_for_each(|source| self.value(&source).map(drop))?;
+        if let Some((other, _)) = step.same_node_as.and_then(|other| self.step(other))
+            && self.nodes_for(step).is_empty()
+        {
+            return Err(format!("it has no node: {} has not succeeded on any", other.name));
+        }
+        self.parts(step, at, precision).map(Verdict::Runs)
+    }
+
+    /// Returns the nodes on which a step with `same_node_as` runs.
+    #[doc(hidden)]
+    pub fn nodes_for(&self, step: &Step) -> Vec<NodeName> {
+        let other = step.same_node_as.and_then(|at| self.steps.get(at));
+        let parts = other.into_iter().flat_map(|progress| &progress.parts);
+        let mut nodes = Vec::from_iter(parts.flat_map(|part| &part.results).map(|it| it.0.clone()));
+        nodes.dedup();
+        nodes
+    }
+
+    /// Returns the parts of a step that runs. Those that a repeat has kept stay.
+    fn parts(&self, step: &Step, at: usize, precision: Precision) -> Result<Vec<Part>, String> {
+        let items = match &step.for_each {
+            None => return Ok(vec![Part::default()]),
+            Some(_) if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
+            Some(Elements::Written(items)) => items.clone(),
+            Some(Elements::Of(source)) => {
+                self.value(source)?.elements(precision).ok_or_else(|| {
+                    format!(
+                        "for_each needs a JSON list such as [\"a\", \"b\"], but {source} is none"
+                    )
+                })?
+            }
+        };
+        let (count, others) =
+            (items.len(), self.steps.iter().map(|it| it.parts.len()).sum::<usize>());
+        if count > ELEMENTS_MAX {
+            return Err(format!(
+                "for_each has {count} elements: at most {ELEMENTS_MAX} are allowed"
+            ));
+        }
+        if count + others > PARTS_MAX {
+            return Err(format!(
+                "with {count} more, the run would have over {PARTS_MAX} executions"
+            ));
+        }
+        let parts = items.into_iter().map(|item| Part { item: Some(item), ..Part::default() });
+        let parts: Vec<Part> = parts.collect();
+        self.check_room(parts.iter().map(Part::len).sum()).map(|()| parts)
+    }
+
+    /// Begins the parts of an active step that have their turn, or ends the step.
+    fn advance_parts(&mut self, step: &Step, at: usize, now: Wall, events: &mut Vec<Event>) {
+        let count = |status| self.steps[at].parts.iter().filter(|it| it.status == status).count();
+        let (active, pending) = (count(StepStatus::Active), count(StepStatus::Pending));
+        let most = step.at_once.unwrap_or(ELEMENTS_AT_ONCE).max(1) as usize;
+        let most = most + usize::from(is_planted(Fault::ElementTooMany));
+        let is_cancelled = self.is_cancelled(step);
+        let room = if is_cancelled { pending } else { most.saturating_sub(active).min(pending) };
+        if room == 0 && active > 0 {
+            return;
+        }
+        let progress = Arc::make_mut(&mut self.steps[at]);
+        let waiting = progress.parts.iter_mut().enumerate();
+        for (place, part) in waiting.filter(|(_, it)| it.status == StepStatus::Pending).take(room) {
+            if is_cancelled {
+                (part.status, part.reason) = (StepStatus::Failed, CANCELLED.to_owned());
+            } else {
+                part.status = StepStatus::Active;
+                events.push(Event::Begins(at, place));
+            }
+        }
+        if progress.parts.iter().all(|part| part.status.has_ended()) {
+            progress.end(now);
+        }
+    }
+}
+
+impl StepProgress {
+    /// Ends a step whose parts have ended.
+    fn end(&mut self, now: Wall) {
+        let mut failed = self.parts.iter().filter(|part| part.status != StepStatus::Succeeded);
+        (self.status, self.reason) = match (failed.next(), failed.count()) {
+            (None, _) => (StepStatus::Succeeded, String::new()),
+            (Some(Part { item: None, reason, .. }), _) => (StepStatus::Failed, reason.clone()),
+            (Some(Part { item: Some(item), reason, .. }), more) => {
+                let (all, item) = (self.parts.len(), item.text());
+                let (good, item) = (all - more - 1, head(&item, 64));
+                (StepStatus::Failed, format!("{good} of {all} succeeded; {item}: {reason}"))
+            }
+        };
+        self.ended_at = Some(now);
+    }
+}
+
+/// Returns the values that the settings of a step refer to without a default.
+fn needs(step: &Step) -> impl Iterator<Item = Source> {
+    reads(step).filter(|(_, has_default)| !has_default).map(|(source, _)| source)
+}
+
+/// Returns the values that the settings of a step refer to, and whether each has a default.
+pub(super) fn reads(step: &Step) -> impl Iterator<Item = (Source, bool)> {
+    let texts = step.executor_config.iter().map(|(_, text)| text);
+    let references = texts.flat_map(|text| references::valid(text, Kinds::ALL));
+    references.filter_map(|it| match it.subject {
+        Subject::Run(_) => None,
+        Subject::Param(name) => Some((Source::Param(name), it.default.is_some())),
+        Subject::Result { step, name } => Some((Source::Result(step, name), it.default.is_some())),
+    })
+}

@@ -1,0 +1,13 @@
+//! Definitions of jobs and executors, and the records of their runs.
+//!
+//! This crate is internal. Programs use its released items through the crate `cronclave`.
+#![cfg_attr(not(test), warn(clippy::unwrap_used))]
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+pub mod backup;
+pub mod executors;
+pub mod history;
+pub mod jobs;
+
+use cronclave_base::{codec, collections, planted, time};
+use cronclave_schedule::{id, schedule, values};

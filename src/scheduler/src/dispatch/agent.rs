@@ -1,0 +1,548 @@
+//! The agent's part of dispatch: a journal of the executions that it has started, and an outbox
+//! with their results.
+//!
+//! An order is written to the journal, and the journal synced and sealed, before the process
+//! starts. An execution that is in the journal is never started again. A result is synced before it
+//! is reported, and reported again and again until the leader confirms that the cluster has
+//! committed it. Every node has an [`Agent`], including servers, because a job without tags runs on
+//! all nodes.
+//!
+//! **Invariants**
+//! - An execution is started at most once in the life of a data directory.
+//! - A result that was synced is reported until it is acknowledged, even if the leader changes.
+//! - An execution that ran when the node died has ended only when none of its processes is left,
+//!   because these may have outlived the node. A driver that can take them over reports their real
+//!   result, and keeps it until it is synced here.
+//! - The executions that run take no more slots than `max-runs`. The cluster counts slots too, but
+//!   not those of executions that it has given up as lost while they still run.
+//! - An order with a lower term than the highest one seen is refused, because its leader was
+//!   replaced.
+//!
+//! **Left out on purpose**
+//! - Moving a claimed execution to another node. An agent that is stopping leaves the order
+//!   unanswered, and gets it again when it is back.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::launch::LaunchSpec;
+use super::message::{Order, Progress, Report};
+use super::outbox::Outbox;
+use crate::id::{ExecutionId, Term};
+use crate::jobs::execution::{Outcome, RunResult};
+use crate::planted::stress::{Rare, is_provoked};
+use crate::planted::{Fault, is_planted};
+use crate::time::{Mono, Wall};
+
+/// Maximum number of acknowledged ids that an agent remembers, to refuse orders for them. Once a
+/// later leader has sent an order, the check of the term refuses them, too. This list covers an
+/// order that was on its way meanwhile.
+const FORGOTTEN_MAX: usize = 4_096;
+
+/// Maximum number of executions in the journal. The leader repeats further orders until there is
+/// room.
+pub const JOURNAL_LEN_MAX: usize = 16_384;
+
+/// Interval at which results are reported again until they are acknowledged.
+pub const REPORT_EVERY: Duration = Duration::from_secs(5);
+
+/// A durable record of the agent, replayed at the start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fact {
+    /// This execution is about to start.
+    Starting {
+        /// The term of the leader that ordered it.
+        term: Term,
+        /// The execution.
+        execution: ExecutionId,
+        /// The time by the node's clock.
+        at: Wall,
+        /// The slots that it takes, if its job sets a number.
+        #[serde(default, rename = "slots@2")]
+        slots: Option<u32>,
+    },
+    /// This execution has ended.
+    Ended {
+        /// The execution.
+        execution: ExecutionId,
+        /// Its result.
+        result: RunResult,
+    },
+    /// The cluster has committed the end of this execution.
+    Acknowledged(ExecutionId),
+}
+
+/// An action that the agent requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Make this fact durable. For [`Fact::Starting`] and [`Fact::Ended`], call
+    /// [`Agent::on_persisted`] with it afterwards.
+    Persist(Fact),
+    /// Start the process of an execution.
+    Launch(LaunchSpec),
+    /// End the process of an execution.
+    Kill {
+        /// The execution.
+        execution: ExecutionId,
+        /// The reason, for the execution history.
+        reason: String,
+    },
+    /// End the processes that an earlier start of the node left running for this execution, if
+    /// there are any. Call [`Agent::on_finished`] when none of them runs any more.
+    EndLeftover(ExecutionId),
+    /// Send a report to the leader.
+    Report(Report),
+    /// An order was refused.
+    Refused {
+        /// The execution.
+        execution: ExecutionId,
+        /// The reason.
+        reason: &'static str,
+    },
+    /// Supervise an execution that an earlier start of the node has launched. Call
+    /// [`Agent::on_finished`] with its result, which may be there already.
+    TakeOver(ExecutionId),
+    /// The result of this execution is durable, so nothing has to keep it for a later start.
+    Release(ExecutionId),
+}
+
+/// The agent's journal and outbox. See the [module](self).
+#[derive(Clone, Debug, Default)]
+pub struct Agent {
+    journal: BTreeMap<ExecutionId, Entry>,
+    outbox: Outbox,
+    forgotten: VecDeque<ExecutionId>,
+    /// No id in `forgotten` is greater. That of a new order nearly always is.
+    forgotten_max: ExecutionId,
+    term_max: Term,
+    stopping: bool,
+    /// Whether the node stops after the executions that it has accepted.
+    is_draining: bool,
+    held: bool,
+    /// Whether the node stops and leaves its executions to its next start.
+    is_detached: bool,
+    /// Whether the driver keeps executions and their results for the next start.
+    takes_over: bool,
+    max_runs: Option<u32>,
+    /// Executions that were cancelled while their journal entry is being synced, with the reason.
+    /// They do not start.
+    cancelled: BTreeMap<ExecutionId, String>,
+    /// When everything is reported again.
+    report_at: Mono,
+    effects: VecDeque<Effect>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Entry {
+    at: Wall,
+    slots: Option<u32>,
+    stage: Stage,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Its `Starting` fact is being synced.
+    Starting(LaunchSpec),
+    /// Its process runs.
+    Running,
+    /// Its `Ended` fact is being synced.
+    Ending(RunResult),
+    /// Its result is durable and not acknowledged yet.
+    Ended(RunResult),
+}
+
+/// The journal, as a checkpoint of the log contains it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    term_max: Term,
+    entries: Vec<(ExecutionId, Wall, Option<RunResult>)>,
+    forgotten: Vec<ExecutionId>,
+    /// The slots of the entries that have a number.
+    #[serde(default, rename = "slots@2")]
+    slots: BTreeMap<ExecutionId, u32>,
+}
+
+impl Agent {
+    /// Restores the agent from its data directory. An execution that was started and has no result
+    /// counts as running until its processes are known to be gone: they died with the node, or
+    /// outlived it.
+    pub fn recover(checkpoint: Checkpoint, facts: impl IntoIterator<Item = Fact>) -> Self {
+        let mut agent = Self { term_max: checkpoint.term_max, ..Self::default() };
+        agent.forgotten_max = checkpoint.forgotten.iter().copied().max().unwrap_or_default();
+        agent.forgotten = checkpoint.forgotten.into();
+        for (execution, at, result) in checkpoint.entries {
+            if let Some(result) = &result {
+                agent.outbox.hold(execution, result);
+                agent.outbox.ready(execution);
+            }
+            let stage = result.map_or(Stage::Running, Stage::Ended);
+            let slots = checkpoint.slots.get(&execution).copied();
+            agent.journal.insert(execution, Entry { at, slots, stage });
+        }
+        for fact in facts {
+            agent.replay(fact);
+        }
+        let left: Vec<ExecutionId> = agent.running().collect();
+        if is_planted(Fault::LeftBehindCountsAsOver) {
+            for execution in left {
+                agent.on_finished(execution, lost(LEFT_ALONE));
+            }
+        } else if !is_planted(Fault::UnwatchedEndForgotten) {
+            agent.effects.extend(left.into_iter().map(Effect::EndLeftover));
+        }
+        agent
+    }
+
+    /// Sets the slots of the node, and whether its driver takes over what an earlier start has
+    /// launched. To be called right after [`Agent::recover`].
+    #[doc(hidden)]
+    pub fn set_policy(&mut self, max_runs: Option<u32>, takes_over: bool) {
+        (self.max_runs, self.takes_over) = (max_runs, takes_over);
+        for effect in self.effects.iter_mut().filter(|_| takes_over) {
+            if let Effect::EndLeftover(execution) = *effect {
+                *effect = Effect::TakeOver(execution);
+            }
+        }
+    }
+
+    /// Returns whether an execution with this many slots can start beside those that run.
+    fn has_room(&self, slots: Option<u32>) -> bool {
+        let Some(max) = self.max_runs.filter(|_| !is_planted(Fault::AgentIgnoresMaxRuns)) else {
+            return true;
+        };
+        let runs = |entry: &&Entry| matches!(entry.stage, Stage::Starting(_) | Stage::Running);
+        let all = self.journal.values().filter(runs).map(|entry| entry.slots).chain([slots]);
+        all.map(|slots| u64::from(slots.unwrap_or(1))).sum::<u64>() <= max.into()
+    }
+
+    fn replay(&mut self, fact: Fact) {
+        match fact {
+            Fact::Starting { term, execution, at, slots } => {
+                self.term_max = self.term_max.max(term);
+                self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
+            }
+            Fact::Ended { execution, result } => {
+                if let Some(entry) = self.journal.get_mut(&execution) {
+                    self.outbox.hold(execution, &result);
+                    self.outbox.ready(execution);
+                    entry.stage = Stage::Ended(result);
+                }
+            }
+            Fact::Acknowledged(execution) => self.forget(execution),
+        }
+    }
+
+    /// Returns everything that the agent has to remember, for a checkpoint of the log.
+    pub fn checkpoint(&self) -> Checkpoint {
+        let entry = |(&execution, entry): (&ExecutionId, &Entry)| {
+            let result = match &entry.stage {
+                Stage::Starting(_) | Stage::Running => None,
+                Stage::Ending(result) | Stage::Ended(result) => Some(result.clone()),
+            };
+            (execution, entry.at, result)
+        };
+        Checkpoint {
+            term_max: self.term_max,
+            entries: self.journal.iter().map(entry).collect(),
+            forgotten: self.forgotten.iter().copied().collect(),
+            slots: self.journal.iter().filter_map(|(id, it)| Some((*id, it.slots?))).collect(),
+        }
+    }
+
+    /// Handles a leader's order to run an execution.
+    pub fn on_order(&mut self, now: Wall, order: Order) {
+        let execution = order.spec.execution;
+        if let Some(entry) = self.journal.get(&execution) {
+            let report = report_of(execution, entry);
+            self.effects.extend(report.map(Effect::Report));
+            return;
+        }
+        // The setting was lowered since the leader has chosen this node.
+        let too_small = self.max_runs.filter(|max| *max < order.slots.unwrap_or(1));
+        let refusal = if order.term < self.term_max && !is_planted(Fault::DeposedLeaderObeyed) {
+            Some("it comes from an earlier leader")
+        } else if execution <= self.forgotten_max && self.forgotten.contains(&execution) {
+            Some("it ended and was acknowledged")
+        } else if self.stopping || self.is_draining || self.is_detached {
+            Some("the node is stopping")
+        } else if self.held {
+            Some("the disk is full")
+        } else if self.journal.len() >= JOURNAL_LEN_MAX {
+            Some("the journal is full")
+        } else if too_small.is_none() && !self.has_room(order.slots) {
+            Some("the slots are in use")
+        } else if self.outbox.is_full() {
+            Some("too many results wait for an acknowledgement")
+        } else {
+            None
+        };
+        if let Some(reason) = refusal {
+            self.effects.push_back(Effect::Refused { execution, reason });
+            return;
+        }
+        self.term_max = order.term;
+        if let Some(max) = too_small {
+            let reason = format!("it needs more slots than its node has now: max-runs is {max}");
+            self.cancelled.insert(execution, reason);
+        }
+        let slots = order.slots;
+        let fact = Fact::Starting { term: order.term, execution, at: now, slots };
+        let stage = match is_planted(Fault::LaunchBeforeJournal) {
+            true => {
+                self.effects.push_back(Effect::Launch(order.spec));
+                Stage::Running
+            }
+            false => Stage::Starting(order.spec),
+        };
+        self.journal.insert(execution, Entry { at: now, slots, stage });
+        self.effects.push_back(Effect::Persist(fact));
+        if is_provoked(Rare::RepeatedReports) {
+            self.report_all();
+        }
+    }
+
+    /// Handles a leader's order to end an execution. An execution that was never ordered here has
+    /// not started and never will: later leaders know that it was cancelled, and orders of earlier
+    /// leaders are refused.
+    pub fn on_cancel(&mut self, term: Term, execution: ExecutionId, reason: String) {
+        if term < self.term_max {
+            return;
+        }
+        self.term_max = term;
+        match self.journal.get(&execution) {
+            Some(Entry { stage: Stage::Starting(_), .. }) => {
+                self.cancelled.insert(execution, reason);
+            }
+            Some(Entry { stage: Stage::Running, .. }) => {
+                self.effects.push_back(Effect::Kill { execution, reason });
+            }
+            Some(entry) => self.effects.extend(report_of(execution, entry).map(Effect::Report)),
+            None => {
+                let result = RunResult { outcome: Outcome::Failed, ..lost(&reason) };
+                let report = Report { execution, progress: Progress::Finished(result) };
+                self.effects.push_back(Effect::Report(report));
+            }
+        }
+    }
+
+    /// Continues after a fact of [`Effect::Persist`] has become durable.
+    pub fn on_persisted(&mut self, fact: Fact) {
+        match fact {
+            Fact::Starting { execution, .. } => self.on_journaled(execution),
+            Fact::Ended { execution, .. } => {
+                let Some(entry) = self.journal.get_mut(&execution) else { return };
+                if let Stage::Ending(result) = &entry.stage {
+                    entry.stage = Stage::Ended(result.clone());
+                    self.outbox.ready(execution);
+                    self.effects.extend(self.takes_over.then_some(Effect::Release(execution)));
+                    self.report_results();
+                    if is_planted(Fault::ResultForgottenWhenTold) {
+                        self.on_ack(execution);
+                    }
+                }
+            }
+            Fact::Acknowledged(_) => {}
+        }
+    }
+
+    /// Records that the process of this execution started at `at`. If the driver does not report
+    /// that, the execution is reported as started when it was ordered, with the next
+    /// [`Agent::report_all`].
+    pub fn on_started(&mut self, at: Wall, execution: ExecutionId) {
+        let Some(entry) = self.journal.get_mut(&execution) else { return };
+        if entry.stage == Stage::Running {
+            entry.at = at;
+            self.effects.extend(report_of(execution, entry).map(Effect::Report));
+        }
+    }
+
+    fn on_journaled(&mut self, execution: ExecutionId) {
+        let stopping = self.stopping;
+        let cancelled = self.cancelled.remove(&execution);
+        let Some(entry) = self.journal.get_mut(&execution) else { return };
+        let stage = std::mem::replace(&mut entry.stage, Stage::Running);
+        match (stage, cancelled) {
+            (Stage::Starting(_), Some(reason)) => {
+                let result = RunResult { outcome: Outcome::Failed, ..lost(&reason) };
+                self.on_finished(execution, result);
+            }
+            (Stage::Starting(spec), None) if !stopping => {
+                self.effects.push_back(Effect::Launch(spec));
+            }
+            (Stage::Starting(_), None) => {
+                let reason = "its node was stopped before it started";
+                self.on_finished(execution, RunResult { outcome: Outcome::Failed, ..lost(reason) });
+            }
+            (running @ (Stage::Running | Stage::Ending(_) | Stage::Ended(_)), _) => {
+                entry.stage = running
+            }
+        }
+    }
+
+    /// Records the result of a process that has ended or could not be started.
+    pub fn on_finished(&mut self, execution: ExecutionId, result: RunResult) {
+        let Some(entry) = self.journal.get_mut(&execution) else { return };
+        if entry.stage == Stage::Running {
+            let result = self.outbox.fit(result);
+            self.outbox.hold(execution, &result);
+            entry.stage = Stage::Ending(result.clone());
+            if self.takes_over && is_planted(Fault::ResultReleasedEarly) {
+                self.effects.push_back(Effect::Release(execution));
+            }
+            self.effects.push_back(Effect::Persist(Fact::Ended { execution, result }));
+        }
+    }
+
+    /// Handles the leader's confirmation that the end of this execution is committed.
+    pub fn on_ack(&mut self, execution: ExecutionId) {
+        if matches!(self.journal.get(&execution), Some(Entry { stage: Stage::Ended(_), .. })) {
+            self.forget(execution);
+            self.effects.push_back(Effect::Persist(Fact::Acknowledged(execution)));
+            self.report_results();
+        }
+    }
+
+    fn forget(&mut self, execution: ExecutionId) {
+        self.journal.remove(&execution);
+        self.outbox.forget(execution);
+        self.forgotten.push_back(execution);
+        self.forgotten_max = self.forgotten_max.max(execution);
+        if self.forgotten.len() > FORGOTTEN_MAX {
+            self.forgotten.pop_front();
+        }
+    }
+
+    /// Starts to count the time until everything is reported again.
+    pub fn start(&mut self, now: Mono) {
+        self.report_at = now + REPORT_EVERY;
+    }
+
+    /// Reports everything again if it is time to.
+    pub fn on_timeout(&mut self, now: Mono) {
+        if now >= self.report_at {
+            self.start(now);
+            self.report_all();
+        }
+    }
+
+    /// Returns when [`Agent::on_timeout`] has to be called, if anything is left to report.
+    pub fn poll_timeout(&self) -> Option<Mono> {
+        self.has_unreported().then_some(self.report_at)
+    }
+
+    /// Reports all executions in the journal, because there is a new leader or time has passed. If
+    /// the results are long, the later ones follow when the first are acknowledged.
+    pub fn report_all(&mut self) {
+        let running = self.journal.iter().filter(|(_, entry)| entry.stage == Stage::Running);
+        let reports = running.filter_map(|(&id, entry)| report_of(id, entry));
+        self.effects.extend(reports.map(Effect::Report));
+        self.outbox.report_again();
+        self.report_results();
+    }
+
+    fn report_results(&mut self) {
+        while let Some(execution) = self.outbox.report() {
+            let entry = self.journal.get(&execution);
+            let report = entry.and_then(|entry| report_of(execution, entry));
+            self.effects.extend(report.map(Effect::Report));
+        }
+    }
+
+    /// Returns the total length in bytes of the results that no leader has acknowledged.
+    pub fn results_len(&self) -> u64 {
+        self.outbox.len()
+    }
+
+    /// Refuses orders from now on. What was accepted is still launched.
+    #[doc(hidden)]
+    pub fn refuse_orders(&mut self) {
+        self.is_draining = true;
+    }
+
+    /// Refuses orders from now on, and starts nothing that has not started yet.
+    pub fn stop(&mut self) {
+        self.stopping = true;
+    }
+
+    /// Refuses orders from now on, and leaves what runs to the next start of the node. What was
+    /// accepted is still launched. Nothing changes if the driver could not take it over then.
+    #[doc(hidden)]
+    pub fn detach(&mut self) {
+        self.is_detached = self.takes_over;
+    }
+
+    /// Returns whether the node leaves what runs to its next start.
+    #[doc(hidden)]
+    pub fn is_detached(&self) -> bool {
+        self.is_detached
+    }
+
+    /// Refuses orders until [`Agent::go_on`], because they could not be written to the journal. The
+    /// leader repeats them.
+    pub fn hold(&mut self) {
+        self.held = true;
+    }
+
+    /// Accepts orders again.
+    pub fn go_on(&mut self) {
+        self.held = false;
+    }
+
+    /// Returns the executions that run.
+    pub fn running(&self) -> impl Iterator<Item = ExecutionId> + '_ {
+        let runs = |entry: &Entry| matches!(entry.stage, Stage::Running);
+        self.journal.iter().filter(move |(_, entry)| runs(entry)).map(|(&execution, _)| execution)
+    }
+
+    /// Returns whether everything that was started has a durable result, or is left to the next
+    /// start of the node.
+    pub fn is_settled(&self) -> bool {
+        self.journal.values().all(|entry| match entry.stage {
+            Stage::Starting(_) | Stage::Ending(_) => false,
+            Stage::Running => self.is_detached,
+            Stage::Ended(_) => true,
+        })
+    }
+
+    /// Returns whether the journal contains executions that are not acknowledged.
+    pub fn has_unreported(&self) -> bool {
+        !self.journal.is_empty()
+    }
+
+    /// Returns the next action. Call it until it returns `None`.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+}
+
+fn report_of(execution: ExecutionId, entry: &Entry) -> Option<Report> {
+    let progress = match &entry.stage {
+        Stage::Starting(_) | Stage::Ending(_) => return None,
+        Stage::Running => Progress::Started(entry.at),
+        Stage::Ended(result) => Progress::Finished(result.clone()),
+    };
+    Some(Report { execution, progress })
+}
+
+/// The reason of an execution that was ended because its node could wait no longer for its stop.
+pub const NODE_STOPPED: &str = "its node was stopped";
+
+/// The reason of an execution that was lost because its agent stopped.
+pub const LEFT_ALONE: &str = "its node stopped while it ran";
+
+/// Returns the result of an execution whose end is unknown.
+pub fn lost(reason: &str) -> RunResult {
+    RunResult {
+        outcome: Outcome::Lost,
+        reason: reason.to_owned(),
+        exit_code: None,
+        output: String::new(),
+        output_truncated: false,
+        results: Default::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,471 @@
+//! The leader's part of dispatch: which runs are due, on which nodes they run, which orders to
+//! send, and which executions are lost.
+//!
+//! Everything is derived from the replicated state and from the nodes that answer now. So a new
+//! leader continues where the old one stopped, and a replayed log repeats nothing. What the leader
+//! remembers itself (which order it sent in which session, since when a node is silent) may be lost
+//! at any time.
+//!
+//! **Invariants**
+//! - An order is sent only for an execution that is open in the applied state.
+//! - A scheduled time without a fitting node waits for one as long as its job allows, and is then
+//!   recorded as missed. None is dropped. See [`due`].
+//! - A node that is overloaded gets no new runs: see [`backlog`].
+//! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
+
+mod backlog;
+mod claim_pace;
+mod confinement;
+mod due;
+mod each;
+mod entry_size;
+mod failed_starts;
+mod orders;
+mod pass;
+mod pauses;
+mod place;
+mod room;
+mod tell;
+mod young;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+pub use self::backlog::UNSTARTED_MAX;
+use self::backlog::{Backlog, Sweep};
+use self::claim_pace::ClaimPace;
+pub use self::entry_size::in_entries;
+use self::orders::OrderScan;
+use self::room::Room;
+pub use self::tell::OutgoingMessage;
+use self::tell::{Flight, Remaining, Retry};
+use super::message::{Order, Progress, Report};
+use super::timing::Schedules;
+use crate::collections::string_map::StringMap;
+use crate::dispatch::agent::lost;
+use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
+use crate::jobs::execution::{Marks, Outcome, RunResult, Target, Trigger};
+use crate::jobs::job::{Job, JobSpec};
+pub use crate::jobs::node_tags::fits;
+use crate::jobs::node_tags::{has, node_count, split_count};
+use crate::jobs::nodes::NodeLimits;
+use crate::jobs::teams::Audience;
+use crate::planted::stress::{Limit, limit};
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::claim::{Claim, Plan};
+use crate::state::command::{Command, Placement};
+use crate::state::level::Level;
+use crate::state::node_slots::too_large;
+use crate::time::{Mono, Now, Wall};
+
+/// Maximum number of claims in one log entry.
+pub const CLAIMS_MAX: usize = 512;
+
+/// Maximum number of orders in one step. The others follow in the next step.
+pub const ORDERS_MAX: usize = 1_024;
+
+/// Up to this many jobs or executions are scanned without a pause.
+const SCANNED_ALWAYS: usize = 256;
+
+/// An order is repeated after this time if the start of its execution is not known. The node starts
+/// it only once.
+const ORDER_REPEAT: Duration = Duration::from_secs(5);
+
+/// Time limits of the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Patience {
+    /// Longest delay with which a run still starts, unless its job or the cluster sets another
+    /// limit. After that it is missed.
+    pub misfire_grace: Duration,
+    /// How long a further attempt without a node may hold up other runs. How long a run itself
+    /// waits for a node follows from its misfire grace and its `node_wait`. This is different only
+    /// in a cluster whose level does not support [late runs](crate::jobs::late_times): there a run
+    /// waits this long, from its scheduled time or from the start of the leader's term, whichever
+    /// is later.
+    pub target_wait: Duration,
+    /// How long a leader waits after the start of its node for the other nodes to connect, before
+    /// it chooses any.
+    pub settle: Duration,
+    /// Time without an answer of its node after which an execution is lost.
+    pub lost_after: Duration,
+}
+
+impl Default for Patience {
+    fn default() -> Self {
+        Self {
+            misfire_grace: Duration::from_secs(3_600),
+            target_wait: Duration::from_secs(30),
+            settle: Duration::from_secs(1),
+            lost_after: Duration::from_secs(60),
+        }
+    }
+}
+
+/// A node that could run jobs, as the leader sees it now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeView {
+    /// Id of the node.
+    pub id: NodeId,
+    /// Name of the node.
+    pub name: NodeName,
+    /// Tags, including the reserved ones.
+    pub tags: BTreeMap<String, String>,
+    /// The session to the node, or `None` if there is none. Without a session it gets no new runs.
+    pub session: Option<SessionId>,
+    /// Whether its disk is full. Then it starts nothing until there is room.
+    pub disk_full: bool,
+    /// Whether it is stopping. Then it starts nothing until it is back.
+    pub stopping: bool,
+    /// The newest level that it supports.
+    pub level: Level,
+    /// Whose jobs it runs.
+    pub audience: Audience,
+    /// Its slots, and whether it is drained or avoided, as the state has them.
+    pub limits: NodeLimits,
+}
+
+/// The actions that the leader requests after a look at the state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Step {
+    /// Claims to propose in one entry, followed by [`Leader::on_claimed`]. Empty if there are none.
+    pub claims: Vec<Claim>,
+    /// Executions to record as lost or failed, each followed by [`Leader::on_reported`].
+    pub lost: Vec<(ExecutionId, RunResult)>,
+    /// Orders to send, each with its node.
+    pub orders: Vec<(NodeId, Order)>,
+    /// Placements to propose in one entry, followed by [`Leader::on_placed`]. Empty if there are
+    /// none.
+    pub placements: Vec<Placement>,
+    /// Marks to propose in one entry, followed by [`Leader::on_marked`]. Empty if there are none.
+    pub marks: Vec<(ExecutionId, Marks)>,
+    /// Executions that their nodes have to end, with the reasons.
+    pub cancels: Vec<(NodeId, ExecutionId, String)>,
+    /// Notifications to send. The delivery result of each has to be proposed.
+    pub tellings: Vec<OutgoingMessage>,
+    /// When the next step is due, if nothing happens before.
+    pub wake: Option<Mono>,
+}
+
+/// The leader's memory for one term. See the [module](self).
+#[derive(Debug)]
+pub struct Leader {
+    term: Term,
+    since: Mono,
+    booted: Mono,
+    patience: Patience,
+    rng: StdRng,
+    schedules: Schedules,
+    /// Jobs with claims that are proposed but not applied, each with its revision and the last
+    /// scheduled time of these claims.
+    claiming: BTreeMap<JobName, (Revision, Wall)>,
+    /// The slots of claims that are not applied.
+    claimed: Room,
+    /// For each node, the jobs that have failed to start there since one has started.
+    failed_starts: BTreeMap<NodeId, BTreeSet<JobName>>,
+    /// Jobs with late scheduled times for which no node fits, and since when.
+    unmatched: BTreeMap<JobName, Mono>,
+    /// The job at which the next step begins to check late scheduled times.
+    late_next: JobName,
+    /// The time of the next check of late scheduled times.
+    late_at: Mono,
+    backlog: Backlog,
+    sweep: Sweep,
+    pace: ClaimPace,
+    order_scan: OrderScan,
+    reporting: BTreeSet<(ExecutionId, bool)>,
+    sent: BTreeMap<ExecutionId, (SessionId, Mono)>,
+    silent_since: BTreeMap<NodeId, Mono>,
+    /// Whether placements are proposed but not applied. `is_marking` is the same for marks.
+    is_placing: bool,
+    is_marking: bool,
+    /// Whether the end of pauses is proposed but not applied.
+    is_ending_pauses: bool,
+    /// The same for a step of a pass.
+    is_passing: bool,
+    /// The waiting execution at which the next step begins to look for nodes.
+    place_next: ExecutionId,
+    /// When to look next for runs that have waited too long.
+    late_look_at: Mono,
+    /// When to look next for runs that start or end later than expected.
+    mark_look_at: Mono,
+    /// Waiting executions for which no node fits, and since when.
+    unplaced: BTreeMap<ExecutionId, Mono>,
+    /// For further attempts of lost executions: the session in which the node of the lost attempt
+    /// is back, and since when.
+    back: BTreeMap<ExecutionId, (SessionId, Mono)>,
+    /// When nodes were last told to end cancelled executions.
+    cancelled: BTreeMap<ExecutionId, Mono>,
+    /// Notifications that were sent and have no result in the log yet, by the names of their rules.
+    telling: BTreeMap<String, Flight>,
+    /// The same for mail that was sent again to a deferred recipient.
+    retrying: BTreeMap<String, Retry>,
+    /// For each rule, the progress of its queued notifications that a cluster below
+    /// [`DEFERRED_MAIL`](crate::state::level::Level::DEFERRED_MAIL) cannot record.
+    remaining: BTreeMap<String, Remaining>,
+}
+
+impl Leader {
+    /// Creates the leader of `term`. In `since`, the wall clock is the cluster's clock.
+    pub fn new(term: Term, since: Now, booted: Mono, patience: Patience, seed: u64) -> Self {
+        Self {
+            term,
+            since: since.mono,
+            booted,
+            patience,
+            rng: StdRng::seed_from_u64(seed),
+            schedules: Schedules::default(),
+            claiming: BTreeMap::new(),
+            claimed: Room::default(),
+            failed_starts: BTreeMap::new(),
+            unmatched: BTreeMap::new(),
+            late_next: JobName::least(),
+            late_at: since.mono,
+            backlog: Backlog::default(),
+            sweep: Sweep::default(),
+            pace: ClaimPace::default(),
+            order_scan: OrderScan::default(),
+            reporting: BTreeSet::new(),
+            sent: BTreeMap::new(),
+            silent_since: BTreeMap::new(),
+            is_placing: false,
+            is_marking: false,
+            is_ending_pauses: false,
+            is_passing: false,
+            place_next: ExecutionId::default(),
+            late_look_at: since.mono,
+            mark_look_at: since.mono,
+            unplaced: BTreeMap::new(),
+            back: BTreeMap::new(),
+            cancelled: BTreeMap::new(),
+            telling: BTreeMap::new(),
+            retrying: BTreeMap::new(),
+            remaining: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the term of the leader.
+    pub fn term(&self) -> Term {
+        self.term
+    }
+
+    /// Returns the actions that are due at `now`, whose wall clock is the cluster's clock.
+    pub fn step(&mut self, now: Now, state: &State, nodes: &[NodeView]) -> Step {
+        let mut step = Step::default();
+        self.claim_due(now, state, nodes, &mut step);
+        self.place_waiting(now, state, nodes, &mut step);
+        self.order_open(now, state, nodes, &mut step);
+        self.mark_overdue(now, state, &mut step);
+        self.tell_waiting(now, state, &mut step);
+        self.retry_deferred(now, state, &mut step);
+        step
+    }
+
+    /// The claims that were proposed are applied, or the log did not accept them.
+    pub fn on_claimed(&mut self) {
+        self.claiming.clear();
+    }
+
+    /// Returns the claim for a manual run of a job, however busy the nodes are.
+    ///
+    /// # Errors If no connected node matches the job's tags. The text says why.
+    pub fn claim_manual(
+        &mut self,
+        stamp: Wall,
+        job: &Job,
+        nodes: &[NodeView],
+    ) -> Result<Claim, String> {
+        self.claim_manual_in(&State::default(), stamp, job, nodes)
+    }
+
+    /// As [`Self::claim_manual`], on the nodes that have the most room in `state`.
+    #[doc(hidden)]
+    pub fn claim_manual_in(
+        &mut self,
+        state: &State,
+        stamp: Wall,
+        job: &Job,
+        nodes: &[NodeView],
+    ) -> Result<Claim, String> {
+        let targets =
+            self.choose_for(state, job, nodes).ok_or_else(|| no_node_for(&job.spec, nodes))?;
+        Ok(Claim {
+            job: job.spec.name.clone(),
+            revision: job.revision,
+            trigger: Trigger::Manual,
+            due: stamp,
+            next: None,
+            plan: Plan::Run(targets),
+        })
+    }
+
+    /// Chooses the nodes for a run of a job; `None` if there is none. A workflow needs none.
+    fn choose_for(&mut self, state: &State, job: &Job, nodes: &[NodeView]) -> Option<Vec<Target>> {
+        if job.spec.is_workflow() {
+            return Some(Vec::new());
+        }
+        let able = able(&job.spec.tags, || needs_new_node(&job.spec), nodes);
+        Some(self.choose_new(state, job, &able)).filter(|targets| !targets.is_empty())
+    }
+
+    fn give_up(&mut self, execution: ExecutionId, reason: &str, step: &mut Step) {
+        if self.reporting.insert((execution, true)) {
+            step.lost.push((execution, lost(reason)));
+        }
+    }
+
+    /// Records an execution that its node cannot start as failed.
+    fn fail(&mut self, execution: ExecutionId, reason: String, step: &mut Step) {
+        if self.reporting.insert((execution, true)) {
+            let result = RunResult { outcome: Outcome::Failed, reason, ..lost("") };
+            step.lost.push((execution, result));
+        }
+    }
+
+    /// Returns the command to propose for a node's report, unless one is already proposed for it.
+    pub fn on_report(&mut self, report: Report) -> Option<Command> {
+        let Report { execution, progress } = report;
+        let ended = matches!(progress, Progress::Finished(_));
+        if !self.reporting.insert((execution, ended)) {
+            return None;
+        }
+        Some(match progress {
+            Progress::Started(at) => Command::Started { execution, at },
+            Progress::Finished(result) => Command::Finished { execution, result },
+        })
+    }
+
+    /// A proposed report is applied, or the log did not accept it.
+    pub fn on_reported(&mut self, execution: ExecutionId) {
+        self.reporting.remove(&(execution, false));
+        self.reporting.remove(&(execution, true));
+    }
+}
+
+/// Returns the nodes that can run a job, and how many to choose: all if there is no count.
+fn matching<'a>(spec: &JobSpec, nodes: &'a [NodeView]) -> (Vec<&'a NodeView>, Option<usize>) {
+    with_tags(&spec.tags, nodes.iter().filter(|node| node.audience.takes(&spec.name)))
+}
+
+/// Returns those of `nodes` that are there and have these tags, and how many to choose.
+fn with_tags<'a>(
+    tags: &StringMap,
+    nodes: impl Iterator<Item = &'a NodeView>,
+) -> (Vec<&'a NodeView>, Option<usize>) {
+    let wanted: Vec<(&str, &str, Option<usize>)> =
+        tags.iter().map(|(key, value)| split_count(key, value)).collect();
+    // A run that is assigned to a stopping node would be lost if the node stays away for a while.
+    let matches = |node: &&NodeView| {
+        let is_connected = node.session.is_some() || is_planted(Fault::DeadNodeChosen);
+        let is_there = is_connected && !node.stopping && !node.limits.is_drained;
+        is_there && wanted.iter().all(|(key, value, _)| has(&node.tags, key, value))
+    };
+    let mut found: Vec<&NodeView> = nodes.filter(matches).collect();
+    // If all matching disks are full, the order waits until there is room.
+    let has_space = |node: &&NodeView| !node.disk_full;
+    if found.iter().any(has_space) {
+        found.retain(has_space);
+    }
+    (found, wanted.iter().filter_map(|(_, _, count)| *count).min())
+}
+
+/// Returns `nodes` without those of an older version, if a run `needs_new` ones and can choose. A
+/// run for all matching nodes fails on the older ones, so that none is left out in silence.
+fn able<'a>(
+    tags: &StringMap,
+    needs_new: impl FnOnce() -> bool,
+    nodes: &'a [NodeView],
+) -> Cow<'a, [NodeView]> {
+    let is_new = |node: &NodeView| node.level >= Level::STEPS;
+    if nodes.iter().all(is_new) || node_count(tags).is_none() || !needs_new() {
+        return Cow::Borrowed(nodes);
+    }
+    nodes.iter().filter(|node| is_new(node)).cloned().collect()
+}
+
+/// Returns whether a job runs only on nodes of the present version.
+fn needs_new_node(spec: &JobSpec) -> bool {
+    spec.uses_run_values() || spec.rules().confined
+}
+
+/// Returns why none of `nodes` can run a job.
+fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
+    let found = matching(spec, nodes).0;
+    if !found.iter().any(|node| node.limits.can_hold(spec.slots()))
+        && let Some(most) = found.iter().filter_map(|node| node.limits.max_runs).max()
+    {
+        return too_large(spec.slots(), most);
+    }
+    match found.iter().find(|node| node.level < Level::STEPS) {
+        Some(node) if spec.rules().confined => confinement::too_old(&node.name),
+        Some(node) => format!("{} has an older version, without steps and parameters", node.name),
+        None => no_match(spec, nodes),
+    }
+}
+
+/// Returns what the clock of `now` would have shown at `at`, which is earlier. The clock may have
+/// been set since, so what it really showed then can be different.
+fn shown_at(now: Now, at: Mono) -> Wall {
+    now.wall - now.mono.saturating_since(at)
+}
+
+/// Returns the pause after a scan of this many jobs or executions, so that scans take only a small
+/// part of the time. Few are scanned in every step.
+fn pause_after_scan(looks: usize) -> Duration {
+    if looks <= limit(Limit::Looks, SCANNED_ALWAYS) {
+        return Duration::ZERO;
+    }
+    Duration::from_micros(20).saturating_mul(u32::try_from(looks).unwrap_or(u32::MAX))
+}
+
+fn wake_at(step: &mut Step, at: Mono) {
+    step.wake = Some(step.wake.map_or(at, |wake| wake.min(at)));
+}
+
+/// Returns why none of `nodes` matches a job. It says nothing about the nodes of other teams.
+fn no_match(spec: &JobSpec, nodes: &[NodeView]) -> String {
+    let (tags, all) = (&spec.tags, nodes);
+    let nodes: Vec<&NodeView> = all.iter().filter(|node| node.audience.takes(&spec.name)).collect();
+    if let Some(node) = all.first().filter(|_| nodes.iter().all(|node| node.session.is_none())) {
+        if let Some(team) = node.audience.team_of(&spec.name) {
+            return format!(
+                "no node of the team {team} answers: it needs one of its own, or an account for \
+                 shared nodes"
+            );
+        } else if all.iter().any(|node| node.session.is_some()) {
+            return "the nodes that answer have run-jobs off or belong to teams".to_owned();
+        }
+    }
+    let stops =
+        |node: &&&NodeView| node.session.is_some() && node.stopping && fits(tags, &node.tags);
+    if let Some(node) = nodes.iter().find(stops) {
+        return format!("no node can start it: {} is stopping", node.name);
+    }
+    if let Some(node) = nodes.iter().find(|it| it.limits.is_drained && fits(tags, &it.tags)) {
+        return format!("no node can start it: {} is drained", node.name);
+    }
+    if tags.is_empty() {
+        return "no node answers".to_owned();
+    }
+    let has = |key: &str, value: &str| {
+        let (key, value, _) = split_count(key, value);
+        let mut there = nodes.iter().filter(|node| node.session.is_some());
+        there.any(|node| node.tags.get(key).is_some_and(|own| own == value))
+    };
+    let list = |tags: Vec<(&str, &str)>| {
+        tags.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(", ")
+    };
+    let unknown: Vec<_> = tags.iter().filter(|(key, value)| !has(key, value)).collect();
+    let all = format!("no node that answers matches the tags {}", list(tags.iter().collect()));
+    if unknown.is_empty() || unknown.len() == tags.len() {
+        return all;
+    }
+    format!("{all}: none has {}", list(unknown))
+}
+
+#[cfg(test)]
+mod tests;

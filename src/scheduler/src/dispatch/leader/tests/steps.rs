@@ -1,0 +1,313 @@
+//! Tests of workflows and backfills, with a leader, the state and the store of the history.
+
+mod backfills;
+mod repeats;
+mod runs;
+
+use cronclave_history::memory_backend::MemoryBackend;
+use cronclave_history::store::Store;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::dispatch::launch::LaunchSpec;
+use crate::dispatch::run_times::meant_by;
+use crate::dispatch::timing::first_after;
+use crate::history::query::{Page, Query, Select};
+use crate::history::retention::Limits;
+use crate::jobs::execution::Execution;
+use crate::jobs::json::parse_job;
+use crate::jobs::notifications::{Notify, Occasion};
+use crate::jobs::run_details::RunRequest;
+use crate::jobs::run_values::Values;
+use crate::state::claim::Asked;
+use crate::state::command::ClusterRule;
+use crate::state::command_result::{Reject, Rows};
+use crate::state::run_command::RunCommand;
+
+/// A cluster of three nodes on 24 December 2026, whose processes end when a test says so.
+struct Cluster {
+    bench: Bench,
+    store: Store,
+    /// The orders of the processes that run, each with the name of its node.
+    running: Vec<(LaunchSpec, String)>,
+}
+
+fn job_name(text: &str) -> JobName {
+    JobName::new(text).unwrap()
+}
+
+fn time(text: &str) -> Wall {
+    crate::values::time(text, None).unwrap()
+}
+
+fn values(object: &Value) -> Values {
+    object.as_object().unwrap().iter().map(|(name, it)| (name.clone(), it.into())).collect()
+}
+
+/// Returns `STEP`, `STEP[ITEM]`, or the name of a job without steps.
+fn label(order: &LaunchSpec) -> String {
+    let variable = |name| order.run.variables.get(name);
+    let item = variable("CRONCLAVE_ITEM").map(|item| format!("[{item}]")).unwrap_or_default();
+    format!("{}{item}", variable("CRONCLAVE_STEP").map_or(order.job.as_str(), String::as_str))
+}
+
+impl Cluster {
+    fn new(job: Value) -> Self {
+        Self::keeping(job, Limits::default())
+    }
+
+    fn keeping(job: Value, limits: Limits) -> Self {
+        let mut bench =
+            Bench::new(&[("a", &[("dc", "1")]), ("b", &[("dc", "1")]), ("c", &[("dc", "1")])]);
+        bench.now.wall = time("2026-12-24T12:00:00Z");
+        bench.now.mono = bench.now.mono + MINUTE;
+        let store = Store::open(MemoryBackend::new(), limits).unwrap();
+        let mut cluster = Self { bench, store, running: Vec::new() };
+        let (jobs, labels, channel) = (Vec::new(), Vec::new(), "webhook".to_owned());
+        let on = vec![Occasion::Success, Occasion::Failure, Occasion::Missed, Occasion::Approval];
+        let rule =
+            Notify { on, jobs, labels, channel, settings: StringMap::default(), gap: MINUTE };
+        cluster.apply(Command::Rule(ClusterRule::Notify {
+            name: "all".into(),
+            rule: Some(rule.into()),
+        }));
+        cluster.put(job);
+        cluster
+    }
+
+    /// Saves a job. By default it is called `job` and runs by hand, and its steps run `true`.
+    fn put(&mut self, mut job: Value) {
+        let fields = job.as_object_mut().unwrap();
+        fields.entry("name").or_insert(json!("job"));
+        fields.entry("schedule").or_insert(json!("@manually"));
+        let command = |it: &mut Value| {
+            if it["executor"].is_null() {
+                it["executor"] = json!("shell");
+                it.as_object_mut()
+                    .unwrap()
+                    .entry("executor_config")
+                    .or_insert(json!({ "command": "true" }));
+            }
+        };
+        match job["steps"].as_array_mut() {
+            Some(steps) => steps.iter_mut().for_each(command),
+            None => command(&mut job),
+        }
+        let spec = parse_job(job.to_string().as_bytes(), &|_| Ok(())).unwrap();
+        let anchor = self.bench.now.wall;
+        let next = first_after(&self.bench.state, &spec, anchor, anchor).unwrap();
+        let put =
+            self.apply(Command::PutJob { spec: spec.into(), timing: Timing { anchor, next } });
+        assert!(matches!(put, Applied::Put { .. }), "{put:?}");
+    }
+
+    fn job(&self) -> Arc<Job> {
+        Arc::clone(self.bench.state.job(&job_name("job")).unwrap())
+    }
+
+    fn record(&mut self, command: Command) -> Applied {
+        self.bench.index += 1;
+        let (index, stamp) = (LogIndex(self.bench.index), self.bench.now.wall);
+        let (applied, changes) =
+            self.bench.state.apply(index, &Stamped { stamp, id: None, command, by: None });
+        self.store
+            .apply(index, &Vec::from_iter(changes.into_iter().map(|it| (index, it))))
+            .unwrap();
+        applied
+    }
+
+    /// Applies a command, and lets the leader and the nodes do all that follows at this time.
+    fn apply(&mut self, command: Command) -> Applied {
+        let applied = self.record(command);
+        self.work();
+        let state = &self.bench.state;
+        let restored: State = crate::codec::decode("state", &crate::codec::encode(state)).unwrap();
+        assert!(restored == *state, "a snapshot has the whole state");
+        applied
+    }
+
+    fn work(&mut self) {
+        loop {
+            let (before, step) = (self.bench.index, self.bench.step());
+            if !step.claims.is_empty() {
+                self.record(Command::Claim(step.claims));
+            }
+            if !step.placements.is_empty() {
+                self.record(Command::Place(step.placements));
+            }
+            let cancelled = step
+                .cancels
+                .into_iter()
+                .map(|(_, id, why)| (id, RunResult::new(Outcome::Failed, why)));
+            for (execution, result) in step.lost.into_iter().chain(cancelled) {
+                self.running
+                    .retain(|(it, _)| it.execution != execution || result.outcome == Outcome::Lost);
+                self.record(Command::Finished { execution, result });
+                self.bench.leader.on_reported(execution);
+            }
+            for (node, Order { spec, .. }) in step.orders {
+                self.record(Command::Started {
+                    execution: spec.execution,
+                    at: self.bench.now.wall,
+                });
+                let node = self.bench.nodes.iter().find(|it| it.id == node).unwrap();
+                self.running.push((spec, node.name.to_string()));
+            }
+            self.bench.leader.on_claimed();
+            self.bench.leader.on_placed();
+            if self.bench.index == before {
+                return;
+            }
+        }
+    }
+
+    fn pass(&mut self, time: Duration) {
+        self.bench.pass(time);
+        self.work();
+    }
+
+    /// Runs the job by hand. `asked` can have `params`, `for`, `id` and `force`.
+    fn ask(&mut self, asked: &Value) -> Rows {
+        let (job, now) = (self.job(), self.bench.now.wall);
+        let given = asked.get("params").map(values).unwrap_or_default();
+        let time =
+            asked["for"].as_str().map(|it| meant_by(&self.bench.state, &job, it, now).unwrap());
+        let params = job.spec.rules().params.of_run(&given).unwrap();
+        let mut claim = self.bench.leader.claim_manual(now, &job, &self.bench.nodes).unwrap();
+        let Plan::Run(targets) = claim.plan else { panic!("{claim:?}") };
+        let request = Arc::new(changed!(RunRequest::default(), time = time, params = params));
+        let (is_forced, id) = (asked["force"] == true, asked["id"].as_str().unwrap_or("").into());
+        claim.plan = Plan::Asked(Box::new(Asked {
+            targets,
+            is_forced,
+            settings: None,
+            request,
+            id,
+            is_hook: false,
+        }));
+        let Applied::Claimed(rows) = self.apply(Command::Claim(vec![claim])) else { panic!() };
+        rows[0].unwrap()
+    }
+
+    fn run(&mut self) -> ExecutionId {
+        self.ask(&json!({})).first
+    }
+
+    /// Returns the labels of the processes that run.
+    fn active(&self) -> String {
+        self.running.iter().map(|(order, _)| label(order)).collect::<Vec<_>>().join(" ")
+    }
+
+    fn order(&self, name: &str) -> &(LaunchSpec, String) {
+        let found = self.running.iter().find(|(order, _)| label(order) == name);
+        found.unwrap_or_else(|| panic!("{name} is not among {}", self.active()))
+    }
+
+    fn variable(&self, name: &str, variable: &str) -> &str {
+        self.order(name).0.run.variables.get(&format!("CRONCLAVE_{variable}")).map_or("", |it| it)
+    }
+
+    fn end(&mut self, name: &str, result: RunResult) {
+        let execution = self.order(name).0.execution;
+        self.running.retain(|(order, _)| order.execution != execution);
+        self.apply(Command::Finished { execution, result });
+    }
+
+    fn give(&mut self, name: &str, results: Value) {
+        self.end(
+            name,
+            RunResult {
+                results: values(&results),
+                ..RunResult::new(Outcome::Succeeded, String::new())
+            },
+        );
+    }
+
+    fn succeed(&mut self, names: &str) {
+        names.split(' ').for_each(|name| self.give(name, json!({})));
+    }
+
+    fn fail(&mut self, name: &str) {
+        self.end(name, RunResult::new(Outcome::Failed, "exit code 1".to_owned()));
+    }
+
+    fn cancel(&mut self, execution: ExecutionId) {
+        self.apply(Command::Cancel { execution, reason: "no need".to_owned() });
+    }
+
+    fn command(&mut self, command: RunCommand) -> Result<(), Reject> {
+        let Applied::Rejected(reject) = self.apply(Command::Run(Box::new(command))) else {
+            return Ok(());
+        };
+        Err(reject)
+    }
+
+    fn page(&self, select: Select) -> Page {
+        let open = self.bench.state.open_of(&self.job()).cloned().collect();
+        let open = if matches!(select, Select::Scheduled { .. }) { Vec::new() } else { open };
+        self.store.page(&Query { job: job_name("job"), open, select }).unwrap()
+    }
+
+    fn row(&self, id: ExecutionId) -> Arc<Execution> {
+        self.page(Select::One(id)).rows.remove(0)
+    }
+
+    /// Returns the outcome of a run, followed by the statuses of its steps.
+    fn outcome(&self, run: ExecutionId) -> String {
+        let row = self.row(run);
+        let steps = row.course.workflow.iter().flat_map(|run| run.iter());
+        let steps: Vec<&str> = steps.map(|(_, it)| it.status.as_str()).collect();
+        format!("{}: {}", row.outcome.as_str(), steps.join(" "))
+    }
+
+    fn notices(&self) -> Vec<(Occasion, String)> {
+        let waiting = self.bench.state.outlet("all").unwrap().waiting.iter();
+        waiting.map(|it| (it.occasion, it.reason.clone())).collect()
+    }
+
+    fn connect(&mut self, node: &str, is_up: bool) {
+        let node = self.bench.nodes.iter_mut().find(|it| it.name.as_str() == node).unwrap();
+        node.session = is_up.then_some(SessionId(self.bench.index + 10));
+        self.work();
+    }
+}
+
+/// The nightly pipeline of the manual.
+fn nightly() -> Value {
+    json!({
+        "schedule": "30 2 * * *", "timezone": "Europe/Vienna", "concurrency": "queue",
+        "params": { "regions": ["eu", "us", "asia"],
+                    "mode": { "of": ["changes", "full"], "default": "changes" } },
+        "steps": [
+            { "name": "start-db" },
+            { "name": "extract", "results": ["rows", "url"] },
+            { "name": "transform", "parents": ["extract"],
+              "if": { "result": "extract.rows", "above": 0 },
+              "for_each": { "param": "regions" }, "at_once": 2, "results": ["file"],
+              "executor_config": { "command": "transform ${run:item} ${result:extract.url}" } },
+            { "name": "confirm", "parents": ["transform"], "if": { "param": "mode", "is": "full" },
+              "executor": "approval",
+              "executor_config": { "timeout": "8h", "question": "Replace?" } },
+            { "name": "load", "parents": ["start-db", "transform", "confirm"],
+              "if": { "result": "extract.rows", "above": 0 },
+              "executor_config": { "command": "load ${run:date} ${result:transform.file}" } },
+            { "name": "report", "parents": ["load"], "may_fail": true },
+            { "name": "stop-db", "run_on": "always", "undoes": ["start-db"] },
+        ],
+    })
+}
+
+impl Cluster {
+    /// Runs [`nightly`] until its transformations have ended. That of `failing` fails.
+    fn transform(&mut self, failing: &str) {
+        self.succeed("start-db");
+        self.give("extract", json!({ "rows": "42", "url": "s3://a" }));
+        for region in ["eu", "us", "asia"] {
+            let name = format!("transform[{region}]");
+            match region == failing {
+                true => self.fail(&name),
+                false => self.give(&name, json!({ "file": region })),
+            }
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The plan that brings back the jobs and settings of a backup: [`Backup::plan`].
+//!
+//! What the cluster has and the backup lacks stays. A job or setting that cannot be saved is left
+//! out with a reason, and so is all that needs it. A restore never makes an old credential valid
+//! again: a secret that was set since stays, and a token that was revoked since stays revoked.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::edits::{Plan, differences};
+use crate::dispatch::explain::next_after;
+use crate::id::JobName;
+use crate::jobs::access::Role;
+use crate::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key, Progress};
+use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::pause_scope::Scope;
+use crate::jobs::run_status::{Counts, JobStatus};
+use crate::jobs::teams::Teams;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::time::Wall;
+
+/// The jobs and settings of a backup, or of a list of jobs.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Backup {
+    /// The id of the cluster in which the backup was made.
+    pub cluster: String,
+    /// The settings.
+    pub settings: Vec<Definition>,
+    /// The jobs.
+    pub jobs: BTreeMap<JobName, SavedJob>,
+    /// The teams of the backup, also those that are not among the `settings` to restore.
+    pub teams: Teams,
+}
+
+/// A job in a backup.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SavedJob {
+    /// The definition.
+    pub spec: Arc<JobSpec>,
+    /// The counters.
+    pub counts: Counts,
+    /// The time from which `@every` counted.
+    pub anchor: Option<Wall>,
+    /// The time up to which its scheduled times were decided.
+    pub cursor: Option<Wall>,
+}
+
+impl SavedJob {
+    /// Returns a job that has never run.
+    pub fn new(spec: Arc<JobSpec>) -> Self {
+        Self { spec, counts: Counts::default(), anchor: None, cursor: None }
+    }
+}
+
+/// A restore that is not saved yet.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Restore {
+    /// The edits, none of which is rejected.
+    pub plan: Plan,
+    /// The jobs and settings that are not restored, with the reasons.
+    pub left_out: BTreeMap<Key, String>,
+    /// The number of settings that the cluster has afterwards as the backup has them.
+    pub settings: usize,
+}
+
+impl Backup {
+    /// Keeps only these jobs, with their own pauses and those of their calendars that `state`
+    /// lacks.
+    ///
+    /// # Errors
+    /// If the backup lacks one of the jobs.
+    pub fn select(&mut self, state: &State, jobs: &[JobName]) -> Result<(), String> {
+        if let Some(missing) = jobs.iter().find(|job| !self.jobs.contains_key(*job)) {
+            return Err(format!("the file has no job {missing}"));
+        }
+        self.jobs.retain(|job, _| jobs.contains(job));
+        let is_used =
+            |name: &String| self.jobs.values().any(|it| it.spec.rules().calendars.contains(name));
+        let is_needed = |setting: &&Definition| {
+            matches!(setting, Definition::Pause(Scope::Job(job), _) if jobs.contains(job))
+                || matches!(setting, Definition::Calendar(name, _)
+                    if state.calendar(name).is_none() && is_used(name))
+        };
+        self.settings = self.settings.iter().filter(is_needed).cloned().collect();
+        Ok(())
+    }
+
+    /// Plans the restore for a client with `role`. With `catches_up`, each new job that was due
+    /// since the backup runs once.
+    ///
+    /// # Errors
+    /// If a schedule or the time zone is not valid.
+    pub fn plan(
+        &self,
+        state: &State,
+        now: Wall,
+        role: &Role,
+        catches_up: bool,
+    ) -> Result<Restore, String> {
+        let (mut left_out, mut wanted) = (BTreeMap::new(), Vec::new());
+        for setting in self.settings.iter().filter(|it| ended_pause(it, now).is_none()) {
+            let present = state.item(setting);
+            match self.keeps(state, &present.definition, setting) {
+                Err(reason) => drop(left_out.insert(setting.key(), reason.to_owned())),
+                Ok(true) => wanted.push(present),
+                Ok(false) => wanted.push(Item::from(setting.clone()).owned_by(present.owner())),
+            }
+        }
+        let mut settings = wanted.len();
+        let mut edits = differences(state, wanted);
+        edits.extend(self.jobs.values().filter_map(|job| edit_of(state, job)));
+        loop {
+            let mut plan = Plan::empty(state, now);
+            plan.make(edits, role)?;
+            // A job outside of the role gets no other reason, which could show something of it.
+            let rejected = self.without_team(&plan).chain(plan.rejected.iter().cloned());
+            let rejected = rejected.chain(plan.forbidden(role));
+            let refused: BTreeMap<Key, String> = rejected.collect();
+            if refused.is_empty() {
+                if catches_up {
+                    self.catch_up(&mut plan);
+                }
+                return Ok(Restore { plan, left_out, settings });
+            }
+            settings -= refused.keys().filter(|key| key.kind != DefinitionKind::Job).count();
+            edits = plan.edits;
+            edits.retain(|edit| !refused.contains_key(&edit.after.key()));
+            left_out.extend(refused);
+        }
+    }
+
+    /// Returns the jobs and settings of teams that a plan would save without a team, each with the
+    /// reason. What a team has written must not get the rights of the cluster.
+    fn without_team<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = (Key, String)> + 'a {
+        let keys = plan.edits.iter().filter(|_| !self.teams.is_empty()).map(|it| it.after.key());
+        keys.filter(|key| key.kind.belongs_to_teams()).filter_map(move |key| {
+            let team = self.teams.owner_of(&key.name)?;
+            let text = format!("it belongs to the team {team}, which lacks its prefix here");
+            plan.after.teams().owner_of(&key.name).is_none().then_some((key, text))
+        })
+    }
+
+    /// Returns whether the `present` setting already is all that the `saved` one asks for, or why
+    /// the saved one must not replace it.
+    fn keeps(
+        &self,
+        state: &State,
+        present: &Definition,
+        saved: &Definition,
+    ) -> Result<bool, &'static str> {
+        let is_same_cluster = state.cluster().is_some_and(|id| id.to_string() == self.cluster);
+        match (present, saved) {
+            (Definition::Secret(_, Some(present)), Definition::Secret(_, Some(saved))) => {
+                match present.set > saved.set {
+                    true => Err("it was set again after the backup, and keeps its newer value"),
+                    // A change of the key leaves the time as it is.
+                    false => Ok(present.set == saved.set),
+                }
+            }
+            (Definition::Token(_, Some(present)), Definition::Token(_, Some(saved))) => {
+                match present.hash == saved.hash {
+                    true => Ok(true),
+                    false => Err("this cluster has another token with this name, which was kept"),
+                }
+            }
+            (Definition::Token(_, None), _) if is_same_cluster => {
+                Err("it was revoked after the backup, and stays revoked")
+            }
+            (Definition::Expelled(_, present), Definition::Expelled(_, saved)) => {
+                Ok(present >= saved)
+            }
+            (Definition::Team(name, Some(_)), Definition::Team(_, Some(saved)))
+                if !state.lost_by_team(name, Some(saved)).is_empty() =>
+            {
+                Err("it has got another prefix since, and would lose jobs or settings")
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Marks the new jobs that were due since the backup, outside of a pause.
+    fn catch_up(&self, plan: &mut Plan) {
+        let Plan { after, edits, now, .. } = plan;
+        let ended: Vec<_> = self.settings.iter().filter_map(|it| ended_pause(it, *now)).collect();
+        let was_due = |job: &Job| {
+            let paused = ended.iter().filter(|(scope, _)| scope.covers(&job.spec));
+            let cursor = self.jobs.get(&job.spec.name)?.cursor?;
+            let from = paused.map(|(_, until)| *until).fold(cursor, Wall::max);
+            next_after(after, job, from).filter(|due| due <= now)
+        };
+        for edit in edits.iter_mut().filter(|edit| edit.before.job().is_none()) {
+            let Some(job) = edit.after.job().and_then(|spec| after.job(&spec.name)) else {
+                continue;
+            };
+            let may_run = !job.spec.disabled && after.pauses().of(&job.spec).is_none();
+            if may_run && was_due(job).is_some() {
+                edit.progress.get_or_insert_default().catches_up = true;
+            }
+        }
+    }
+}
+
+/// Returns the jobs and the end of a pause that is over.
+pub fn ended_pause(setting: &Definition, now: Wall) -> Option<(&Scope, Wall)> {
+    let Definition::Pause(scope, Some(options)) = setting else { return None };
+    options.until.filter(|until| *until <= now).map(|until| (scope, until))
+}
+
+/// Returns the edit that restores a job, unless the cluster already has all of it.
+fn edit_of(state: &State, SavedJob { spec, counts, anchor, .. }: &SavedJob) -> Option<Edit> {
+    let after = Item::from(Arc::clone(spec));
+    let is_behind = |job: &Arc<Job>| {
+        job.success_count < counts.successes
+            || job.error_count < counts.errors
+            || job.last_success < counts.last_success
+            || job.last_error < counts.last_error
+            || (job.status == JobStatus::Untriggered && counts.status != job.status)
+    };
+    if state.job(&spec.name).is_some_and(|job| job.spec == *spec && !is_behind(job)) {
+        return None;
+    }
+    let anchor = anchor.filter(|_| !is_planted(Fault::RestoreRestartsIntervals));
+    let mut progress = Progress::default();
+    (progress.counts, progress.anchor) = (*counts, anchor);
+    let progress = Some(progress).filter(|it| *it != Progress::default()).map(Box::new);
+    Some(Edit { before: state.item(&after.definition), after, progress })
+}

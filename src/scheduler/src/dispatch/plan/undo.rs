@@ -1,0 +1,265 @@
+//! Jobs and settings as they were, from the audit log: [`Past`].
+//!
+//! The audit log has no values of secrets and tokens. So an undo deletes those that its change has
+//! created, and brings none back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::edits::Plan;
+use super::restore::ended_pause;
+use crate::codec::encode;
+use crate::history::audit_entry::{Act, AuditEntry};
+use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX};
+use crate::id::{ExecutionId, JobName, LogIndex};
+use crate::jobs::access::Role;
+use crate::jobs::definitions::{Definition, Item, Key};
+use crate::jobs::secrets::Secret;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::time::Wall;
+
+/// The changes to take back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Changes {
+    /// The newest change of jobs or settings.
+    Last,
+    /// The change that the log entry with this index has made.
+    One(LogIndex),
+    /// All changes after this time.
+    After(Wall),
+}
+
+/// An item as it was before a change, with the newest entry of the audit log about it.
+type Earlier = (Item, Arc<AuditEntry>);
+
+/// The jobs and settings that some changes have affected, as far as a role may read them.
+#[derive(Clone, Debug)]
+pub struct Past {
+    state: State,
+    role: Role,
+    changes: Changes,
+    /// Each item as it was before the changes.
+    items: BTreeMap<Key, Earlier>,
+    /// For a single change: the items as it has left them, if they were changed again later.
+    later: BTreeMap<Key, Earlier>,
+    /// The new and the old name of each renamed job, newest first.
+    renames: Vec<(JobName, JobName)>,
+    /// The names under which jobs were created after the entries that are still to be read.
+    created: BTreeSet<JobName>,
+    /// Number of changes of settings whose earlier values the audit log lacks.
+    unknown: usize,
+    /// The entry that was read last; `None` when all are read that are needed.
+    before: Option<ExecutionId>,
+    oldest: Wall,
+    /// Number and size of the entries that were read, and of those after the oldest change.
+    read: [(u64, u64); 2],
+}
+
+/// What an undo saves, and what it cannot take back.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Undo {
+    /// The items to save.
+    pub wanted: Vec<Item>,
+    /// The items that were changed again, each with the reason. Nothing may be saved then.
+    pub conflicts: Vec<(Key, String)>,
+    /// The items that stay as they are, each with the reason.
+    pub kept: Vec<(Key, String)>,
+}
+
+impl Past {
+    /// Begins to read the audit log backwards from `state`.
+    pub fn new(state: &State, role: &Role, changes: Changes) -> Self {
+        let claim = state.applied().unwrap_or_default();
+        Self {
+            state: state.clone(),
+            role: role.clone(),
+            changes,
+            items: BTreeMap::new(),
+            later: BTreeMap::new(),
+            renames: Vec::new(),
+            created: BTreeSet::new(),
+            unknown: 0,
+            before: Some(ExecutionId { claim, slot: u32::MAX }),
+            oldest: Wall::EPOCH,
+            read: [(0, 0); 2],
+        }
+    }
+
+    /// Returns the id before which the next page of the audit log has to begin, if one is needed.
+    pub fn next_page(&self) -> Option<ExecutionId> {
+        self.before
+    }
+
+    /// Reads the next page of the audit log, which has the newest entries first.
+    ///
+    /// # Errors
+    /// If the audit log does not have the changes, or not whole.
+    pub fn read(&mut self, page: Vec<Arc<AuditEntry>>) -> Result<(), String> {
+        let is_cut = is_planted(Fault::UndoReadsOnePage) && !self.items.is_empty();
+        if page.is_empty() || is_cut {
+            // The log deletes entries only when the changes after them have nearly filled it.
+            let is_oldest = self.before.is_some_and(|it| self.changes == Changes::One(it.claim));
+            let (count, len) = self.read[usize::from(is_oldest)];
+            if count >= DEEDS_MAX / 20 * 19 || len >= DEEDS_LEN_MAX / 20 * 19 {
+                return Err(format!("the audit log reaches back only to {}", self.oldest));
+            }
+            return self.finish();
+        }
+        for entry in page {
+            let is_older = match self.changes {
+                Changes::Last => false,
+                Changes::One(index) => entry.id.claim < index,
+                Changes::After(at) => entry.at <= at,
+            };
+            if is_older {
+                return self.finish();
+            }
+            if self.before.is_some_and(|it| it.claim != entry.id.claim) {
+                self.read[1] = self.read[0];
+            }
+            self.read[0] = (self.read[0].0 + 1, self.read[0].1 + encode(&*entry).len() as u64);
+            (self.before, self.oldest) = (Some(entry.id), entry.at);
+            self.take(entry);
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), String> {
+        self.before = None;
+        if self.items.is_empty() && !matches!(self.changes, Changes::After(_)) {
+            let text = "the audit log has no such change of a job or a setting";
+            return Err(self.gap().unwrap_or_else(|| text.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, entry: Arc<AuditEntry>) {
+        let item = entry.item_before();
+        let is_unknown = item.is_none() && changes_setting(&entry) && !self.role.is_of_teams();
+        let item = item.filter(|item| self.state.has_in_files(&self.role, item));
+        let is_credential = item.as_ref().is_some_and(|item| item.key().kind.is_credential());
+        let differs = |item: &Item| !is_credential && *item != self.state.item(&item.definition);
+        if self.changes == Changes::Last && (is_unknown || item.as_ref().is_some_and(differs)) {
+            self.changes = Changes::One(entry.id.claim);
+            // The entries of this change that came before belong to it, too.
+            let own = self.later.extract_if(.., |_, (_, it)| it.id.claim == entry.id.claim);
+            self.items.extend(own);
+        }
+        let is_meant = match self.changes {
+            Changes::Last => false,
+            Changes::One(index) => entry.id.claim == index,
+            Changes::After(_) => !is_credential,
+        };
+        self.unknown += usize::from(is_meant && is_unknown);
+        let Some(item) = item else { return };
+        if let Some(job) = entry.job.clone().filter(|_| entry.act == Act::Create) {
+            match entry.renamed_from() {
+                Some(old) if is_meant && !self.created.contains(&job) => {
+                    self.renames.push((job, old));
+                }
+                Some(_) => {}
+                None => drop(self.created.insert(job)),
+            }
+        }
+        let items = if is_meant { &mut self.items } else { &mut self.later };
+        let newest = items.remove(&item.key()).map_or(entry, |(_, newest)| newest);
+        items.insert(item.key(), (item, newest));
+    }
+
+    /// Returns each item as it was before the changes, with the newest entry about it.
+    pub fn items(&self) -> impl Iterator<Item = &(Item, Arc<AuditEntry>)> {
+        self.items.values()
+    }
+
+    /// Returns the newest entry of the changes about an item.
+    pub fn last_change(&self, key: &Key) -> Option<&AuditEntry> {
+        self.items.get(key).map(|(_, entry)| &**entry)
+    }
+
+    /// Returns a warning if earlier values are missing.
+    pub fn gap(&self) -> Option<String> {
+        let count = Some(self.unknown).filter(|count| *count > 0)?;
+        Some(format!(
+            "{count} changes of settings were made before version 0.4, which is the first to keep \
+             their earlier values"
+        ))
+    }
+
+    /// Adds the renames to `plan` that take back those of the changes, and returns the rest of the
+    /// undo. A job whose old name is in use again is deleted and saved instead.
+    pub fn undo(&self, plan: &mut Plan) -> Undo {
+        for (new, old) in &self.renames {
+            let _ = plan.rename(new, old, &self.role);
+        }
+        let mut undo = Undo::default();
+        for (key, (item, _)) in &self.items {
+            let present = self.state.item(&item.definition);
+            let later = self.later.get(key).filter(|(left, _)| ![left, item].contains(&&present));
+            if key.kind.is_credential() {
+                let present = plan.after.item(&item.definition);
+                undo_credential(&mut undo, item, present, self.later.contains_key(key));
+            } else if let Some((_, entry)) = later {
+                let text = format!("it was changed again by {}: undo that first", entry.describe());
+                undo.conflicts.push((key.clone(), text));
+            } else if ended_pause(&item.definition, plan.now).is_some() {
+                undo.wanted.push(present.definition.deleted().into());
+            } else {
+                undo.wanted.push(item.clone());
+            }
+        }
+        undo
+    }
+}
+
+/// Takes back the change of a secret or a token, as far as that needs no value.
+fn undo_credential(undo: &mut Undo, earlier: &Item, present: Item, was_set_again: bool) {
+    let reason = match (&earlier.definition, &present.definition) {
+        (Definition::Secret(_, None) | Definition::Token(_, None), it) if !it.exists() => return,
+        _ if was_set_again => Some("it was changed again since, and stays"),
+        (Definition::Secret(_, None) | Definition::Token(_, None), _) => None,
+        (Definition::Secret(name, Some(old)), Definition::Secret(_, Some(it)))
+            if old.set == it.set =>
+        {
+            let secret = Arc::new(Secret { sealed: it.sealed.clone(), ..Secret::clone(old) });
+            return undo.wanted.push(Definition::Secret(name.clone(), Some(secret)).into());
+        }
+        (Definition::Expelled(..), _) => Some("it stays expelled"),
+        _ => Some("its earlier value is not kept: set it again by hand"),
+    };
+    match reason {
+        Some(reason) => undo.kept.push((present.key(), reason.to_owned())),
+        None => undo.wanted.push(present.definition.deleted().into()),
+    }
+}
+
+fn changes_setting(entry: &AuditEntry) -> bool {
+    match entry.act {
+        Act::Timezone
+        | Act::Limit
+        | Act::Pause
+        | Act::Resume
+        | Act::Calendar
+        | Act::Misfire
+        | Act::Notify => true,
+        Act::Access => entry.note.starts_with("role "),
+        Act::Create
+        | Act::Change
+        | Act::Delete
+        | Act::Run
+        | Act::Cancel
+        | Act::Forget
+        | Act::Secret
+        | Act::Approval
+        | Act::Repeat
+        | Act::Backfill
+        | Act::Node
+        | Act::Acknowledge
+        | Act::TimezoneRules => false,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! The values of a run that its node gets with an order: [`of`].
+
+use std::collections::BTreeMap;
+
+use super::launch::RunContext;
+use crate::executors::references::{self, Format, RunFact, Subject};
+use crate::jobs::execution::Execution;
+use crate::jobs::job::JobSpec;
+use crate::jobs::options::steps::{Source, StepRunOn};
+use crate::jobs::run_details::RunTimes;
+use crate::jobs::run_values::{Datum, Values};
+use crate::jobs::workflow_run::WorkflowRun;
+use crate::state::State;
+
+/// The most bytes of one environment variable. Linux starts no process with one of 128 KiB.
+const VARIABLE_LEN_MAX: usize = 100 << 10;
+
+/// The most bytes of the variables with the results of a parent. A process can have 2 MiB in all.
+const INPUTS_LEN_MAX: usize = 512 << 10;
+
+/// The most bytes of all values that the settings of an execution refer to. Its order has to fit
+/// into one frame.
+const VALUES_LEN_MAX: usize = 2 << 20;
+
+/// What is known about the run of an execution.
+struct Known<'a> {
+    record: &'a Execution,
+    times: &'a RunTimes,
+    params: Values,
+    workflow: Option<&'a WorkflowRun>,
+}
+
+/// Returns the variables of an execution, and the values of the references in its settings.
+///
+/// # Errors
+/// If a reference has no value, or the values are too large.
+pub(super) fn of(
+    state: &State,
+    (spec, record): (&JobSpec, &Execution),
+    times: &RunTimes,
+    config: &BTreeMap<String, String>,
+) -> Result<RunContext, String> {
+    let workflow = record.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
+    let given = || record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default();
+    let params = workflow
+        .map_or_else(|| spec.rules().params.with_defaults(given()), |run| run.params.clone());
+    let known = Known { record, times, params, workflow: workflow.map(|run| &**run) };
+    let kinds = if workflow.is_some() { references::Kinds::ALL } else { spec.reference_kinds() };
+    let (mut values, mut len) = (BTreeMap::new(), 0);
+    for reference in config.values().flat_map(|text| references::valid(text, kinds)) {
+        if values.contains_key(reference.text) {
+            continue;
+        }
+        let datum = known.value(reference.subject);
+        let datum = datum.or_else(|why| reference.default.map(default).ok_or(why))?;
+        let text =
+            if reference.format == Format::Json { datum.json().to_owned() } else { datum.text() };
+        len += text.len();
+        if len > VALUES_LEN_MAX {
+            return Err(format!("its references have more than {} MiB", VALUES_LEN_MAX >> 20));
+        }
+        values.insert(reference.text.to_owned(), text);
+    }
+    let results = match known.step() {
+        Some((run, at)) => run.step(at).map(|(step, _)| step.results.clone()),
+        None => state.children_of(&record.job).next().map(|_| BTreeMap::new()),
+    };
+    Ok(RunContext {
+        variables: known.variables(state, config)?,
+        values,
+        results,
+        is_step: workflow.is_some(),
+    })
+}
+
+/// The default `0` is a number in JSON, and `none` is a text.
+fn default(text: &str) -> Datum {
+    let value = serde_json::from_str::<serde_json::Value>(text).ok();
+    let same = value.as_ref().map(Datum::from).filter(|datum| datum.text() == text);
+    same.unwrap_or_else(|| Datum::from(text))
+}
+
+impl Known<'_> {
+    /// Returns the run of a workflow, and the position of the step in it.
+    fn step(&self) -> Option<(&WorkflowRun, usize)> {
+        Some((self.workflow?, self.record.course.step.as_ref()?.position))
+    }
+
+    fn value(&self, subject: Subject) -> Result<Datum, String> {
+        match (subject, self.workflow) {
+            (Subject::Run(fact), _) => self.fact(fact).ok_or_else(|| match fact == RunFact::Item {
+                true => "${run:item} needs for_each".to_owned(),
+                false => format!("the job has no scheduled time before {}", self.times.time),
+            }),
+            (Subject::Param(name), _) => {
+                self.params.get(&name).cloned().ok_or(format!("the parameter {name} is missing"))
+            }
+            (Subject::Result { step, name }, Some(run)) => run.value(&Source::Result(step, name)),
+            (Subject::Result { .. }, None) => Err("only steps can refer to results".to_owned()),
+            (other, _) => Err(format!("{other:?} has no value")),
+        }
+    }
+
+    fn fact(&self, fact: RunFact) -> Option<Datum> {
+        let date = |time: &str| time.split('T').next().map(Datum::from);
+        match fact {
+            RunFact::Time => Some(self.times.time.as_str().into()),
+            RunFact::Date => date(&self.times.time),
+            RunFact::PreviousTime => self.times.previous.as_deref().map(Datum::from),
+            RunFact::PreviousDate => date(self.times.previous.as_deref()?),
+            RunFact::Id => Some(self.record.run().to_string().as_str().into()),
+            RunFact::Item => self.record.course.step.as_ref()?.item.clone(),
+            _ => None,
+        }
+    }
+
+    /// Returns the results of the only parent of the step, or else of the job.
+    fn inputs(&self, state: &State) -> Values {
+        let parents = self.step().and_then(|(run, at)| Some((run, &run.step(at)?.0.parents[..])));
+        match parents {
+            Some((run, [parent])) => run.results_of(*parent),
+            Some((_, [_, ..])) => Values::new(),
+            Some((_, [])) | None => {
+                let run = state.open_execution(self.record.run()).filter(|_| parents.is_some());
+                let request = run.map_or(self.record, |run| run).course.request.as_ref();
+                request.map(|request| request.inputs.clone()).unwrap_or_default()
+            }
+        }
+    }
+
+    fn variables(
+        &self,
+        state: &State,
+        config: &BTreeMap<String, String>,
+    ) -> Result<BTreeMap<String, String>, String> {
+        let facts = RunFact::ALL.iter().filter(|(fact, ..)| *fact != RunFact::Time);
+        let facts = facts
+            .filter_map(|(fact, _, name)| Some(((*name).to_owned(), self.fact(*fact)?.text())));
+        let mut variables: BTreeMap<String, String> = facts.collect();
+        let named =
+            |prefix: &str, name: &str| format!("CRONCLAVE_{prefix}_{}", name.to_ascii_uppercase());
+        variables
+            .extend(self.params.iter().map(|(name, datum)| (named("PARAM", name), datum.text())));
+        let mut room = INPUTS_LEN_MAX;
+        for (name, text) in self.inputs(state).iter().map(|(name, datum)| (name, datum.text())) {
+            let variable = named("IN", name);
+            if text.len() <= VARIABLE_LEN_MAX.min(room) {
+                room -= text.len();
+                variables.insert(variable, text);
+            } else if config
+                .values()
+                .flat_map(|it| references::variables(it))
+                .any(|it| it == variable)
+            {
+                return Err(format!(
+                    "the result {name} has {} bytes, too many for the variable {variable}: use \
+                     ${{result:STEP.{name}}} in a script",
+                    text.len()
+                ));
+            }
+        }
+        if let Some(step) = &self.record.course.step {
+            let id = format!("{}.{}.{}.{}", step.run, step.round, step.name, step.part);
+            variables.insert("CRONCLAVE_STEP_ID".to_owned(), id);
+        }
+        if let Some((run, at)) = self.step()
+            && let Some((step, _)) = run.step(at)
+        {
+            variables.insert("CRONCLAVE_STEP".to_owned(), step.name.clone());
+            if step.run_on == StepRunOn::Always {
+                variables.insert("CRONCLAVE_OUTCOME".to_owned(), run.outcome_so_far().to_owned());
+            }
+        }
+        Ok(variables)
+    }
+}

@@ -1,0 +1,132 @@
+//! The time that a run is for: the scheduled time before it, and the one that a client means.
+
+use std::time::Duration;
+
+use chrono::{NaiveDate, NaiveTime};
+
+use super::timing::{Schedules, local_text, time_zone_of};
+use crate::executors::Quoted;
+use crate::jobs::job::Job;
+use crate::jobs::run_details::RunTimes;
+use crate::schedule::Zone;
+use crate::state::State;
+use crate::time::{TICK, Wall};
+use crate::values;
+
+/// How far back a previous time is searched: longer than from one 29 February to the next.
+const LOOKS_BACK: Duration = Duration::from_secs(9 * 366 * 86_400);
+
+impl Schedules {
+    /// Returns the times of the run of `job` for `time`.
+    pub(crate) fn run_times(&mut self, state: &State, job: &Job, time: Wall) -> RunTimes {
+        let previous = match job.spec.is_child() {
+            false => self.before(state, job, time),
+            true => {
+                let firsts = state.firsts_of(&job.spec.name);
+                let firsts = firsts.iter().filter_map(|name| state.job(name));
+                firsts.filter_map(|first| self.before(state, first, time)).max()
+            }
+        };
+        let text = |time| local_text(state, &job.spec, time);
+        RunTimes::new(text(time), previous.map(text))
+    }
+
+    /// Returns the last time before `time` that the schedule and the calendars of `job` have. The
+    /// first period of an interval begins when the job gets it.
+    pub(super) fn before(&mut self, state: &State, job: &Job, time: Wall) -> Option<Wall> {
+        let next = self.unbounded(state, job)?;
+        let before = |after: Wall| next(after).filter(|found| *found < time);
+        // Most schedules have equal gaps, so the first guess is right.
+        let mut span =
+            next(time).map_or(Duration::from_secs(60), |it| it.saturating_since(time)).max(TICK);
+        let mut found = loop {
+            match before(time - span - TICK) {
+                Some(found) => break found,
+                None if span > LOOKS_BACK => {
+                    return Some(job.anchor)
+                        .filter(|it| *it < time && job.spec.schedule.contains("@every"));
+                }
+                None => span *= 2,
+            }
+        };
+        let mut last = time - TICK;
+        while let Some(later) = before(found) {
+            let middle = later + last.saturating_since(later) / 2;
+            match before(middle) {
+                Some(latest) => found = latest,
+                None => (found, last) = (later, middle),
+            }
+        }
+        Some(found)
+    }
+}
+
+/// Returns the first and the last instant of what a client has written in a time zone: of a whole
+/// day, or of one time.
+///
+/// # Errors
+/// If the text is neither.
+pub fn period(text: &str, zone: &Zone, now: Wall) -> Result<(Wall, Wall), String> {
+    let today = zone.local(now).date_naive();
+    let of_day = |day: NaiveDate| {
+        let start = |day: NaiveDate| zone.first_at(day.and_time(NaiveTime::MIN));
+        Some((start(day)?, start(day.succ_opt()?)? - TICK))
+    };
+    let found = match text.trim().to_ascii_lowercase().as_str() {
+        "today" => of_day(today),
+        "yesterday" => today.pred_opt().and_then(of_day),
+        _ => values::time_in(text, Some(zone)).ok().and_then(|time| {
+            let day = of_day(zone.local(time).date_naive());
+            if day.is_some_and(|(start, _)| start == time) && !text.contains(':') {
+                day
+            } else {
+                Some((time, time))
+            }
+        }),
+    };
+    found.ok_or_else(|| {
+        format!(
+            "{} is not valid: expected a day or time such as 2026-12-24 02:30",
+            Quoted::new(text)
+        )
+    })
+}
+
+/// Returns the scheduled time of `job` that a client means by a day or a time. A job without
+/// scheduled times takes any time, and the start of a day.
+///
+/// # Errors
+/// If there is none or more than one. The text names the nearest ones.
+pub fn meant_by(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall, String> {
+    if job.spec.is_child() {
+        let firsts = state.firsts_of(&job.spec.name);
+        let first = firsts.first().map_or("", |name| name.as_str());
+        return Err(format!("the job gets its time from its parents: run {first} for that time"));
+    }
+    let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
+    let mut schedules = Schedules::default();
+    let mut after = |at: Wall| schedules.unbounded(state, job).and_then(|next| next(at));
+    // An interval has times with microseconds, and people write seconds.
+    let to = to.max(from + (Duration::from_secs(1) - TICK));
+    let first = after(from - TICK);
+    let second = first.and_then(&mut after);
+    let shown = |time| local_text(state, &job.spec, time);
+    match (first.filter(|first| *first <= to), second.filter(|second| *second <= to)) {
+        (Some(only), None) => Ok(only),
+        (Some(first), Some(second)) => Err(format!(
+            "the job has several scheduled times on {text}: name one, such as {} or {}",
+            shown(first),
+            shown(second)
+        )),
+        (None, _) => match [schedules.before(state, job, from), first] {
+            [None, None] => Ok(from),
+            nearest => {
+                let nearest: Vec<String> = nearest.into_iter().flatten().map(shown).collect();
+                Err(format!(
+                    "the job is not scheduled for {text}: the nearest times are {}",
+                    nearest.join(" and ")
+                ))
+            }
+        },
+    }
+}

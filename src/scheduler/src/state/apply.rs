@@ -1,0 +1,239 @@
+//! Application of log entries to the state: [`State::apply`].
+//!
+//! No command can fail to be applied: whatever it says, the result is an [`Applied`], and
+//! arithmetic saturates. The current time is the time stamp of the entry, never a clock.
+
+use std::sync::Arc;
+
+use crate::history::change::Change;
+use crate::id::{LogIndex, NodeName};
+use crate::jobs::access::{Rank, Role};
+use crate::jobs::execution::Outcome;
+use crate::jobs::job::Job;
+use crate::planted::stress::spend;
+use crate::planted::{Fault, is_planted};
+use crate::state::cluster_state::is_failing;
+use crate::state::command::{Command, Stamped};
+use crate::state::command_result::{Applied, Reject};
+use crate::state::level::Level;
+use crate::state::run_command::RunCommand;
+use crate::state::turn::Turn;
+use crate::state::write_dedup::{Seen, StoredResult};
+use crate::state::{NodeRecord, State};
+
+/// The most nodes that the cluster admits: ten times the number of agents that one cluster is
+/// designed for.
+pub const NODE_COUNT_MAX: usize = 65_536;
+
+impl State {
+    /// Applies the entry at `index`. Returns the result, and the changes that the entry makes to
+    /// the execution history. A command that cannot be carried out changes nothing, and the result
+    /// has the reason.
+    pub fn apply(&mut self, index: LogIndex, entry: &Stamped) -> (Applied, Vec<Change>) {
+        if self.applied.is_some_and(|last| index <= last) {
+            return (Applied::Rejected(Reject::AlreadyApplied(index)), Vec::new());
+        }
+        spend(1);
+        self.applied = Some(index);
+        self.last_stamp = self.last_stamp.max(entry.stamp);
+        let mut turn = Turn::new(index, self.last_stamp, self.level);
+        self.staged.drop_abandoned(turn.stamp);
+        let applied = match entry.id {
+            None => self.carry_out_for(&mut turn, entry),
+            Some(id) => match self.dedup.look(id) {
+                Seen::Before(answer) => self.repeat(&entry.command, answer),
+                Seen::Forgotten => Applied::Rejected(Reject::Forgotten),
+                Seen::Never => {
+                    let applied = self.carry_out_for(&mut turn, entry);
+                    if let Some(answer) = StoredResult::of(&applied, self.level) {
+                        self.dedup.remember(id, index, answer);
+                    }
+                    applied
+                }
+            },
+        };
+        self.notice_missed(turn.stamp, &turn.changes);
+        self.count_ends(index, &turn.changes);
+        self.record_problems(turn.stamp, &turn.changes);
+        (applied, turn.changes)
+    }
+
+    /// Adds everything that ended with this entry to the totals of the cluster and of the jobs.
+    /// Each record passes here once.
+    fn count_ends(&mut self, index: LogIndex, changes: &[Change]) {
+        if self.level < Level::TOTALS {
+            return;
+        }
+        for change in changes {
+            let Change::Put(record) = change else { continue };
+            if record.course.step.is_some() {
+                continue;
+            }
+            self.note_round(index, record);
+            self.totals.count(record);
+            if let Some(spent) = self.spent_of(&record.job) {
+                spent.totals.count(record);
+            }
+            let job = self.jobs.get_mut(&record.job);
+            if let Some(job) = job.filter(|job| job.created == record.job_created) {
+                Arc::make_mut(job).totals.edit(|totals| {
+                    totals.count(record);
+                    if record.outcome == Outcome::Missed && self.level >= Level::LOST {
+                        totals.missed_at = record.finished_at.unwrap_or(record.claimed_at);
+                    }
+                });
+                if record.outcome == Outcome::Missed {
+                    match is_failing(job) {
+                        true => self.failing.insert(record.job.clone()),
+                        false => self.failing.remove(&record.job),
+                    };
+                }
+            }
+        }
+    }
+
+    /// Carries out a command and decides about the children of the jobs that it has ended. If a
+    /// client asked for it, its role is checked before, and the audit log gets an entry afterwards.
+    fn carry_out_for(&mut self, turn: &mut Turn, entry: &Stamped) -> Applied {
+        let by = entry.by.as_ref().filter(|_| self.level >= Level::ACCESS);
+        let is_checked =
+            self.level >= Level::TRANSACTIONS && !is_planted(Fault::RoleCheckedOnlyBeforeTheLog);
+        if let Some(by) = by.filter(|_| is_checked) {
+            match self.authorize(by, entry.command.action(), turn.stamp) {
+                Ok(role) => turn.role = Some(role).filter(|it| *it != Role::whole(Rank::Admin)),
+                Err(denial) => return Applied::Rejected(Reject::Denied(denial)),
+            }
+        }
+        turn.by = by.cloned();
+        let audited = by.map(|by| (by, self.before(turn, &entry.command)));
+        let applied = self.carry_out(turn, &entry.command);
+        self.follow_all(turn);
+        if let Some((by, before)) = audited {
+            self.audit(turn, by, &entry.command, &applied, before);
+        }
+        applied
+    }
+
+    pub(super) fn carry_out(&mut self, turn: &mut Turn, command: &Command) -> Applied {
+        self.update_times_for(command);
+        let done = match command {
+            Command::Found { cluster } => match *self.cluster.get_or_insert(*cluster) {
+                known if known == *cluster => Ok(Applied::Founded(known)),
+                known => Err(Reject::OtherCluster(known)),
+            },
+            Command::Admit { name, id, boot, role } => {
+                self.admit(name, NodeRecord { id: *id, boot: *boot, role: *role })
+            }
+            Command::Settings { timezone } => Ok(self.set_zone(turn, timezone)),
+            Command::PutJob { spec, timing } => self.put_job(turn, spec, *timing),
+            Command::DeleteJob { name } => self.delete_job(turn, name),
+            Command::ToggleJob { name, revision, next } => {
+                self.toggle_job(turn, name, *revision, *next)
+            }
+            Command::Claim(claims) => Ok(self.claim_all(turn, claims)),
+            Command::Started { execution, at } => self.started(turn, *execution, *at),
+            Command::Finished { execution, result } => self.finished(turn, *execution, result),
+            Command::Refound { cluster } => {
+                self.cluster = Some(*cluster);
+                Ok(Applied::Founded(*cluster))
+            }
+            Command::Raise { level, by } => {
+                if *level > self.level {
+                    if self.level < Level::CLOCK {
+                        self.begin_served();
+                    }
+                    // A cluster whose servers all support tokens when it is founded requires them
+                    // from the start.
+                    if self.cluster.is_none() && *level >= Level::ACCESS {
+                        Arc::make_mut(&mut self.access).is_closed = true;
+                    }
+                    if self.level < Level::JOINS && *level >= Level::JOINS {
+                        self.begin_joins(turn);
+                    }
+                    (self.level, self.raised_by) = (*level, by.clone());
+                }
+                Ok(Applied::SettingsChanged)
+            }
+            Command::SetClock { to } => Ok(self.set_clock(turn, *to)),
+            Command::Rule(rule) => self.set_rule(turn, rule),
+            Command::DeleteTree { name } => self.delete_tree(turn, name),
+            Command::Cancel { execution, reason } => self.cancel(turn, *execution, reason),
+            Command::Place(placements) => Ok(self.place_all(turn, placements)),
+            Command::Mark(marked) => Ok(self.mark_all(turn, marked)),
+            Command::ForgetRuns { name } => self.forget_runs(turn, name),
+            Command::Count { name, counts } => self.count_more(name, *counts),
+            Command::Access(change) => self.change_access(change),
+            Command::Delivery(result) => self.record_delivery(turn.stamp, result),
+            Command::Told { rule, upto, refusal } => self.told(turn.stamp, rule, *upto, refusal),
+            Command::Batch(edits) => self.batch(turn, edits),
+            Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),
+            Command::Transaction(part) => self.stage_or_commit(turn, part),
+            Command::Run(command) => self.change_run(turn, command),
+            Command::Nodes(news) => Ok(self.learn_of_nodes(turn.stamp, news)),
+            Command::Node(name, change) => self.change_node(turn.stamp, name, change),
+            Command::Acknowledge(it) => self.acknowledge(turn, it),
+            Command::Pass => {
+                self.continue_pass();
+                Ok(Applied::SettingsChanged)
+            }
+        };
+        self.staged.drop_outdated_by(command);
+        if let Some(setting) = command.changed_setting() {
+            self.forget_owner(&setting);
+        }
+        done.unwrap_or_else(Applied::Rejected)
+    }
+
+    fn change_run(&mut self, turn: &mut Turn, command: &RunCommand) -> Result<Applied, Reject> {
+        match command {
+            RunCommand::Approve { job, execution, is_approved, reason } => {
+                self.approve(turn, (job, *execution), *is_approved, reason)
+            }
+            RunCommand::Repeat(repeat) => self.repeat_run(turn, repeat),
+            RunCommand::Backfill(plan) => self.begin_backfill(turn, plan),
+            RunCommand::ChangeBackfill(job, id, change) => {
+                self.change_backfill(turn, (job, *id), change)
+            }
+        }
+    }
+
+    /// Returns the result of a write that was applied before. It has a job only if that still is as
+    /// the write has left it: a client must not be shown the later change of another one.
+    fn repeat(&self, command: &Command, answer: StoredResult) -> Applied {
+        match answer {
+            StoredResult::Put { created } => {
+                let Command::PutJob { spec, .. } = command else { return Applied::Repeated };
+                let is_same =
+                    |job: &&Arc<Job>| job.spec == *spec || is_planted(Fault::LaterValueAnswered);
+                let job = self.jobs.get(&spec.name).filter(is_same).cloned();
+                job.map_or(Applied::Repeated, |job| Applied::Put { job, created })
+            }
+            StoredResult::Claimed(claims) => Applied::Claimed(claims),
+            StoredResult::Rejected(reject) => Applied::Rejected(reject),
+            StoredResult::Saved(index) => Applied::Saved(index),
+            StoredResult::Toggled | StoredResult::Deleted | StoredResult::Other => {
+                Applied::Repeated
+            }
+        }
+    }
+
+    /// Returns whether the cluster has admitted as many node names as it can.
+    #[doc(hidden)]
+    pub fn is_full_of_nodes(&self) -> bool {
+        self.nodes.len() >= NODE_COUNT_MAX
+    }
+
+    fn admit(&mut self, name: &NodeName, node: NodeRecord) -> Result<Applied, Reject> {
+        match self.nodes.get(name) {
+            Some(known) if known.id == node.id && node.boot <= known.boot => {
+                return Err(Reject::RepeatedBoot(node.boot));
+            }
+            None if self.is_full_of_nodes() => {
+                return Err(Reject::TooManyNodes(self.nodes.len() as u64));
+            }
+            Some(_) | None => {}
+        }
+        self.nodes.insert(name.clone(), node);
+        Ok(Applied::Admitted)
+    }
+}

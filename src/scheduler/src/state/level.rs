@@ -1,0 +1,307 @@
+//! The [`Level`] of a cluster: the version of the stored format that all its servers can read.
+//!
+//! | level | first commit | commands that came with it |
+//! |---|---|---|
+//! | 1 | `8cb54e6` | all commands of the first release |
+//! | 2 | `8b87d26` | `Raise`, `SetClock`; [late runs](crate::jobs::late_times) |
+//! | 3 | `bee82bc` | [job options], cluster settings, dependencies, cancelling |
+//! | 4 | `f6eee29` | [tokens and roles], [audit log] |
+//! | 5 | `04bed19` | more executors, [secrets], [notifications] |
+//! | 6 | `523f39f` | none; ended executions are [counted](crate::jobs::execution_totals::Totals) |
+//! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
+//! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
+//! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
+//! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers in results |
+//!
+//! Servers of different versions work together while a cluster is upgraded. The replicated state
+//! holds the level in force, and a leader proposes no command of a later level. Once all members
+//! support a later level, the leader raises it with a log entry.
+//!
+//! **To add a command**, see [`command`](super::command). The first command, job option or
+//! executor that is added after a release begins a new level: raise [`Level::KNOWN`] and add a line
+//! to the table. Later ones share that level until the next release.
+//!
+//! [job options]: crate::jobs::options
+//! [tokens and roles]: crate::jobs::access
+//! [audit log]: crate::history::audit_entry
+//! [secrets]: crate::jobs::secrets
+//! [notifications]: crate::jobs::notifications
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::executors::{Executor, Named, Service};
+use crate::jobs::job::{Concurrency, JobSpec};
+use crate::schedule::Schedule;
+
+/// Version of everything that servers write into the log and into snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Level(pub u32);
+
+impl Level {
+    /// The level of the first release. Every cluster begins with it.
+    pub const FIRST: Self = Self(1);
+
+    /// The first level at which one claim can decide several scheduled times, and at which these
+    /// can be late.
+    pub const LATE: Self = Self(2);
+
+    /// The first level at which the cluster's clock can be set, and at which jobs follow a change
+    /// of the default time zone at once.
+    pub const CLOCK: Self = Self(2);
+
+    /// The first level with [job options](crate::jobs::options) beyond those of Dkron, and with
+    /// settings of the cluster such as limits and calendars.
+    pub const RULES: Self = Self(3);
+
+    /// The first level with [tokens and roles](crate::jobs::access) and an [audit
+    /// log](crate::history::audit_entry). From here on, intervals with calendars follow a change of
+    /// the default time zone.
+    pub const ACCESS: Self = Self(4);
+
+    /// The first level with executors other than `shell`, with [secrets](crate::jobs::secrets), and
+    /// with [notifications](crate::jobs::notifications).
+    pub const EXECUTORS: Self = Self(5);
+
+    /// The first level at which ended executions are
+    /// [counted](crate::jobs::execution_totals::Totals) permanently.
+    pub const TOTALS: Self = Self(6);
+
+    /// The first level at which a run is retried after its node died, and at which jobs have
+    /// `node_wait`, `managed_by`, `allowed_exitcodes` and [plugins](crate::executors::plugins).
+    pub const LOST: Self = Self(7);
+
+    /// The first level at which runs that are created in the same microsecond differ in the API's
+    /// `group`, and at which a run that is cancelled while it waits counts as an error. Schedules
+    /// can have `+mon` and the time zone `Local`.
+    pub const EACH_RUN: Self = Self(8);
+
+    /// The first level with [pauses](super::pauses) that end by themselves.
+    pub const TIMED_PAUSES: Self = Self(8);
+
+    /// The first level at which the [problems of jobs](super::run_problems) are recorded.
+    pub const PROBLEMS: Self = Self(8);
+
+    /// The first level at which one log entry changes many jobs and settings, at which settings
+    /// have owners, and at which the audit log has their earlier values.
+    pub const BATCHES: Self = Self(8);
+
+    /// The first level with [time zone rules](crate::schedule::Zones) in the state, and at which
+    /// the parser of schedules decides which jobs follow a change of the clock or the default zone.
+    pub const ZONE_RULES: Self = Self(9);
+
+    /// The first level at which a child job inherits the time of its parent's run, at which the
+    /// parents of a job count only for the same run of their first job, and at which all jobs after
+    /// a skipped one get a record.
+    pub const JOINS: Self = Self(9);
+
+    /// The first level at which an ended pause is kept while jobs have undecided times in it, at
+    /// which a full notification queue keeps the message that is being sent and records when it
+    /// dropped others, and at which a pause or limit can be changed while no more can be added.
+    pub const NO_SILENT_LIMITS: Self = Self(9);
+
+    /// The first level at which the retry of a job for a number of nodes gets its node when it is
+    /// due, also with `retry_on: same`.
+    pub const MOVABLE_RETRIES: Self = Self(9);
+
+    /// The first level at which a run can wait for all containers of its pod.
+    pub(super) const WHOLE_POD: Self = Self(9);
+
+    /// The first level at which jobs and manual runs have the setting `kill_grace`.
+    pub const KILL_GRACE: Self = Self(9);
+
+    /// The first level at which the state has the mail that waits for deferred recipients, and
+    /// counts the mail that was given up for a recipient.
+    pub const DEFERRED_MAIL: Self = Self(9);
+
+    /// The first level at which a lost execution that has succeeded after all causes a notification
+    /// or deletes an ephemeral job only if its whole run has succeeded with it.
+    pub const QUIET_CORRECTIONS: Self = Self(9);
+
+    /// The first level at which a retry waits for its lost attempt also after the history of their
+    /// job was deleted.
+    pub const AWAITED_LOST: Self = Self(9);
+
+    /// The first level with [transactions](super::transactions) of any size, with renames, and at
+    /// which the [role of a client](super::permissions) is checked when its write is applied.
+    pub const TRANSACTIONS: Self = Self(9);
+
+    /// The first level with steps, parameters, results, runs for a chosen time, and backfills.
+    pub const STEPS: Self = Self(9);
+
+    /// `for_each` and `if` of steps use all digits of a number.
+    pub(super) const EXACT_NUMBERS: Self = Self(10);
+
+    /// The first level with [teams](crate::jobs::teams), confined jobs, and secrets that are only
+    /// for jobs or only for notification rules.
+    pub const TEAMS: Self = Self(9);
+
+    /// The first level at which the cluster [remembers its nodes](crate::jobs::nodes) with their
+    /// slots and drains, and at which a run goes to the least busy ones.
+    pub const FLEET: Self = Self(9);
+
+    /// The first level at which the pattern of a parameter can have many repetitions.
+    const LARGE_PATTERNS: Self = Self(10);
+
+    /// The first level at which a hook can test headers, and remembers its deliveries for a week.
+    pub(super) const HOOK_EVENTS: Self = Self(10);
+
+    /// The first level whose servers send each other a message every second, also when idle.
+    #[doc(hidden)]
+    pub const LIVE_SESSIONS: Self = Self(10);
+
+    /// The first level at which problems can be acknowledged, and have the line with the error.
+    pub const ACKNOWLEDGEMENTS: Self = Self(9);
+
+    /// The first level at which a pause by label, a calendar and the default time zone reach the
+    /// jobs of a large cluster in steps.
+    pub(crate) const PASSES: Self = Self(9);
+
+    /// The newest level that this version supports.
+    pub const KNOWN: Self = Self(10);
+}
+
+impl Level {
+    /// Returns the level that a cluster must have before this job can be saved.
+    pub(super) fn of_job(spec: &JobSpec) -> Self {
+        let is_old = matches!(spec.concurrency, Concurrency::Allow | Concurrency::Forbid);
+        let level = if Schedule::is_after_0_3(&spec.schedule, &spec.timezone, &spec.name) {
+            Self::EACH_RUN
+        } else if needs_new_runner(spec) {
+            Self::LOST
+        } else if !spec.rules().processors.is_empty() || spec.names_secrets() {
+            Self::EXECUTORS
+        } else if is_old && spec.rules.is_none() && !Schedule::is_newer(&spec.schedule, &spec.name)
+        {
+            Self::FIRST
+        } else {
+            Self::RULES
+        };
+        let is_large = spec.rules().params.iter().any(|(_, param)| param.has_large_pattern);
+        let level = if is_large { level.max(Self::LARGE_PATTERNS) } else { level };
+        let tests_headers = spec.rules().hook.as_ref().is_some_and(|hook| hook.tests_headers());
+        let level = if tests_headers { level.max(Self::HOOK_EVENTS) } else { level };
+        let level = if waits_for_pod(spec) { level.max(Self::WHOLE_POD) } else { level };
+        let level = if spec.kill_grace().is_some() { level.max(Self::KILL_GRACE) } else { level };
+        let level = if spec.uses_run_values() { level.max(Self::STEPS) } else { level };
+        level.max(Self(spec.rules().level())).max(Self::of_executor(Executor::of(&spec.executor)))
+    }
+
+    /// Returns the first level with this executor.
+    fn of_executor(executor: Executor) -> Self {
+        use Service::{Grpc, Kafka, Nats, PubSub, RabbitMq};
+        match executor {
+            Executor::Shell => Self::FIRST,
+            Executor::Http
+            | Executor::Exec
+            | Executor::Docker
+            | Executor::Ecs
+            | Executor::Kubernetes
+            | Executor::Message(Grpc | Kafka | Nats | PubSub | RabbitMq) => Self::EXECUTORS,
+            Executor::Plugin => Self::LOST,
+        }
+    }
+}
+
+/// Returns whether a server from before [`Level::LOST`] would run a job wrongly: it ignores
+/// `allowed_exitcodes`, and leaves out a processor with an unknown setting.
+fn needs_new_runner(spec: &JobSpec) -> bool {
+    let executor = Executor::of(&spec.executor);
+    let is_old = |Named { name, config }: &Named| {
+        Named::keys_of(name).is_some_and(|keys| config.iter().all(|(key, _)| keys.contains(&key)))
+    };
+    (executor == Executor::Shell && spec.executor_config.contains_key("allowed_exitcodes"))
+        || !spec.rules().processors.iter().all(is_old)
+}
+
+/// Whether a job waits for all containers of its pod, which older nodes would not do.
+fn waits_for_pod(spec: &JobSpec) -> bool {
+    Executor::of(&spec.executor) == Executor::Kubernetes
+        && spec.executor_config.get("wait_for").is_some_and(|value| value.trim() == "pod")
+}
+
+impl Default for Level {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::executors::plugins::Plugins;
+    use crate::jobs::definitions::{Definition, Edit};
+    use crate::jobs::json::parse_job_with_plugins;
+    use crate::jobs::options::JobOption;
+    use crate::state::claim::Plan;
+    use crate::state::command::{Command, Timing};
+    use crate::time::Wall;
+
+    #[test]
+    fn jobs_that_older_servers_would_run_wrongly_wait_for_the_upgrade() {
+        let base = r#""name":"a","executor":"shell","executor_config":{"command":"a"}"#;
+        for (field, level) in [
+            (r#""retry_lost":true,"output":"tail""#, Level::FIRST),
+            (r#""retry_jitter":true,"misfire":"all""#, Level::RULES),
+            (r#""retry_lost":false"#, Level::LOST),
+            (r#""node_wait":0,"processors":{"log":{}}"#, Level::LOST),
+            (r#""managed_by":"git""#, Level::LOST),
+            (r#""managed_by":"git","timezone":"Local""#, Level::EACH_RUN),
+            (r#""processors":{"log":{}}"#, Level::EXECUTORS),
+            (r#""processors":{"log":{"type":"log"}}"#, Level::LOST),
+            (r#""processors":{"own":{}}"#, Level::LOST),
+            (r#""params":{"a":{"default":"a","pattern":"\\w{1,2}"}}"#, Level::STEPS),
+            (r#""params":{"a":{"default":"a","pattern":"\\w{1,32}"}}"#, Level::LARGE_PATTERNS),
+            (r#""hook":{"token":{"secret":"a"},"only":{"/a":1}}"#, Level::STEPS),
+            (r#""hook":{"token":{"secret":"a"},"only":{"X-Event":1}}"#, Level::HOOK_EVENTS),
+            (r#""executor":"own""#, Level::LOST),
+            (
+                r#""executor":"kubernetes","executor_config":{"image":"a","wait_for":"pod"}"#,
+                Level::WHOLE_POD,
+            ),
+            (r#""executor_config":{"command":"a","allowed_exitcodes":"1"}"#, Level::LOST),
+            (r#""executor_config":{"command":"a","kill_grace":"9s"}"#, Level::KILL_GRACE),
+            (r#""executor_config":{"command":"a","kill_grace":""}"#, Level::FIRST),
+        ] {
+            let job = format!(r#"{{"schedule":"@daily",{base},{field}}}"#);
+            let read = parse_job_with_plugins(job.as_bytes(), &Plugins::Any, &|_| Ok(()));
+            assert_eq!(Level::of_job(&read.unwrap().0), level, "{field}");
+        }
+    }
+
+    #[test]
+    fn released_levels_gain_no_options() {
+        let count = |level| JobOption::all().filter(|it| Level(it.level) == level).count();
+        assert_eq!([Level::RULES, Level::LOST, Level::STEPS].map(count), [14, 3, 11]);
+        let later = (10..=Level::KNOWN.0).map(Level).map(count).sum::<usize>();
+        assert_eq!(
+            JobOption::all().count(),
+            14 + 3 + 11 + later,
+            "a new option needs Level::KNOWN"
+        );
+    }
+
+    #[test]
+    fn kill_grace_needs_its_level_in_a_batch_and_in_a_manual_run() {
+        let job = br#"{"name":"a","schedule":"@daily","executor":"shell",
+                       "executor_config":{"command":"a","kill_grace":"9s"}}"#;
+        let spec = parse_job_with_plugins(job, &Plugins::Any, &|_| Ok(())).unwrap().0;
+        let settings = Arc::new(spec.executor_config.clone());
+        let plan = Plan::With { targets: Vec::new(), is_forced: false, settings };
+        assert_eq!(plan.level(), Level::KILL_GRACE);
+        let before = Definition::Job(spec.name.clone(), None).into();
+        let after = Definition::Job(spec.name.clone(), Some(Arc::new(spec))).into();
+        let timing = Timing { anchor: Wall::from_secs(0), next: None };
+        let batch = Command::Batch(vec![(Edit::new(before, after), timing)]);
+        assert_eq!(batch.level(), Level::KILL_GRACE);
+    }
+}

@@ -1,0 +1,301 @@
+//! Who may read and change what.
+//!
+//! The server that receives a write adds the client's [`Credential`] to it. The role of that
+//! credential is looked up and checked when the write is applied, so no revoked token, changed role
+//! or changed job slips in between the check and the write. The leader makes the same check before
+//! it proposes, so that its errors show nothing of a hidden job. Below level 9 only the server that
+//! receives the write checks it, against the state that it has.
+
+use super::claim::{Claim, Plan};
+use super::command::{ClusterRule, Command};
+use super::run_command::RunCommand;
+use crate::collections::string_map::StringMap;
+use crate::executors::secret_refs::names;
+use crate::history::audit_entry::Author;
+use crate::id::{ExecutionId, JobName, NodeName};
+use crate::jobs::access::{AccessChange, Credential, Denial, Rank, Role, Token};
+use crate::jobs::definitions::{Definition, DefinitionKind, Edit};
+use crate::jobs::job::JobSpec;
+use crate::jobs::nodes::NodeChange;
+use crate::jobs::notifications::Notify;
+use crate::jobs::pause_scope::Scope;
+use crate::jobs::recent::Acknowledge;
+use crate::state::State;
+use crate::time::Wall;
+
+/// What a write does, as far as permissions depend on it.
+#[derive(Clone, Copy, Debug)]
+pub enum Action<'a> {
+    /// It creates or replaces this job.
+    Save(&'a JobSpec),
+    /// It affects one job, and needs this rank.
+    OnJob(Rank, &'a JobName),
+    /// It runs this job with these settings.
+    RunWith(&'a JobName, &'a StringMap),
+    /// It deletes this job and those after it.
+    DeleteTree(&'a JobName),
+    /// It saves or deletes this secret, notification rule, calendar or limit.
+    OnSetting(DefinitionKind, &'a str, Option<&'a Notify>),
+    /// It saves or revokes this token.
+    OnToken(&'a str, Option<&'a Token>),
+    /// It cancels this execution.
+    Cancel(ExecutionId),
+    /// The client decides this approval of this job.
+    Approve(&'a JobName, ExecutionId),
+    /// It affects these jobs, and needs an operator.
+    OnJobs(&'a [JobName]),
+    /// It affects one node, and needs this rank: in the cluster, or in the team of the node.
+    OnNode(Rank, &'a NodeName),
+    /// It can affect any job, and needs this rank.
+    OnAll(Rank),
+    /// It has edits, each of which is checked when it is made.
+    Edits,
+}
+
+impl Command {
+    /// Returns the permission that a client needs for this command.
+    pub(super) fn action(&self) -> Action<'_> {
+        match self {
+            Self::PutJob { spec, .. } => Action::Save(spec),
+            Self::DeleteJob { name } | Self::ForgetRuns { name } | Self::Count { name, .. } => {
+                Action::OnJob(Rank::Editor, name)
+            }
+            Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
+            Self::Claim(claims) => match &claims[..] {
+                [Claim { job, plan: Plan::With { settings, .. }, .. }] => {
+                    Action::RunWith(job, settings)
+                }
+                [Claim { job, plan: Plan::Asked(asked), .. }] => {
+                    Action::of_manual_run(job, asked.settings.as_deref())
+                }
+                [Claim { job, .. }] => Action::OnJob(Rank::Operator, job),
+                _ => Action::OnAll(Rank::Admin),
+            },
+            Self::Cancel { execution, .. } => Action::Cancel(*execution),
+            Self::DeleteTree { name } => Action::DeleteTree(name),
+            Self::Access(change) => Action::of_access(change),
+            Self::Rule(rule) => Action::of_rule(rule),
+            Self::Run(command) => Action::of_run(command),
+            Self::Batch(_) | Self::Transaction(_) => Action::Edits,
+            Self::Node(name, change) => Action::of_node(name, change),
+            Self::Acknowledge(it) => Action::of_acknowledge(it),
+            Self::Found { .. }
+            | Self::Admit { .. }
+            | Self::Settings { .. }
+            | Self::Started { .. }
+            | Self::Finished { .. }
+            | Self::Refound { .. }
+            | Self::Raise { .. }
+            | Self::SetClock { .. }
+            | Self::Place(_)
+            | Self::Mark(_)
+            | Self::Told { .. }
+            | Self::Delivery(_)
+            | Self::Nodes(_)
+            | Self::Pass
+            | Self::ZoneRules { .. } => Action::OnAll(Rank::Admin),
+        }
+    }
+}
+
+impl<'a> Action<'a> {
+    #[doc(hidden)]
+    pub fn of_rule(rule: &'a ClusterRule) -> Self {
+        match rule {
+            ClusterRule::Pause { scope, .. }
+            | ClusterRule::PauseUntil { scope, .. }
+            | ClusterRule::Resume { scope } => Self::of_pause(scope),
+            ClusterRule::Limit { label, .. } => Self::OnSetting(DefinitionKind::Limit, label, None),
+            ClusterRule::Calendar { name, .. } => {
+                Self::OnSetting(DefinitionKind::Calendar, name, None)
+            }
+            ClusterRule::Secret { name, .. } => Self::OnSetting(DefinitionKind::Secret, name, None),
+            ClusterRule::Notify { name, rule } => {
+                Self::OnSetting(DefinitionKind::Notification, name, rule.as_deref())
+            }
+            ClusterRule::Misfire(_) | ClusterRule::EndPauses { .. } => Self::OnAll(Rank::Admin),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn of_access(change: &'a AccessChange) -> Self {
+        match change {
+            AccessChange::Grant { name, token } => Self::OnToken(name, Some(token)),
+            AccessChange::Revoke { name } => Self::OnToken(name, None),
+            AccessChange::SetRole { .. }
+            | AccessChange::DropRole { .. }
+            | AccessChange::Used { .. }
+            | AccessChange::Expel { .. }
+            | AccessChange::SetTeam { .. } => Self::OnAll(Rank::Admin),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn of_manual_run(job: &'a JobName, settings: Option<&'a StringMap>) -> Self {
+        settings.map_or(Self::OnJob(Rank::Operator, job), |settings| Self::RunWith(job, settings))
+    }
+
+    #[doc(hidden)]
+    pub fn of_run(command: &'a RunCommand) -> Self {
+        if let RunCommand::Approve { job, execution, .. } = command {
+            return Self::Approve(job, *execution);
+        }
+        Self::OnJob(Rank::Operator, command.job())
+    }
+
+    #[doc(hidden)]
+    pub fn of_node(name: &'a NodeName, change: &NodeChange) -> Self {
+        Self::OnNode(if *change == NodeChange::Forget { Rank::Admin } else { Rank::Operator }, name)
+    }
+
+    #[doc(hidden)]
+    pub fn of_acknowledge(it: &'a Acknowledge) -> Self {
+        if it.jobs.is_empty() { Self::OnAll(Rank::Operator) } else { Self::OnJobs(&it.jobs) }
+    }
+
+    fn of_pause(scope: &'a Scope) -> Self {
+        match scope {
+            Scope::Job(job) => Self::OnJob(Rank::Operator, job),
+            Scope::Cluster | Scope::Label(_) => Self::OnAll(Rank::Operator),
+        }
+    }
+
+    /// Returns the action of an edit: that of the call which makes it on its own.
+    fn of_edit(Edit { before, after, progress }: &'a Edit) -> Self {
+        let is_toggle = |new: &JobSpec| {
+            let is_rest_same =
+                |old: &JobSpec| *old == JobSpec { disabled: old.disabled, ..new.clone() };
+            progress.is_none() && before.job().is_some_and(|old| is_rest_same(old))
+        };
+        match &after.definition {
+            Definition::Job(job, Some(spec)) if is_toggle(spec) => Self::OnJob(Rank::Operator, job),
+            Definition::Job(_, Some(spec)) => Self::Save(spec),
+            Definition::Job(job, None) => Self::OnJob(Rank::Editor, job),
+            Definition::Pause(scope, _) => Self::of_pause(scope),
+            Definition::Calendar(name, _)
+            | Definition::Limit(name, _)
+            | Definition::Secret(name, _) => Self::OnSetting(after.key().kind, name, None),
+            Definition::Notification(name, rule) => {
+                Self::OnSetting(DefinitionKind::Notification, name, rule.as_deref())
+            }
+            Definition::Token(name, token) => Self::OnToken(name, token.as_ref()),
+            Definition::Timezone(_)
+            | Definition::Misfire(_)
+            | Definition::Role(..)
+            | Definition::Team(..)
+            | Definition::Expelled(..) => Self::OnAll(Rank::Admin),
+        }
+    }
+
+    fn rank(self) -> Rank {
+        match self {
+            Self::Save(_) | Self::RunWith(..) | Self::DeleteTree(_) => Rank::Editor,
+            Self::OnSetting(..) | Self::OnToken(..) => Rank::Admin,
+            Self::Approve(..) => Rank::Viewer,
+            Self::OnJob(rank, _) | Self::OnNode(rank, _) | Self::OnAll(rank) => rank,
+            Self::Cancel(_) | Self::OnJobs(_) | Self::Edits => Rank::Operator,
+        }
+    }
+}
+
+impl State {
+    /// Returns the role that a client has at `now`.
+    #[doc(hidden)]
+    pub fn role_of(&self, by: &Author, now: Wall) -> Result<Role, Denial> {
+        let access = &*self.access;
+        let role = match by.credential {
+            None => Some(Role::whole(Rank::Admin)),
+            Some(Credential::NoToken) => access.tokens.is_empty().then(|| Role::whole(Rank::Admin)),
+            Some(shown @ Credential::Token(_)) => (access.tokens.get(&by.name))
+                .filter(|token| Credential::of(&token.hash) == shown)
+                .filter(|token| token.expires.is_none_or(|end| now < end))
+                .and_then(|token| access.role(&token.role)),
+            Some(_) => None,
+        };
+        role.ok_or(Denial::Credential)
+    }
+
+    /// Returns the role of a client if it allows the action at `now`.
+    #[doc(hidden)]
+    pub fn authorize(&self, by: &Author, action: Action<'_>, now: Wall) -> Result<Role, Denial> {
+        let role = self.role_of(by, now)?;
+        self.check(&role, action)?;
+        if let Action::Approve(_, execution) = action {
+            let token = self.access.tokens.get(&by.name).map(|token| token.role.as_str());
+            self.check_approver(&role, token.as_slice(), execution)?;
+        }
+        Ok(role)
+    }
+
+    /// Checks whether a client may decide an approval. `names` are those of the client's roles. A
+    /// step that names a role needs that one or an admin, and another step needs an operator.
+    ///
+    /// # Errors
+    /// If it may not.
+    pub fn check_approver(
+        &self,
+        role: &Role,
+        names: &[&str],
+        id: ExecutionId,
+    ) -> Result<(), Denial> {
+        let step = self.open.get(&id).and_then(|record| record.course.step.as_deref());
+        let step = step.and_then(|step| self.workflow_run(step.run)?.step(step.position));
+        // The command is rejected if there is no such approval.
+        let Some(approval) = step.and_then(|(step, _)| step.approval()) else { return Ok(()) };
+        let job = self.open.get(&id).map_or("", |record| record.job.as_str());
+        let own = role.rank_for_name(job).unwrap_or(role.rank);
+        let in_team =
+            |(team, rank)| Rank::of(rank).is_some_and(|it| role.rank_in(team) >= Some(it));
+        let is_named =
+            names.contains(&approval.role) || approval.role.split_once(':').is_some_and(in_team);
+        let rank =
+            if approval.role.is_empty() { Some(Rank::Operator) } else { Rank::of(approval.role) };
+        match rank {
+            Some(rank) if own < rank => Err(Denial::Rank(rank)),
+            None if own < Rank::Admin && !is_named => Err(Denial::NotApprover),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn check(&self, role: &Role, action: Action<'_>) -> Result<(), Denial> {
+        if role.rank < action.rank() {
+            return Err(Denial::Rank(action.rank()));
+        }
+        match action {
+            _ if !role.is_narrow() => Ok(()),
+            Action::Save(spec) => self.check_save(role, spec),
+            Action::RunWith(job, settings) => {
+                self.check_commands(role, job, settings.iter().flat_map(|(_, text)| names(text)))
+            }
+            Action::DeleteTree(_) if !role.is_of_teams() => Err(Denial::OnlySomeJobs),
+            Action::OnJob(_, job) | Action::Approve(job, _) | Action::DeleteTree(job) => {
+                self.check_on_job(role, action.rank(), job)
+            }
+            Action::Cancel(id) => (self.open.get(&id))
+                .map_or(Ok(()), |it| self.check_on_job(role, action.rank(), &it.job)),
+            Action::OnSetting(kind, name, rule) => self.check_setting(role, (kind, name), rule),
+            Action::OnToken(name, token) => self.check_token(role, name, token),
+            Action::OnJobs(jobs) => {
+                jobs.iter().try_for_each(|job| self.check_on_job(role, action.rank(), job))
+            }
+            Action::OnNode(rank, node) => {
+                let own = self.team_of_node(node).and_then(|team| role.rank_in(&team));
+                let own = own.ok_or(Denial::OnlySomeJobs)?;
+                if own < rank { Err(Denial::Rank(rank)) } else { Ok(()) }
+            }
+            Action::OnAll(_) => Err(Denial::OnlySomeJobs),
+            Action::Edits => Ok(()),
+        }
+    }
+
+    /// Checks whether a role may make an edit now.
+    ///
+    /// # Errors
+    /// If it may not.
+    pub fn check_edit(&self, role: &Role, edit: &Edit) -> Result<(), Denial> {
+        if let Some((from, _)) = edit.renames() {
+            self.check_on_job(role, Rank::Editor, from)?;
+        }
+        self.check(role, Action::of_edit(edit))
+    }
+}

@@ -1,0 +1,247 @@
+//! What went wrong in the ended runs of each job: [`JobProblem`].
+//!
+//! It is part of the replicated state, so all servers know the same, also after a restart and after
+//! the execution history has dropped the runs.
+//!
+//! **Invariants**
+//! - A job has at most one problem of each kind, and a job without any has no entry.
+//! - A problem stays until a later run goes well, and for at least [`KEPT`] after it last occurred.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::{ExecutionId, JobName, NodeName};
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
+use crate::jobs::run_status::JobStatus;
+use crate::jobs::text_ends::{error_line, head, last_line};
+use crate::planted::{Fault, is_planted};
+use crate::schedule::format_go_duration;
+use crate::time::Wall;
+
+/// How long a problem from which its job has recovered is kept after it last occurred.
+pub const KEPT: Duration = Duration::from_secs(86_400);
+
+/// The most bytes of a reason or a line of output. Servers hold them in memory for each job.
+const TEXT_LEN_MAX: usize = 240;
+
+/// The kind of a job's problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    /// An execution failed.
+    Failed,
+    /// The node of an execution died.
+    Lost,
+    /// A run could not start in time.
+    Missed,
+    /// An execution started later than its job expects.
+    Late,
+    /// An execution took longer than its job expects.
+    Overdue,
+    /// A run is due, and no node can run it. This is never stored.
+    Waiting,
+    /// An execution is open on a node that does not answer. This is never stored.
+    NodeSilent,
+}
+
+impl Kind {
+    /// All values.
+    #[doc(hidden)]
+    pub const ALL: [Self; 7] = [
+        Self::Failed,
+        Self::Lost,
+        Self::Missed,
+        Self::Late,
+        Self::Overdue,
+        Self::Waiting,
+        Self::NodeSilent,
+    ];
+
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+            Self::Missed => "missed",
+            Self::Late => "late",
+            Self::Overdue => "overdue",
+            Self::Waiting => "waiting",
+            Self::NodeSilent => "node_silent",
+        }
+    }
+
+    /// Returns the problems that the record of an execution shows.
+    #[doc(hidden)]
+    pub fn all_of(record: &Execution) -> impl Iterator<Item = Self> + use<> {
+        // A run that never started is reported as missed, or was not meant to run.
+        let counts = record.started_at.is_some() || record.outcome.is_open();
+        let kinds = [
+            (Self::Failed, record.outcome == Outcome::Failed && !record.is_spare()),
+            (Self::Lost, record.outcome == Outcome::Lost && !record.is_spare()),
+            (Self::Missed, record.outcome == Outcome::Missed),
+            (Self::Late, counts && record.course.marks.is_late),
+            (Self::Overdue, counts && record.course.marks.is_overdue),
+        ];
+        kinds.into_iter().filter_map(|(kind, is_there)| is_there.then_some(kind))
+    }
+
+    /// Returns whether an ended execution without this problem shows that `job` has recovered.
+    pub(super) fn is_ended_by(self, job: &Job, record: &Execution) -> bool {
+        match self {
+            Self::Failed | Self::Lost => {
+                let is_last = job.last_group.is_some_and(|group| group.id == record.group);
+                is_last && job.status == JobStatus::Success
+            }
+            Self::Missed | Self::Late | Self::Overdue | Self::Waiting | Self::NodeSilent => {
+                matches!(record.outcome, Outcome::Succeeded | Outcome::Failed)
+            }
+        }
+    }
+}
+
+/// All occurrences of one kind of problem of a job, with the details of the last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobProblem {
+    /// The job's name.
+    pub job: JobName,
+    /// The kind of the problem.
+    pub kind: Kind,
+    /// The time at which the problem first occurred.
+    pub since: Wall,
+    /// When the problem last occurred.
+    pub last_at: Wall,
+    /// Number of executions or scheduled times with the problem.
+    pub count: u64,
+    /// When a run went well again; `None` if none has since `last_at`.
+    pub recovered_at: Option<Wall>,
+    /// The last execution with the problem.
+    pub execution: Option<ExecutionId>,
+    /// The node of that execution.
+    pub node: Option<NodeName>,
+    /// The exit code of that execution.
+    pub exit_code: Option<i32>,
+    /// The cause of the problem; may be empty.
+    pub reason: String,
+    /// The last line of the execution's output; may be empty.
+    pub last_line: String,
+    /// The line of that output that names an error; empty if there is none.
+    #[serde(default, rename = "error_line@2")]
+    pub error_line: String,
+}
+
+impl JobProblem {
+    /// Returns one occurrence without details.
+    #[doc(hidden)]
+    pub fn new(job: &JobName, kind: Kind, at: Wall) -> Self {
+        Self {
+            job: job.clone(),
+            kind,
+            since: at,
+            last_at: at,
+            count: 1,
+            recovered_at: None,
+            execution: None,
+            node: None,
+            exit_code: None,
+            reason: String::new(),
+            last_line: String::new(),
+            error_line: String::new(),
+        }
+    }
+
+    /// Returns the problem of one execution.
+    #[doc(hidden)]
+    pub fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
+        // The output of a workflow lists its steps, of which the last one may have succeeded.
+        let line = record.course.workflow.is_none().then(|| last_line(&record.output));
+        let error = line.as_ref().and_then(|_| error_line(&record.output));
+        let [line, error] = [line, error].map(|it| it.filter(|line| *line != record.reason));
+        Self {
+            count: record.span.map_or(1, |span| span.count),
+            execution: Some(record.id),
+            node: record.node.as_ref().map(|node| node.name.clone()),
+            exit_code: record.exit_code,
+            reason: head(&reason(record, kind), TEXT_LEN_MAX).to_owned(),
+            last_line: head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
+            error_line: head(&error.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
+            ..Self::new(&record.job, kind, at)
+        }
+    }
+
+    /// Adds this problem to those of its job, and combines it with one of the same kind.
+    #[doc(hidden)]
+    pub fn add_to(mut self, problems: &mut Vec<Self>) {
+        let Some(earlier) = problems.iter_mut().find(|it| it.kind == self.kind) else {
+            return problems.push(self);
+        };
+        self.since = self.since.min(earlier.since);
+        self.count = self.count.saturating_add(earlier.count);
+        if is_planted(Fault::ProblemStaysRecovered) {
+            self.recovered_at = earlier.recovered_at;
+        }
+        *earlier = self;
+    }
+
+    /// Returns whether the problem has not occurred for [`KEPT`].
+    #[doc(hidden)]
+    pub fn is_old(&self, now: Wall) -> bool {
+        now.saturating_since(self.last_at) > KEPT
+    }
+}
+
+fn reason(record: &Execution, kind: Kind) -> String {
+    let expect = record.course.expect;
+    let within = |what: &str, option: &str, limit: Option<Duration>| {
+        limit.map(|limit| format!("to {what} within {} ({option})", format_go_duration(limit)))
+    };
+    let limits = match kind {
+        Kind::Late => [within("start", "expect_start_within", expect.start_within), None],
+        Kind::Overdue => [
+            within("end", "max_runtime", expect.max_runtime),
+            within("end", "expect_end_by", expect.end_within),
+        ],
+        Kind::Failed | Kind::Lost | Kind::Missed | Kind::Waiting | Kind::NodeSilent => {
+            return record.reason.clone();
+        }
+    };
+    format!("it is expected {}", limits.into_iter().flatten().collect::<Vec<_>>().join(" and "))
+}
+
+impl JobProblem {
+    /// Returns what is wrong, in one sentence.
+    pub fn text(&self) -> String {
+        let Self { job, count, .. } = self;
+        let (times, runs) = match count {
+            1 => (String::new(), "a run".to_owned()),
+            _ => (format!(" {count} times"), format!("{count} runs")),
+        };
+        match self.kind {
+            Kind::Failed => format!("job {job} failed{times}"),
+            Kind::Lost => format!("job {job} lost {runs}"),
+            Kind::Missed => format!("job {job} missed {runs}"),
+            Kind::Late => format!("job {job} did not start in time{times}"),
+            Kind::Overdue => format!("job {job} did not end in time{times}"),
+            Kind::Waiting => format!("job {job} has {runs} waiting for a node"),
+            Kind::NodeSilent => {
+                let node = self.node.as_ref().map_or("a node", |node| node.as_str());
+                format!("job {job} was running on {node}, which does not answer")
+            }
+        }
+    }
+
+    /// Returns what to do about the problem.
+    pub fn remedy(&self) -> String {
+        let job = &self.job;
+        match (self.kind, self.execution) {
+            (Kind::Failed | Kind::Overdue, Some(id)) => {
+                format!("read the output: cronclave job logs {job} {id}")
+            }
+            (Kind::Failed | Kind::Overdue, None) | (Kind::Lost | Kind::Missed | Kind::Late, _) => {
+                format!("see its runs: cronclave job history {job}")
+            }
+            (Kind::Waiting, _) => "start a node with the job's tags, or correct them".to_owned(),
+            (Kind::NodeSilent, _) => "start the node again; else the run ends as lost".to_owned(),
+        }
+    }
+}

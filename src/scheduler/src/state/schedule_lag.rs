@@ -1,0 +1,50 @@
+//! The schedule lag: [`State::late_since`].
+
+use std::sync::Arc;
+
+use crate::id::JobName;
+use crate::jobs::execution::Execution;
+use crate::jobs::job::Job;
+use crate::state::State;
+use crate::time::Wall;
+
+impl State {
+    /// Returns when a run was last claimed, even if it has ended since.
+    #[doc(hidden)]
+    pub fn last_claim(&self) -> Wall {
+        self.last_claim.0
+    }
+
+    /// Returns since when the oldest late run is late, or `None` if no run is late.
+    ///
+    /// A run that waits for a node is late. A run that a rule holds back is not: one that waits for
+    /// the end of a pause, for a limit, for an earlier run of its job, or for the pause before a
+    /// retry.
+    ///
+    /// At most `most` scheduled times, jobs with late ones, and waiting executions are checked
+    /// each.
+    pub fn late_since(&self, now: Wall, most: usize) -> Option<Wall> {
+        if self.pauses.of_cluster().is_some() {
+            return None;
+        }
+        let is_paused = |job: &Job, at: Wall| {
+            self.pauses.of(&job.spec).is_some() || self.pauses.at(&job.spec, at).is_some()
+        };
+        // An entry at or before the cursor only asks the leader for the next scheduled time.
+        let is_due = |(at, name): &(Wall, &JobName)| {
+            self.jobs.get(*name).is_some_and(|job| *at > job.cursor && !is_paused(job, *at))
+        };
+        let due = self.due_until(now).take(most).find(is_due).map(|(at, _)| at);
+        let least = JobName::least();
+        // Late runs of a job run one after the other, so the others do not count while one runs.
+        let late = self.late_from(&least).take(most).filter(|job| !self.runs_late(job));
+        let late = late.filter_map(|job| job.late.first().filter(|at| !is_paused(job, *at)));
+        let ready = |record: &Arc<Execution>| {
+            let at = record.not_before.max(record.due);
+            let job = self.job_of(record)?;
+            (at <= now && self.kept_back(&job, record).is_none()).then_some(at)
+        };
+        let waiting = self.waiting().take(most).filter_map(ready);
+        due.into_iter().chain(late).chain(waiting).min()
+    }
+}

@@ -1,0 +1,401 @@
+//! Runs of jobs with steps: how they begin, open the executions of their steps, and end.
+//!
+//! A command only notes which runs it has touched. At the end of the log entry each of them
+//! [advances](WorkflowRun::advance). So the entry that ends a step also opens the next ones, and a
+//! change of the leader neither loses a step nor starts one twice.
+//!
+//! **Invariants**
+//! - The record of a run that has begun is open, has no node, and holds its [`WorkflowRun`].
+//! - The run of each open execution of a step is open, and in the same round.
+//! - Executions of steps change no counter, status or problem of their job. Only the run does.
+//! - `results_len` is the sum of those of all open runs.
+
+use std::sync::Arc;
+
+use super::execution_results::book;
+use super::turn::Turn;
+use crate::id::{ExecutionId, LogIndex};
+use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
+use crate::jobs::job::Job;
+use crate::jobs::notifications::Occasion;
+use crate::jobs::options::Expect;
+use crate::jobs::run_details::{RunRequest, RunTimes, StepExecution};
+use crate::jobs::run_status::{Group, JobStatus};
+use crate::jobs::run_values::{self, Precision, Values};
+use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::level::Level;
+use crate::state::run_command::Repeat;
+use crate::state::waiting_runs::Verdict;
+
+/// Queries.
+impl State {
+    /// Returns the progress of the run with this id, if it is an open run of a workflow.
+    pub fn workflow_run(&self, run: ExecutionId) -> Option<&Arc<WorkflowRun>> {
+        self.open.get(&run)?.course.workflow.as_ref()
+    }
+
+    /// Returns the job of an execution; `None` if it was deleted. For a step that is a job with the
+    /// step's settings, as its run knows them.
+    pub fn job_of(&self, record: &Execution) -> Option<Arc<Job>> {
+        let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created)?;
+        let Some(step) = &record.course.step else { return Some(Arc::clone(job)) };
+        let run = self.workflow_run(step.run).filter(|run| run.round == step.round)?;
+        if is_planted(Fault::ActiveRunTakesNewSteps)
+            && let Some(new) = job.spec.rules().steps.all().get(step.position)
+        {
+            return Some(Arc::new(job.of_step(new, &run.inherited)));
+        }
+        Some(Arc::new(job.of_step(run.step(step.position)?.0, &run.inherited)))
+    }
+
+    /// Returns the runs of a workflow that have begun and not ended.
+    pub fn active_runs<'a>(&'a self, job: &Job) -> impl Iterator<Item = &'a Arc<Execution>> {
+        self.open_of(job)
+            .filter(|it| it.course.workflow.is_some() && it.outcome == Outcome::Running)
+    }
+}
+
+/// The run as a whole.
+impl State {
+    /// Begins a waiting run of a workflow, which is for these times.
+    pub(super) fn begin_run(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        id: ExecutionId,
+        times: &RunTimes,
+    ) {
+        let Some(record) = self.remove_open(id) else { return };
+        let mut record = Arc::unwrap_or_clone(record);
+        if record.course.workflow.is_none() {
+            let given = record.course.request.as_ref().map(|request| request.params.clone());
+            let params = job.spec.rules().params.with_defaults(given.unwrap_or_default());
+            record.course.workflow =
+                Some(Arc::new(WorkflowRun::new(job.steps(), times.clone(), params)));
+            record.revision = job.revision;
+        }
+        (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
+        let before = record.course.marks;
+        record.course.marks = before.and(record.course.expect.marks(&record, turn.stamp));
+        self.limits.take(&job.spec, id);
+        self.store_open(Arc::new(record));
+        self.notice_start(turn.stamp, before, id);
+        turn.runs.insert(id);
+    }
+
+    /// Changes the progress of an open run, which advances at the end of the entry.
+    fn edit_run<T>(
+        &mut self,
+        turn: &mut Turn,
+        id: ExecutionId,
+        edit: impl FnOnce(&mut WorkflowRun) -> T,
+    ) -> Option<T> {
+        let run = Arc::make_mut(Arc::make_mut(self.open.get_mut(&id)?).course.workflow.as_mut()?);
+        let others = self.results_len.saturating_sub(run.results_len);
+        let result = edit(run);
+        self.results_len = others.saturating_add(run.results_len);
+        turn.runs.insert(id);
+        Some(result)
+    }
+
+    /// Advances the runs that this entry has touched, and the backfills.
+    pub(super) fn advance_runs(&mut self, turn: &mut Turn) {
+        while let Some(id) = turn.runs.first().copied() {
+            let now = turn.stamp;
+            let is_exact = self.level() >= Level::EXACT_NUMBERS;
+            let precision = if is_exact { Precision::Exact } else { Precision::Rounded };
+            let events = self.edit_run(turn, id, |run| run.advance(now, precision));
+            for event in events.unwrap_or_default() {
+                self.carry_out_event(turn, id, event);
+            }
+            turn.runs.remove(&id);
+            if let Some(run) = self.workflow_run(id).filter(|run| run.has_ended()) {
+                let result = result_of(run);
+                if let Some(record) = self.remove_open(id) {
+                    self.close(turn, record, &result);
+                }
+            }
+        }
+        self.advance_backfills(turn);
+    }
+
+    /// Cancels a run that has begun: ends its active steps, so that only those with `run_on:
+    /// always` follow. The second time it ends these too.
+    pub(super) fn cancel_run(&mut self, turn: &mut Turn, record: &Execution, reason: &str) {
+        self.edit_run(turn, record.id, |run| run.cancels = run.cancels.saturating_add(1));
+        let (Some(run), Some(job)) = (self.workflow_run(record.id), self.job_of(record)) else {
+            return;
+        };
+        let is_cancelled = |step: &StepExecution| {
+            step.run == record.id
+                && run.step(step.position).is_some_and(|(it, _)| run.is_cancelled(it))
+        };
+        let rows =
+            self.open_of(&job).filter(|it| it.course.step.as_deref().is_some_and(is_cancelled));
+        for row in rows.cloned().collect::<Vec<_>>() {
+            self.cancel_row(turn, &row, reason);
+        }
+    }
+
+    /// Opens a run that has ended for another round.
+    pub(super) fn repeat_run(
+        &mut self,
+        turn: &mut Turn,
+        repeat: &Repeat,
+    ) -> Result<Applied, Reject> {
+        let Repeat { record, round, revision, read_at } = repeat;
+        let id = record.id;
+        turn.check_claimed(id)?;
+        let job = self.job_of(record).filter(|_| record.course.step.is_none());
+        let job = job.ok_or(Reject::JobNotFound)?;
+        if self.open.contains_key(&id) || self.groups.contains_key(&id) {
+            return Err(Reject::RunIsActive);
+        }
+        if job.revision != *revision {
+            return Err(Reject::StaleRevision(job.revision));
+        }
+        // The record may have been read before another round of this run ended.
+        if self.repeat_ended > *read_at {
+            return Err(Reject::Changed);
+        }
+        if let Verdict::Skipped(_) = self.judge(turn, &job) {
+            let is_paused = self.pauses.of(&job.spec).is_some();
+            return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
+        }
+        let mut next = turn.new_row(&job, id, record.trigger, record.due);
+        (next.claimed_at, next.revision) = (record.claimed_at, round.revision);
+        (next.outcome, next.finished_at) = (Outcome::Waiting, None);
+        (next.course.after, next.course.marks) = (record.course.after, record.course.marks);
+        next.course.expect =
+            Expect { max_runtime: next.course.expect.max_runtime, ..Expect::default() };
+        next.course.lineage.clone_from(&record.course.lineage);
+        let mut request = record.course.request.as_deref().cloned().unwrap_or_default();
+        (request.params, request.backfill) = (round.params.clone(), None);
+        next.course.request = Some(Arc::new(request));
+        next.course.workflow = Some(Arc::clone(round));
+        self.store_open(Arc::new(next));
+        self.groups.insert(id, Group { id, open: 1, succeeded: 0, failed: 0 });
+        Ok(Applied::Claimed(vec![Ok(Rows { first: id, count: 1, fate: Fate::Waits })]))
+    }
+
+    /// Notes that the entry at `index` has stored this record in the history.
+    pub(super) fn note_round(&mut self, index: LogIndex, record: &Execution) {
+        if record.course.workflow.as_ref().is_some_and(|run| run.round > 1) {
+            self.repeat_ended = index;
+        }
+    }
+}
+
+/// Returns the result of a run whose steps have ended.
+fn result_of(run: &WorkflowRun) -> RunResult {
+    let mut failures = run.failures();
+    let reason = match (failures.next(), failures.count()) {
+        // A repeat from another step keeps those that were blocked, for example by a cancel.
+        (None, _) if run.cancels == 0 && !is_planted(Fault::BlockedStepHidden) => {
+            let blocked = run.iter().find(|(_, it)| it.status == StepStatus::Blocked);
+            let say = |name| format!("step {name} has not run: repeat the run from that step");
+            blocked.map(|(step, _)| say(&step.name)).unwrap_or_default()
+        }
+        (None, _) => String::new(),
+        (Some((step, it)), 0) => format!("step {} has failed: {}", step.name, it.reason),
+        (Some((step, it)), more) => {
+            format!("step {} and {more} more have failed: {}", step.name, it.reason)
+        }
+    };
+    let is_good = reason.is_empty() && run.cancels == 0;
+    let outcome = if is_good { Outcome::Succeeded } else { Outcome::Failed };
+    RunResult { output: run.summary(), ..RunResult::new(outcome, reason) }
+}
+
+/// Executions of steps.
+impl State {
+    /// Opens the execution of a part, or adds the record of a step that has none.
+    fn carry_out_event(&mut self, turn: &mut Turn, id: ExecutionId, event: Event) -> Option<()> {
+        let (position, part) = match event {
+            Event::Begins(position, part) => (position, Some(part)),
+            Event::Passed(position) => (position, None),
+        };
+        let mut record = self.step_record(turn, id, (position, part))?;
+        let run = Arc::clone(self.workflow_run(id)?);
+        let (step, progress) = run.step(position)?;
+        let Some(part) = part else {
+            record.outcome = progress.status.outcome();
+            record.reason.clone_from(&progress.reason);
+            turn.put_row(record);
+            return Some(());
+        };
+        (record.outcome, record.finished_at) = (Outcome::Waiting, None);
+        if let Some(approval) = step.approval() {
+            // The leader gives it up at this time.
+            record.not_before = turn.stamp + approval.timeout;
+            let (name, question) = (&step.name, &approval.question);
+            let question =
+                if question.is_empty() { String::new() } else { format!(": {question}") };
+            // The headline of a notification already says that the job waits for an approval.
+            record.reason = format!("step {name}{question}");
+            let job = Arc::clone(self.jobs.get(&record.job)?);
+            self.notice(turn.stamp, &job.spec, &record, &[Occasion::Approval]);
+            record.reason = format!("step {name} waits for an approval{question}");
+        }
+        drop(run);
+        let first = record.id;
+        self.store_open(Arc::new(record));
+        self.groups.insert(first, Group { id: first, open: 1, succeeded: 0, failed: 0 });
+        self.edit_run(turn, id, |run| run.on_opened((position, part), first))
+    }
+
+    /// Returns a new record for a step of the run `id`, or for one of its parts.
+    fn step_record(
+        &self,
+        turn: &mut Turn,
+        id: ExecutionId,
+        (position, part): (usize, Option<usize>),
+    ) -> Option<Execution> {
+        let (of_run, run) = (self.open.get(&id)?, self.workflow_run(id)?);
+        let (job, (step, _)) = (self.jobs.get(&of_run.job)?, run.step(position)?);
+        let (own, now) = (turn.draw_id(), turn.stamp);
+        let mut record = turn.new_row(job, own, Trigger::Parent, now);
+        (record.claimed_at, record.revision) = (of_run.claimed_at, run.revision);
+        record.course.expect = Expect { max_runtime: step.max_runtime, ..Expect::default() };
+        let backfill = of_run.backfill();
+        let mut request = RunRequest::default();
+        (request.time, request.backfill) = (Some(of_run.time()), backfill);
+        record.course.request = Some(Arc::new(request));
+        record.course.step = run.step_execution(id, position, part).map(Arc::new);
+        Some(record)
+    }
+
+    /// Returns the result of an execution with the results that are kept of it. A success without
+    /// the results that its step has declared is a failure.
+    pub(super) fn with_kept_results(&self, record: &Execution, result: &RunResult) -> RunResult {
+        let kept = match &record.course.step {
+            _ if result.outcome != Outcome::Succeeded => Ok(Values::new()),
+            Some(step) if self.awaits_part(record) => {
+                let run = self.workflow_run(step.run);
+                run.map_or(Ok(Values::new()), |run| run.declared(step.position, &result.results))
+            }
+            Some(_) | None => {
+                run_values::check_results(&result.results).map(|()| result.results.clone())
+            }
+        };
+        match kept {
+            Ok(results) => RunResult { results, ..result.clone() },
+            Err(reason) => RunResult {
+                outcome: Outcome::Failed,
+                reason,
+                results: Values::new(),
+                ..result.clone()
+            },
+        }
+    }
+
+    /// Returns whether the part of a step to which an execution belongs is still active.
+    pub(super) fn awaits_part(&self, record: &Execution) -> bool {
+        self.groups.contains_key(&record.group)
+    }
+
+    /// Saves the end of an execution of a step. `is_last` says that no retry follows, and `ended`
+    /// is its part if that has ended with it.
+    pub(super) fn end_in_step(
+        &mut self,
+        turn: &mut Turn,
+        record: Execution,
+        is_last: bool,
+        ended: Option<Group>,
+    ) {
+        if let Some(step) = record.course.step.clone() {
+            let part = (step.position, step.part);
+            let results = record.course.results.as_deref().cloned().unwrap_or_default();
+            self.edit_run(turn, step.run, |run| {
+                match (&record.node, record.outcome) {
+                    // The attempt that has succeeded first has given the results.
+                    _ if record.is_spare() && !is_planted(Fault::LaterAttemptGivesResults) => {}
+                    (Some(node), Outcome::Succeeded) => run.on_success(part, &node.name, &results),
+                    (_, outcome) if is_last && outcome != Outcome::Succeeded => {
+                        run.on_failure(part, &record.reason);
+                    }
+                    _ => {}
+                }
+                if let Some(group) = ended {
+                    run.on_ended(part, group.status() == JobStatus::Success);
+                }
+            });
+        }
+        turn.put_row(record);
+    }
+
+    /// Replaces the record of a lost execution of a step by its real result. A success counts if
+    /// its part is still active. A step that has ended is not decided again.
+    pub(super) fn correct_step(
+        &mut self,
+        turn: &mut Turn,
+        record: Arc<Execution>,
+        result: &RunResult,
+    ) {
+        let record = book(record, result, turn.stamp);
+        let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
+        let job = self.job_of(&record).filter(|_| is_success && self.awaits_part(&record));
+        let Some(job) = job else { return turn.put_row(record) };
+        let first = record.first_lost();
+        self.spare_others(&job, first);
+        let later = self.open_of(&job).find(|other| other.first_lost() == first).cloned();
+        let ended = match later {
+            Some(later) if later.outcome == Outcome::Waiting => {
+                let reason = format!("attempt {} has succeeded after all", record.id);
+                self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
+            }
+            Some(_) => None,
+            None => {
+                if let Some(group) = self.groups.get_mut(&record.group) {
+                    group.failed = group.failed.saturating_sub(1);
+                    group.succeeded = group.succeeded.saturating_add(1);
+                }
+                None
+            }
+        };
+        self.end_in_step(turn, record, true, ended);
+    }
+
+    /// Ends an execution of a step that never had a node.
+    pub(super) fn end_waiting_step(
+        &mut self,
+        turn: &mut Turn,
+        record: &Execution,
+        outcome: Outcome,
+        reason: &str,
+    ) {
+        self.remove_open(record.id);
+        let mut record =
+            book(Arc::new(record.clone()), &RunResult::new(outcome, reason.to_owned()), turn.stamp);
+        if record.is_approval() {
+            record.started_at = Some(record.due.min(turn.stamp));
+        }
+        let ended = self.leave_group(&record);
+        self.end_in_step(turn, record, true, ended);
+    }
+
+    /// Decides an approval for the client of this entry.
+    pub(super) fn approve(
+        &mut self,
+        turn: &mut Turn,
+        (job, id): (&crate::id::JobName, ExecutionId),
+        is_approved: bool,
+        comment: &str,
+    ) -> Result<Applied, Reject> {
+        turn.check_claimed(id)?;
+        let record = self.open.get(&id).filter(|it| it.is_approval() && it.job == *job);
+        let record = record.cloned().ok_or(Reject::Ended)?;
+        let (outcome, verdict) = match is_approved {
+            true => (Outcome::Succeeded, "approved"),
+            false => (Outcome::Failed, "rejected"),
+        };
+        let by = turn.by.as_ref().map(|by| if by.name.is_empty() { &by.from } else { &by.name });
+        let by = by.map(|name| format!(" by {name}")).unwrap_or_default();
+        let colon = if comment.is_empty() { "" } else { ": " };
+        self.end_waiting_step(turn, &record, outcome, &format!("{verdict}{by}{colon}{comment}"));
+        Ok(Applied::SettingsChanged)
+    }
+}

@@ -1,0 +1,181 @@
+//! The application of one log entry: [`Turn`].
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use crate::history::audit_entry::Author;
+use crate::history::change::Change;
+use crate::id::{ExecutionId, JobName, LogIndex, Revision};
+use crate::jobs::access::Role;
+use crate::jobs::definitions::Edit;
+use crate::jobs::execution::{Execution, ExecutionDetails, Outcome, Trigger};
+use crate::jobs::job::Job;
+use crate::jobs::late_times::Span;
+use crate::jobs::lineage::{Lineage, Origins};
+use crate::jobs::run_details::RunRequest;
+use crate::jobs::run_values::Values;
+use crate::jobs::text_ends::head;
+use crate::state::command_result::{Fate, Reject, Rows};
+use crate::state::joins::End;
+use crate::state::level::Level;
+use crate::time::Wall;
+
+/// The most bytes that are kept of a reason.
+pub(super) const REASON_LEN_MAX: usize = 4_096;
+
+/// The context in which one entry is applied: its index and time stamp, the source of new ids, and
+/// the changes of the history that it makes.
+pub(super) struct Turn {
+    pub(super) index: LogIndex,
+    pub(super) stamp: Wall,
+    level: Level,
+    slot: u32,
+    pub(super) changes: Vec<Change>,
+    /// Ends of parents that have not yet reached their children, each with the child.
+    pub(super) ends: VecDeque<(JobName, End)>,
+    /// Runs by hand of jobs without parents that have ended before they got a node.
+    pub(super) unstarted: BTreeSet<ExecutionId>,
+    /// The role of the client, unless it allows everything.
+    pub(super) role: Option<Role>,
+    /// The edits that a transaction has made, and those that follow from a rename or a deletion.
+    pub(super) edits: Vec<Edit>,
+    /// The client that has asked for the entry.
+    pub(super) by: Option<Arc<Author>>,
+    /// The runs of workflows that have to advance.
+    pub(super) runs: BTreeSet<ExecutionId>,
+    /// The results of the runs that have ended, for their child jobs.
+    pub(super) results: BTreeMap<ExecutionId, Arc<Values>>,
+}
+
+/// What a run follows, and what it is given.
+#[derive(Clone, Default)]
+pub(super) struct Cause {
+    /// The run of the parent.
+    pub(super) after: Option<ExecutionId>,
+    pub(super) lineage: Option<Arc<Lineage>>,
+    /// The time and the values of the run, if they are not the defaults.
+    pub(super) request: Option<Arc<RunRequest>>,
+}
+
+impl Turn {
+    /// Returns the role of the client, if it is for some jobs only.
+    pub(super) fn restricted_role(&self) -> Option<&Role> {
+        self.role.as_ref().filter(|role| role.is_narrow())
+    }
+
+    /// Begins the entry at `index`, at which the cluster's clock shows `stamp`.
+    pub(super) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
+        let (ends, unstarted) = (VecDeque::new(), BTreeSet::new());
+        let (changes, edits) = (Vec::new(), Vec::new());
+        let (role, by, runs, results) = (None, None, BTreeSet::new(), BTreeMap::new());
+        Self {
+            index,
+            stamp,
+            level,
+            slot: 0,
+            changes,
+            ends,
+            unstarted,
+            role,
+            edits,
+            by,
+            runs,
+            results,
+        }
+    }
+
+    pub(super) fn next_id(&self) -> ExecutionId {
+        ExecutionId { claim: self.index, slot: self.slot }
+    }
+
+    pub(super) fn draw_id(&mut self) -> ExecutionId {
+        let id = self.next_id();
+        self.slot = self.slot.saturating_add(1);
+        id
+    }
+
+    pub(super) fn revision(&self) -> Revision {
+        Revision(self.index.0)
+    }
+
+    /// Checks that an earlier entry can have created this execution. Ids of this entry or later
+    /// ones do not exist yet.
+    pub(super) fn check_claimed(&self, id: ExecutionId) -> Result<(), Reject> {
+        if id.claim < self.index { Ok(()) } else { Err(Reject::ExecutionNotFound) }
+    }
+
+    pub(super) fn put_row(&mut self, mut record: Execution) {
+        // The repeat of a workflow has to know the runs from which it descends.
+        if let (Some(lineage), None) = (&mut record.course.lineage, &record.course.workflow) {
+            *lineage = Arc::new(Lineage::new(lineage.time, Origins::new()));
+        }
+        self.changes.push(Change::Put(Arc::new(record)));
+    }
+
+    /// Adds one record for scheduled times at which the job did not run.
+    pub(super) fn pass(&mut self, job: &Job, span: Span, outcome: Outcome, reason: &str) -> Rows {
+        let first = self.draw_id();
+        let mut record = self.new_row(job, first, Trigger::Schedule, span.first);
+        record.outcome = outcome;
+        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        if span.count > 1 {
+            let Span { first, last, count } = span;
+            let reason = format!("{} {count} times from {first} to {last}: ", outcome.as_str());
+            record.reason.insert_str(0, &reason);
+            record.span = Some(span);
+        }
+        self.put_row(record);
+        Rows { first, count: 1, fate: Fate::Ends }
+    }
+
+    /// Adds a record for a job that does not run after its parents, and returns its id.
+    pub(super) fn pass_child(&mut self, job: &Job, cause: Cause, reason: &str) -> ExecutionId {
+        let id = self.draw_id();
+        let mut record = self.new_row(job, id, Trigger::Parent, self.stamp);
+        record.outcome = Outcome::Skipped;
+        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+        (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
+        self.put_row(record);
+        id
+    }
+
+    /// Returns the record of a scheduled time at which the job does not run. Callers that create an
+    /// execution change the rest of the fields.
+    pub(super) fn new_row(
+        &self,
+        job: &Job,
+        id: ExecutionId,
+        trigger: Trigger,
+        due: Wall,
+    ) -> Execution {
+        let params = &job.spec.rules().params;
+        let defaults = || RunRequest::new(params.with_defaults(Values::new()), Values::new());
+        Execution {
+            id,
+            group: id,
+            job: job.spec.name.clone(),
+            job_created: job.created,
+            revision: job.revision,
+            due,
+            claimed_at: self.stamp,
+            trigger,
+            node: None,
+            attempt: 1,
+            not_before: self.stamp,
+            started_at: None,
+            finished_at: Some(self.stamp),
+            outcome: Outcome::Missed,
+            reason: String::new(),
+            exit_code: None,
+            output: Arc::from(""),
+            output_truncated: false,
+            span: None,
+            course: ExecutionDetails {
+                expect: job.spec.rules().expect,
+                has_own_number: self.level >= Level::EACH_RUN,
+                request: (!params.is_empty()).then(|| Arc::new(defaults())),
+                ..ExecutionDetails::default()
+            },
+        }
+    }
+}

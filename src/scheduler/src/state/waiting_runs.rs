@@ -1,0 +1,368 @@
+//! Executions that wait for a node, and cancelled executions.
+//!
+//! A run that may not start yet gets an execution without a node: because an earlier run of its job
+//! goes on, because a [limit](super::limits) is reached, or because it follows a parent job. A
+//! retry that may run on another node than the attempt before waits in the same way. The leader
+//! looks for nodes and proposes a [`Placement`]; whether the run may start is decided here, from
+//! the state alone.
+//!
+//! **Invariants**
+//! - `waiting` holds the open executions with [`Outcome::Waiting`], which are exactly those without
+//!   a node.
+//! - `expecting` holds the open executions whose job sets times by which they should start or end.
+
+use std::sync::Arc;
+
+use crate::id::ExecutionId;
+use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
+use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::run_details::InTurn;
+use crate::jobs::run_status::Group;
+use crate::planted::stress::{Limit, limit};
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::command::Placement;
+use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::execution_results::count;
+use crate::state::joins::Ending;
+use crate::state::level::Level;
+use crate::state::limits::{ALL_RESULTS_LEN_MAX, OPEN_PER_JOB_MAX};
+use crate::state::node_slots::needs_room_at_once;
+use crate::state::node_turns::Turns;
+use crate::state::turn::{Cause, Turn};
+use crate::time::Wall;
+
+/// The decision about a run that is about to begin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Starts,
+    Waits,
+    /// The run is skipped, for this reason.
+    Skipped(String),
+}
+
+/// Returns whether a waiting execution of `job` is the run of a workflow, which needs no node.
+pub(crate) fn begins_workflow(job: &Job, record: &Execution) -> bool {
+    record.course.workflow.is_some() || (job.spec.is_workflow() && record.attempt < 2)
+}
+
+/// Returns the turn of the execution on the node at `place`, if not all `targets` run at once.
+pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTurn> {
+    let at_once = job.spec.rules().at_once.filter(|most| (*most as usize) < targets.len())?;
+    Some(InTurn::new(at_once, place))
+}
+
+impl State {
+    /// Returns the executions that wait for a node, oldest first.
+    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Execution>> {
+        self.waiting.iter().filter_map(|id| self.open.get(id))
+    }
+
+    /// Returns the open executions that should start or end by a certain time.
+    pub fn expecting(&self) -> impl Iterator<Item = &Arc<Execution>> {
+        self.expecting.iter().filter_map(|id| self.open.get(id))
+    }
+
+    /// Decides whether a new run of a job may start, by pauses, the concurrency policy and limits.
+    /// With `concurrency: replace` this cancels the earlier run.
+    pub(super) fn judge(&mut self, turn: &mut Turn, job: &Job) -> Verdict {
+        if let Some(pause) = self.pauses.of(&job.spec) {
+            return Verdict::Skipped(pause.explain());
+        }
+        let under_way = |state: &Self| state.open_of(job).next().map(|record| record.id);
+        match (job.spec.concurrency, under_way(self)) {
+            (Concurrency::Allow, _) | (_, None) => {}
+            // A regular run neither gives way to a backfill nor ends it.
+            _ if self.open_of(job).all(|record| record.backfill().is_some()) => {
+                return Verdict::Waits;
+            }
+            (Concurrency::Forbid, Some(first)) => {
+                let reason = format!("concurrency forbid: execution {first} is still open");
+                return Verdict::Skipped(reason);
+            }
+            (Concurrency::Queue, Some(_)) => return Verdict::Waits,
+            (Concurrency::Replace, Some(_)) => {
+                self.cancel_all(turn, job, "a later run of the job replaces it");
+                if under_way(self).is_some() {
+                    return Verdict::Waits;
+                }
+            }
+        }
+        // Runs that already wait for a limit or a quota come first.
+        let is_limited = self.limits.concerns(&job.spec)
+            && (self.others_wait_for_limits(&job.spec)
+                || self.limits.reached(&job.spec, ExecutionId::default()).is_some());
+        let has_to_wait = is_limited
+            || self.waiting_for_quota(&job.spec.name) > 0
+            || self.quota_reached(&job.spec, turn.stamp).is_some();
+        if has_to_wait { Verdict::Waits } else { Verdict::Starts }
+    }
+
+    /// Creates an execution without a node. If the job already has [`OPEN_PER_JOB_MAX`] open ones,
+    /// it is skipped.
+    pub(super) fn open_waiting(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        trigger: Trigger,
+        due: Wall,
+        cause: Cause,
+    ) -> Rows {
+        let id = turn.draw_id();
+        let mut record = turn.new_row(job, id, trigger, due);
+        (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
+        record.course.request = cause.request.or(record.course.request);
+        let open = self.open_by_job.len_of(&job.spec.name);
+        let is_full = open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
+        let too_many = is_full.then(|| format!("{open} executions of the job are still open"));
+        if let Some(reason) = too_many.or_else(|| self.too_many_wait(&job.spec.name)) {
+            (record.outcome, record.reason) = (Outcome::Skipped, reason);
+            turn.put_row(record);
+            return Rows { first: id, count: 1, fate: Fate::Ends };
+        }
+        record.outcome = Outcome::Waiting;
+        record.finished_at = None;
+        self.store_open(Arc::new(record));
+        self.groups.insert(id, Group { id, open: 1, succeeded: 0, failed: 0 });
+        Rows { first: id, count: 1, fate: Fate::Waits }
+    }
+
+    /// Returns why an execution without a node may not start yet, or `None` if it may. `job` is its
+    /// [job](Self::job_of).
+    pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
+        self.kept_back_at(job, record, self.last_stamp)
+    }
+
+    /// As [`Self::kept_back`], when the cluster's clock shows `now`.
+    pub(crate) fn kept_back_at(&self, job: &Job, record: &Execution, now: Wall) -> Option<String> {
+        if record.course.is_forced {
+            return None;
+        }
+        if job.spec.is_workflow() && self.results_len > ALL_RESULTS_LEN_MAX {
+            return Some(format!(
+                "the active runs have over {} MiB of results",
+                ALL_RESULTS_LEN_MAX >> 20
+            ));
+        }
+        // A pause does not stop the retries and steps of a run that has begun.
+        if let (1, None, Some(pause)) =
+            (record.attempt, &record.course.step, self.pauses.of(&job.spec))
+            && !is_planted(Fault::WaitingRunIgnoresPause)
+        {
+            return Some(pause.explain());
+        }
+        if let Some(before) = self.found_before(record) {
+            let node = before.node.as_ref().map_or("its node", |node| node.name.as_str());
+            return Some(format!("execution {} still runs on {node}", before.id));
+        }
+        if job.spec.concurrency != Concurrency::Allow {
+            // Attempts of the same run do not hold each other back, and an earlier run comes before
+            // a later one. The nodes of a run in turns wait for its retries, so these retries wait
+            // neither for such nodes of a later run, nor for an earlier run that has not begun.
+            let mut turns = Turns::default();
+            let comes_first = |other: &&Arc<Execution>| {
+                let is_waiting = other.outcome == Outcome::Waiting;
+                if other.group < record.group {
+                    !(is_waiting && other.attempt < 2 && record.course.in_turn.is_some())
+                } else {
+                    other.group > record.group
+                        && !is_waiting
+                        && (record.attempt < 2 || !turns.waits(self, other))
+                }
+            };
+            let name = &job.spec.name;
+            let first = match self.queues.of(name) {
+                // No execution of the job has a node.
+                Some((count, first)) if count == self.open_by_job.len_of(name) => {
+                    Some(first).filter(|first| *first < record.group)
+                }
+                Some(_) | None => self.open_of(job).find(comes_first).map(|other| other.id),
+            };
+            if let Some(first) = first {
+                let how = job.spec.concurrency.as_str();
+                return Some(format!("concurrency {how}: execution {first} is still open"));
+            }
+        }
+        let Some(reached) = self.limits.reached(&job.spec, record.group) else {
+            let is_new = record.attempt < 2 && !record.is_approval();
+            return self.quota_reached(&job.spec, now).filter(|_| is_new);
+        };
+        let (label, max) = (reached.label, reached.max);
+        let runs = if max == 1 { "run" } else { "runs" };
+        Some(format!("the limit of {max} {runs} with the label {label} is reached"))
+    }
+
+    /// Assigns the nodes that the leader has found to waiting executions.
+    pub(super) fn place_all(&mut self, turn: &mut Turn, placements: &[Placement]) -> Applied {
+        for (at, placement) in (0..).zip(placements) {
+            self.place(turn, placement, at);
+        }
+        Applied::Placed
+    }
+
+    /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
+    /// changes. `at` is the number of the placement in its entry.
+    fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
+        let Some(record) = self.open.get(&placement.execution).cloned() else { return };
+        let position = ExecutionId { claim: turn.index, slot: at };
+        if record.course.awaits_slots && !placement.targets.is_empty() {
+            return self.give_slots(turn, record, position);
+        }
+        let job = self.job_of(&record).filter(|_| record.outcome == Outcome::Waiting);
+        let Some(job) = job else { return };
+        if placement.targets.is_empty() && placement.begins.is_none() {
+            return self.give_up(turn, record, &placement.reason);
+        }
+        // The job may have got or lost its steps since the leader has decided.
+        let is_outdated = placement.begins.is_some() != begins_workflow(&job, &record);
+        if is_outdated || record.is_approval() || self.kept_back(&job, &record).is_some() {
+            return;
+        }
+        let starts = record.attempt > 1 || needs_room_at_once(&job.spec, placement.targets.len());
+        let can_take = |target: &Target| {
+            !self.limits_of_target(target).is_drained
+                && (!starts || self.has_room(target, job.spec.slots()))
+        };
+        if !placement.targets.iter().all(can_take) {
+            return;
+        }
+        if record.attempt < 2 {
+            self.spend_start(&job.spec, turn.stamp, position);
+        }
+        if let Some(times) = &placement.begins {
+            return self.begin_run(turn, &job, record.id, times);
+        }
+        let Some((first, others)) = placement.targets.split_first() else { return };
+        self.limits.take(&job.spec, record.group);
+        let mut record = Arc::unwrap_or_clone(record);
+        record.not_before = record.not_before.max(turn.stamp);
+        for (place, target) in (1..).zip(others) {
+            let mut other = Execution { id: turn.draw_id(), ..record.clone() };
+            self.assign(&mut other, &job.spec, target, starts);
+            self.spend_slots(&other, position);
+            other.course.in_turn = in_turn(&job, place, &placement.targets);
+            self.store_open(Arc::new(other));
+        }
+        record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &placement.targets));
+        self.assign(&mut record, &job.spec, first, starts);
+        self.spend_slots(&record, position);
+        if let Some(group) = self.groups.get_mut(&record.group) {
+            let added = u32::try_from(others.len()).unwrap_or(u32::MAX);
+            group.open = group.open.saturating_add(added);
+        }
+        self.store_open(Arc::new(record));
+    }
+
+    /// Ends an execution that got no node in time. A first attempt is missed; a retry has failed.
+    fn give_up(&mut self, turn: &mut Turn, record: Arc<Execution>, reason: &str) {
+        if record.attempt > 1 {
+            let result = RunResult::new(Outcome::Failed, reason.to_owned());
+            self.remove_open(record.id);
+            self.close(turn, record, &result);
+            return;
+        }
+        if record.course.step.is_some() {
+            let outcome = if record.is_approval() { Outcome::Failed } else { Outcome::Missed };
+            return self.end_waiting_step(turn, &record, outcome, reason);
+        }
+        self.end_waiting(turn, &record, Outcome::Missed, reason);
+        self.follow_unstarted(turn, &record, Ending::Missed);
+    }
+
+    /// Ends an execution that never had a node. Returns its run if that has ended with it.
+    pub(super) fn end_waiting(
+        &mut self,
+        turn: &mut Turn,
+        record: &Execution,
+        outcome: Outcome,
+        reason: &str,
+    ) -> Option<Group> {
+        self.remove_open(record.id);
+        let mut record = record.clone();
+        record.outcome = outcome;
+        record.finished_at = Some(turn.stamp);
+        reason.clone_into(&mut record.reason);
+        record.course.marks =
+            record.course.marks.and(record.course.expect.marks(&record, turn.stamp));
+        let ended = self.leave_group(&record);
+        turn.put_row(record);
+        ended
+    }
+
+    /// Cancels an execution: ends it if it runs, or keeps it from starting.
+    pub(super) fn cancel(
+        &mut self,
+        turn: &mut Turn,
+        id: ExecutionId,
+        reason: &str,
+    ) -> Result<Applied, Reject> {
+        turn.check_claimed(id)?;
+        let record = self.open.get(&id).cloned().ok_or(Reject::Ended)?;
+        self.cancel_row(turn, &record, reason);
+        Ok(Applied::Cancelled)
+    }
+
+    /// Cancels an execution. If it has a node, it may have started, so it ends only when its node
+    /// reports the end.
+    pub(super) fn cancel_row(&mut self, turn: &mut Turn, record: &Arc<Execution>, reason: &str) {
+        if record.outcome == Outcome::Waiting {
+            if record.attempt > 1 {
+                let mut record = (**record).clone();
+                record.course.cancelled = Some(reason.to_owned());
+                return self.give_up(turn, Arc::new(record), reason);
+            }
+            if record.course.step.is_some() {
+                return self.end_waiting_step(turn, record, Outcome::Cancelled, reason);
+            }
+            self.end_waiting(turn, record, Outcome::Cancelled, reason);
+            self.follow_unstarted(turn, record, Ending::Cancelled);
+            if self.level >= Level::EACH_RUN
+                && let Some(job) = self.jobs.get_mut(&record.job)
+            {
+                count(Arc::make_mut(job), Outcome::Cancelled, turn.stamp);
+                self.change_tally(&record.job, |it| it.count(Outcome::Cancelled, turn.stamp));
+            }
+            return;
+        }
+        if record.course.cancelled.is_none()
+            && let Some(record) = self.open.get_mut(&record.id)
+        {
+            Arc::make_mut(record).course.cancelled = Some(reason.to_owned());
+        }
+        if record.course.workflow.is_some() {
+            self.cancel_run(turn, record, reason);
+        }
+    }
+
+    /// Cancels the regular runs of a job. A workflow is cancelled once, so that its cleanup runs.
+    fn cancel_all(&mut self, turn: &mut Turn, job: &Job, reason: &str) {
+        let is_one = |it: &&Arc<Execution>| {
+            let is_ending = it.course.workflow.is_some() && it.course.cancelled.is_some();
+            it.course.step.is_none() && it.backfill().is_none() && !is_ending
+        };
+        let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
+        for record in rows {
+            self.cancel_row(turn, &record, reason);
+        }
+    }
+
+    /// Marks executions that are late or overdue, and returns those with new marks. The leader has
+    /// chosen them, but each is checked again, because it may have started in time meanwhile.
+    pub(super) fn mark_all(&mut self, turn: &Turn, marked: &[(ExecutionId, Marks)]) -> Applied {
+        let mut changed = Vec::new();
+        for (id, _) in marked {
+            let Some(record) = self.open.get_mut(id) else { continue };
+            let before = record.course.marks;
+            let after = before.and(record.course.expect.marks(record, turn.stamp));
+            if after != before {
+                Arc::make_mut(record).course.marks = after;
+                changed.push((before, Arc::clone(record)));
+            }
+        }
+        for (before, record) in &changed {
+            self.notice_marks(turn.stamp, *before, record);
+        }
+        let changed = changed.into_iter().map(|(_, record)| record).collect();
+        Applied::Marked(changed)
+    }
+}
