@@ -21,3 +21,5 @@ pub mod view;
 use cronclave_base::{codec, collections, planted, time};
 use cronclave_jobs::{executors, history, jobs};
 use cronclave_schedule::{id, schedule, values};
+
+pub use self::state::admission;

@@ -274,6 +274,85 @@ impl Outcome {
     }
 }
 
+/// What an execution stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExecutionKind {
+    /// An attempt of a job without steps, or a run of a workflow that has never begun.
+    Job,
+    /// The run of a workflow as a whole.
+    Workflow,
+    /// An attempt of a step, or of one of its items.
+    Step,
+    /// A step that a person decides.
+    Approval,
+}
+
+/// How far an execution has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// It has no node.
+    Waiting,
+    /// It has a node, but no slots there.
+    WaitingForSlots,
+    /// It has its slots. The leader orders its start when its time and its turn have come.
+    Ordered,
+    /// It has started.
+    Running,
+    /// It has a result, or will not run.
+    Ended,
+}
+
+/// Computed views for the other crates of Cronclave.
+#[doc(hidden)]
+impl Execution {
+    /// Returns what it stands for.
+    pub fn kind(&self) -> ExecutionKind {
+        match (&self.course.step, &self.course.workflow) {
+            (Some(step), _) if step.is_approval => ExecutionKind::Approval,
+            (Some(_), _) => ExecutionKind::Step,
+            (None, Some(_)) => ExecutionKind::Workflow,
+            (None, None) => ExecutionKind::Job,
+        }
+    }
+
+    /// Returns how far it has come.
+    pub fn phase(&self) -> Phase {
+        match self.outcome {
+            Outcome::Waiting => Phase::Waiting,
+            Outcome::Claimed if self.course.awaits_slots => Phase::WaitingForSlots,
+            Outcome::Claimed => Phase::Ordered,
+            Outcome::Running => Phase::Running,
+            Outcome::Succeeded | Outcome::Failed | Outcome::Lost => Phase::Ended,
+            Outcome::Skipped | Outcome::Missed | Outcome::Cancelled => Phase::Ended,
+        }
+    }
+
+    /// Returns whether an earlier attempt came before it.
+    pub fn is_retry(&self) -> bool {
+        self.attempt > 1
+    }
+
+    /// Returns whether its start is the start of a run: it is neither a retry nor a step.
+    pub fn begins_run(&self) -> bool {
+        !self.is_retry() && self.course.step.is_none()
+    }
+
+    /// Returns the earliest time at which it could start.
+    pub fn ready_at(&self) -> Wall {
+        self.not_before.max(self.due)
+    }
+
+    /// Returns the node where the previous attempt was lost, if this one has to run there, too.
+    pub fn node_of_lost(&self) -> Option<&Target> {
+        self.course.recovery.as_ref()?.node.as_ref()
+    }
+
+    /// Returns the nodes on which a step with `same_node_as` has to run; empty for all others.
+    pub fn required_nodes(&self) -> &[NodeName] {
+        self.course.step.as_ref().map_or(&[], |step| &step.nodes)
+    }
+}
+
 impl Execution {
     /// Returns the number by which Dkron's API names the run: its creation in nanoseconds since
     /// 1970. The cluster's clock has microseconds, so the last three digits can tell apart up to
@@ -309,7 +388,7 @@ impl Execution {
 
     /// Returns whether it is the approval step of a workflow.
     pub fn is_approval(&self) -> bool {
-        self.course.step.as_ref().is_some_and(|step| step.is_approval)
+        self.kind() == ExecutionKind::Approval
     }
 
     /// Returns the backfill that has created its run.

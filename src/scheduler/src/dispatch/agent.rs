@@ -34,6 +34,7 @@ use crate::id::{ExecutionId, Term};
 use crate::jobs::execution::{Outcome, RunResult};
 use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
+use crate::state::admission::Reason;
 use crate::time::{Mono, Wall};
 
 /// Maximum number of acknowledged ids that an agent remembers, to refuse orders for them. Once a
@@ -284,8 +285,7 @@ impl Agent {
         }
         self.term_max = order.term;
         if let Some(max) = too_small {
-            let reason = format!("it needs more slots than its node has now: max-runs is {max}");
-            self.cancelled.insert(execution, reason);
+            self.cancelled.insert(execution, Reason::NodeShrunk(max).to_string());
         }
         let slots = order.slots;
         let fact = Fact::Starting { term: order.term, execution, at: now, slots };

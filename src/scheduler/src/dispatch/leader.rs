@@ -57,10 +57,10 @@ use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::Hold;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command::{Command, Placement};
 use crate::state::level::Level;
-use crate::state::node_slots::too_large;
 use crate::time::{Mono, Now, Wall};
 
 /// Maximum number of claims in one log entry.
@@ -396,9 +396,9 @@ fn needs_new_node(spec: &JobSpec) -> bool {
 fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
     let found = matching(spec, nodes).0;
     if !found.iter().any(|node| node.limits.can_hold(spec.slots()))
-        && let Some(most) = found.iter().filter_map(|node| node.limits.max_runs).max()
+        && let Some(largest) = found.iter().filter_map(|node| node.limits.max_runs).max()
     {
-        return too_large(spec.slots(), most);
+        return Hold::TooLarge { needs: spec.slots(), largest, node: None }.to_string();
     }
     match found.iter().find(|node| node.level < Level::STEPS) {
         Some(node) if spec.rules().confined => confinement::too_old(&node.name),
@@ -446,7 +446,7 @@ fn no_match(spec: &JobSpec, nodes: &[NodeView]) -> String {
         return format!("no node can start it: {} is stopping", node.name);
     }
     if let Some(node) = nodes.iter().find(|it| it.limits.is_drained && fits(tags, &it.tags)) {
-        return format!("no node can start it: {} is drained", node.name);
+        return format!("no node can start it: {}", Hold::Drained(node.name.clone()));
     }
     if tags.is_empty() {
         return "no node answers".to_owned();

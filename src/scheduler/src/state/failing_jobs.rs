@@ -1,6 +1,7 @@
 //! What the end of a run means for the options `pause_after_failures` and `sticky`.
 
 use super::State;
+use super::admission::Reason;
 use super::turn::Turn;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
@@ -47,15 +48,11 @@ impl State {
             return false;
         }
         let failures = job.recent.failures.saturating_add(1);
-        let reason = match failures {
-            1 => "a run has failed (pause_after_failures)".to_owned(),
-            _ => format!("{failures} runs in a row have failed (pause_after_failures)"),
-        };
+        let reason = Reason::Failures(failures).to_string();
         let is_paused = failures >= most && self.pause(turn, &scope, None, &reason, false).is_ok();
         job.recent.edit(|recent| recent.failures = if is_paused { 0 } else { failures });
         if is_paused {
-            let colon = if record.reason.is_empty() { "" } else { ": " };
-            let reason = format!("the job is paused, since {reason}{colon}{}", record.reason);
+            let reason = Reason::PauseNotice(failures, &record.reason).to_string();
             let lost = (record.outcome == Outcome::Lost).then_some(Occasion::Lost);
             let occasions = [Some(Occasion::Paused), lost, Some(Occasion::Failure)];
             let occasions: Vec<Occasion> = occasions.into_iter().flatten().collect();

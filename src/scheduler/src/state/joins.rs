@@ -20,6 +20,7 @@ use crate::jobs::lineage::{Lineage, Origins, Rename};
 use crate::jobs::options::RunOn;
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
+use crate::state::reasons::Reason;
 use crate::time::Wall;
 
 /// The most runs of one parent that wait for the other parents of a job: more than four hours of a
@@ -96,7 +97,7 @@ impl End {
                 return format!("its parent {} was skipped", self.job);
             }
         };
-        format!("its parent {} {what}, and it runs on {}", self.job, run_on.as_str())
+        Reason::Parent { job: &self.job, ending: what, run_on }.to_string()
     }
 }
 

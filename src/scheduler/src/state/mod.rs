@@ -13,6 +13,7 @@
 //! | [`transactions`], `edits`, `renames` | changes of many jobs and settings, all or none |
 //! | [`parts`], `staged_parts` | how a large one goes through the log |
 //! | [`permissions`], `role_views`, `role_jobs` | who may read and change what |
+//! | [`admission`], `reasons` | whether a run may start, and why it waits |
 //! | `new_runs`, `waiting_runs`, `node_turns`, [`placement_order`] | how a run gets its nodes |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `execution_reports`, `retries`, [`workflows`] | what follows the end of an execution |
@@ -29,6 +30,7 @@
 
 mod access;
 pub mod acknowledgements;
+pub mod admission;
 mod apply;
 mod audit;
 mod backfills;
@@ -62,7 +64,7 @@ pub mod moved_runs;
 mod new_runs;
 pub(crate) mod node_slots;
 pub mod node_table;
-pub(crate) mod node_turns;
+mod node_turns;
 pub mod notifications;
 pub mod outlet;
 pub mod parts;
@@ -73,6 +75,7 @@ mod pieces;
 pub mod placement_order;
 mod problem_updates;
 pub mod quotas;
+mod reasons;
 mod renames;
 pub mod request_ids;
 mod restricted_roles;
@@ -104,4 +107,3 @@ mod zone_rules;
 pub use self::apply::NODE_COUNT_MAX;
 pub use self::cluster_state::{LOST_COUNT_MAX, NodeRecord, State};
 pub use self::role_jobs::RoleJobs;
-pub(crate) use self::waiting_runs::begins_workflow;

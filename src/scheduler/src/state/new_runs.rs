@@ -8,11 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::admission::{Admission, AdmissionView};
 use super::late_runs::Timeliness;
 use super::level::Level;
 use super::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
 use super::turn::{Cause, REASON_LEN_MAX, Turn};
-use super::waiting_runs::{Verdict, in_turn};
+use super::waiting_runs::in_turn;
 use crate::collections::string_map::StringMap;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Outcome, Target, Trigger};
@@ -133,21 +134,15 @@ impl State {
         };
         let rows = match &claim.plan {
             Plan::Run(targets) => {
-                let rows = match self.judge(turn, &job) {
-                    // The leader begins it, with the times that it has calculated.
-                    Verdict::Starts | Verdict::Waits if job.spec.is_workflow() => {
-                        self.open_waiting(turn, &job, claim.trigger, claim.due, Cause::default())
-                    }
-                    Verdict::Starts => self.open_all(turn, &job, claim, targets),
-                    Verdict::Waits if targets.is_empty() => {
-                        self.open_all(turn, &job, claim, targets)
-                    }
-                    Verdict::Waits => {
-                        self.open_waiting(turn, &job, claim.trigger, claim.due, Cause::default())
-                    }
-                    Verdict::Skipped(reason) => {
-                        not_run(turn, &job, claim, Outcome::Skipped, &reason)
-                    }
+                let admission = self.admit_run(turn, &job);
+                let waits = admission != Admission::Start && !targets.is_empty();
+                let rows = if let Admission::Skip(hold) = admission {
+                    not_run(turn, &job, claim, Outcome::Skipped, &hold.to_string())
+                } else if waits || job.spec.is_workflow() {
+                    // The leader begins a workflow, with the times that it has calculated.
+                    self.open_waiting(turn, &job, claim.trigger, claim.due, Cause::default())
+                } else {
+                    self.open_all(turn, &job, claim, targets)
                 };
                 if claim.trigger == Trigger::Schedule && self.groups.contains_key(&rows.first) {
                     self.on_run(claim, rows.first, timeliness);
@@ -171,8 +166,8 @@ impl State {
 
     /// Creates a run in spite of pauses, limits and the concurrency policy, but not of quotas.
     fn force(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
-        if let Some(reason) = self.quota_reached(&job.spec, turn.stamp) {
-            return not_run(turn, job, claim, Outcome::Skipped, &reason);
+        if let Some(hold) = AdmissionView::new(self, turn.stamp).quota(&job.spec) {
+            return not_run(turn, job, claim, Outcome::Skipped, &hold.to_string());
         }
         let rows = match job.spec.is_workflow() {
             true => self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default()),
@@ -188,7 +183,7 @@ impl State {
     }
 
     fn open_all(&mut self, turn: &mut Turn, job: &Job, claim: &Claim, targets: &[Target]) -> Rows {
-        if self.awaits_other_nodes(&job.spec, targets) {
+        if AdmissionView::new(self, turn.stamp).admit_on(&job.spec, targets).is_some() {
             return self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default());
         }
         let open = self.open_by_job.len_of(&job.spec.name);

@@ -14,6 +14,7 @@
 use std::sync::Arc;
 
 use super::State;
+use super::admission::{AdmissionView, Hold, lack_among};
 use super::run_queues::Need;
 use super::turn::Turn;
 use crate::id::{ExecutionId, NodeId};
@@ -22,11 +23,6 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::nodes::{KnownNode, NodeLimits};
 use crate::planted::{Fault, is_planted};
-
-/// Returns whether a run on this many nodes takes the slots on all of them together.
-pub(crate) fn needs_room_at_once(spec: &JobSpec, nodes: usize) -> bool {
-    node_count(&spec.tags).is_some() && spec.rules().at_once.is_none_or(|it| it as usize >= nodes)
-}
 
 impl State {
     /// Returns the number of a node's slots that executions take, also if it has no limit.
@@ -39,13 +35,15 @@ impl State {
         &'a self,
         spec: &JobSpec,
     ) -> impl Iterator<Item = &'a Arc<KnownNode>> {
-        self.known_nodes().filter(|node| {
-            let profile = &node.profile;
-            node.gone_since.is_none()
-                && !profile.has_left
-                && fits(&spec.tags, &profile.tags)
-                && profile.audience(self.teams()).takes(&spec.name)
-        })
+        self.known_nodes().filter(|node| self.can_run(node, spec))
+    }
+
+    /// Returns whether a node matches a job and is not gone. It may be drained or full.
+    pub(super) fn can_run(&self, node: &KnownNode, spec: &JobSpec) -> bool {
+        node.gone_since.is_none()
+            && !node.profile.has_left
+            && fits(&spec.tags, &node.profile.tags)
+            && node.profile.audience(self.teams()).takes(&spec.name)
     }
 
     /// Returns what the author of a job should know about its slots and its choice of nodes.
@@ -58,7 +56,8 @@ impl State {
         let steps = spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
         let mut parts: Vec<JobSpec> = steps.map(|step| spec.of_step(step)).collect();
         parts.extend((!spec.is_workflow()).then(|| spec.clone()));
-        let lacks = parts.iter().filter_map(|it| self.lack_of_room(it)).filter(|it| it != NO_ROOM);
+        let lacks = parts.iter().filter_map(|it| lack_among(self.nodes_for(it), it.slots()));
+        let lacks = lacks.filter(|it| matches!(it, Hold::Drained(_) | Hold::TooLarge { .. }));
         let mut warnings: Vec<String> =
             lacks.map(|why| format!("it cannot run now: {why}")).collect();
         for part in parts
@@ -79,20 +78,6 @@ impl State {
         }
         warnings.dedup();
         warnings
-    }
-
-    /// Returns why a run of a job waits although a node with its tags is known, if that is so.
-    pub fn lack_of_room(&self, spec: &JobSpec) -> Option<String> {
-        let nodes = self.nodes_for(spec);
-        let (drained, open): (Vec<_>, Vec<_>) = nodes.partition(|node| node.drain.is_some());
-        if open.is_empty() {
-            return drained.first().map(|node| format!("{} is drained", node.profile.name));
-        }
-        let most = open.iter().map(|node| node.profile.max_runs).collect::<Option<Vec<u32>>>()?;
-        Some(match most.into_iter().max().filter(|most| *most < spec.slots()) {
-            Some(most) => too_large(spec.slots(), most),
-            None => NO_ROOM.to_owned(),
-        })
     }
 
     pub(super) fn limits_of_target(&self, target: &Target) -> NodeLimits {
@@ -120,14 +105,6 @@ impl State {
             && (!lanes.any(|lane| wants_it(&lane.need)) || is_planted(Fault::NewRunJumpsTheQueue))
     }
 
-    /// Returns whether a new run has to wait for other nodes than the leader has chosen.
-    pub(super) fn awaits_other_nodes(&self, spec: &JobSpec, targets: &[Target]) -> bool {
-        targets.iter().any(|target| self.limits_of_target(target).is_drained)
-            || (self.has_limited_nodes()
-                && needs_room_at_once(spec, targets.len())
-                && !targets.iter().all(|target| self.has_room_for_new(target, spec.slots())))
-    }
-
     /// Gives an execution its node. Unless it `starts`, it waits there if the node has a limit.
     pub(super) fn assign(
         &self,
@@ -141,21 +118,9 @@ impl State {
         record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
     }
 
-    /// Returns whether a pause keeps an execution from taking slots. It does not stop retries,
-    /// steps, turns and forced runs.
-    pub(crate) fn is_held_by_pause(&self, record: &Execution) -> bool {
-        let course = &record.course;
-        record.attempt < 2
-            && course.step.is_none()
-            && course.in_turn.is_none()
-            && !course.is_forced
-            && self.job_of(record).is_some_and(|job| self.pauses.of(&job.spec).is_some())
-    }
-
     /// Lets an execution that waits on its node take its slots, if they are free.
     pub(super) fn give_slots(&mut self, turn: &Turn, record: Arc<Execution>, place: ExecutionId) {
-        let has_room = record.node.as_ref().is_some_and(|node| self.has_room(node, record.slots()));
-        if has_room && !self.is_held_by_pause(&record) {
+        if AdmissionView::new(self, turn.stamp).slots_hold(&record).is_none() {
             let mut record = Arc::unwrap_or_clone(record);
             record.course.awaits_slots = false;
             record.not_before = record.not_before.max(turn.stamp);
@@ -192,13 +157,4 @@ impl State {
             self.slots_in_use.remove(&node.id);
         }
     }
-}
-
-/// Why a run waits while its nodes are busy. It has no numbers, which would show the runs of other
-/// teams.
-pub(crate) const NO_ROOM: &str = "its nodes have no free slots for it (max-runs)";
-
-/// Returns why a job with `slots` runs on none of its nodes, of which the largest has `most`.
-pub(crate) fn too_large(slots: u32, most: u32) -> String {
-    format!("it needs {slots} slots, but max-runs is at most {most} on its nodes")
 }

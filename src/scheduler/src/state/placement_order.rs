@@ -12,8 +12,10 @@ use std::time::Duration;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
+use crate::jobs::options::Misfire;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{WaitKind, deadline};
 use crate::state::run_queues::{Lane, Need, Rule};
 use crate::time::{TICK, Wall};
 
@@ -33,7 +35,7 @@ type Rank = (Reverse<i32>, ExecutionId, ExecutionId);
 struct Ranking<'a> {
     state: &'a State,
     now: Wall,
-    /// The misfire grace of jobs that set none.
+    /// The leader's setting `misfire-grace`.
     grace: Duration,
     /// The highest priority of all queues.
     highest: i32,
@@ -41,8 +43,9 @@ struct Ranking<'a> {
 
 impl Ranking<'_> {
     fn has_waited_long(&self, lane: &Lane, id: ExecutionId) -> bool {
-        let half = lane.grace.unwrap_or(self.grace) / 2;
-        let ready = self.state.open_execution(id).map(|it| it.not_before.max(it.due));
+        let own = Misfire { grace: lane.grace, ..Misfire::default() };
+        let half = deadline(self.state, own, WaitKind::Open, self.grace) / 2;
+        let ready = self.state.open_execution(id).map(|it| it.ready_at());
         ready.is_some_and(|at| self.now.saturating_since(at) >= half)
             && !is_planted(Fault::LowPriorityStarves)
     }
@@ -104,7 +107,6 @@ impl State {
         looks: usize,
     ) -> NextToPlace<'_> {
         let highest = self.queues.queues.keys().map(|lane| lane.priority).max().unwrap_or(0);
-        let grace = self.misfire.grace.unwrap_or(grace);
         let ranking = Ranking { state: self, now, grace, highest };
         let (mut teams, mut room) = (BTreeMap::new(), BTreeMap::new());
         for (lane, queue) in &self.queues.queues {

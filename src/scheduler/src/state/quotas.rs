@@ -86,17 +86,6 @@ impl State {
         )
     }
 
-    /// Returns why the quotas of its team keep a new run of a job from starting at `now`.
-    pub(super) fn quota_reached(&self, spec: &JobSpec, now: Wall) -> Option<String> {
-        let (name, team) = self.teams().of_job(&spec.name).filter(|_| !spec.is_workflow())?;
-        let (most, what) = match self.room_of(name, now) {
-            [0, _] => (team.quotas.runs?, "simultaneous runs"),
-            [_, 0] => (team.quotas.runs_per_minute?, "runs per minute"),
-            _ => return None,
-        };
-        Some(format!("the team {name} has reached its quota of {what}: {most}"))
-    }
-
     /// Returns how many runs of its team are ahead of a new run of a job, if it has quotas of runs.
     pub(super) fn waiting_for_quota(&self, job: &JobName) -> usize {
         let Some((name, team)) = self.teams().of_job(job) else { return 0 };
@@ -191,7 +180,7 @@ impl State {
     /// Counts an execution that is open or has changed, or stops counting it.
     pub(super) fn hold_execution(&mut self, record: &Execution, is_open: bool) {
         let Some(team) = self.access.teams.owner_of(record.job.as_str()) else { return };
-        let has_begun = record.node.is_some() || record.attempt > 1;
+        let has_begun = record.node.is_some() || record.is_retry();
         let waits = !has_begun && record.outcome == Outcome::Waiting && !record.is_approval();
         self.accounts.change_held(team, |held| {
             match is_open && waits {

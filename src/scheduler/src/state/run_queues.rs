@@ -114,7 +114,7 @@ impl Rule {
 
 impl Place {
     fn of(record: &Execution) -> Self {
-        Self { run: record.group, id: record.id, is_retry: record.attempt > 1 }
+        Self { run: record.group, id: record.id, is_retry: record.is_retry() }
     }
 }
 

@@ -6,6 +6,7 @@ use crate::id::JobName;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::state::State;
+use crate::state::admission::AdmissionView;
 use crate::time::Wall;
 
 impl State {
@@ -39,10 +40,10 @@ impl State {
         // Late runs of a job run one after the other, so the others do not count while one runs.
         let late = self.late_from(&least).take(most).filter(|job| !self.runs_late(job));
         let late = late.filter_map(|job| job.late.first().filter(|at| !is_paused(job, *at)));
+        let mut view = AdmissionView::new(self, self.last_stamp());
         let ready = |record: &Arc<Execution>| {
-            let at = record.not_before.max(record.due);
-            let job = self.job_of(record)?;
-            (at <= now && self.kept_back(&job, record).is_none()).then_some(at)
+            let (at, job) = (record.ready_at(), self.job_of(record)?);
+            (at <= now && view.rule_hold(&job, record).is_none()).then_some(at)
         };
         let waiting = self.waiting().take(most).filter_map(ready);
         due.into_iter().chain(late).chain(waiting).min()

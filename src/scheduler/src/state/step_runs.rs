@@ -25,10 +25,10 @@ use crate::jobs::run_values::{self, Precision, Values};
 use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{Admission, Hold};
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::level::Level;
 use crate::state::run_command::Repeat;
-use crate::state::waiting_runs::Verdict;
 
 /// Queries.
 impl State {
@@ -161,8 +161,8 @@ impl State {
         if self.repeat_ended > *read_at {
             return Err(Reject::Changed);
         }
-        if let Verdict::Skipped(_) = self.judge(turn, &job) {
-            let is_paused = self.pauses.of(&job.spec).is_some();
+        if let Admission::Skip(hold) = self.admit_run(turn, &job) {
+            let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
         }
         let mut next = turn.new_row(&job, id, record.trigger, record.due);

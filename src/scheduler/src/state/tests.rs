@@ -1,6 +1,7 @@
 //! Tests of the replicated state. Each test checks one rule; `random` checks properties.
 
 mod access;
+mod admission;
 mod attempts;
 mod clock;
 mod ended;

@@ -3,8 +3,8 @@
 //! A run that may not start yet gets an execution without a node: because an earlier run of its job
 //! goes on, because a [limit](super::limits) is reached, or because it follows a parent job. A
 //! retry that may run on another node than the attempt before waits in the same way. The leader
-//! looks for nodes and proposes a [`Placement`]; whether the run may start is decided here, from
-//! the state alone.
+//! looks for nodes and proposes a [`Placement`]; whether the run may start is decided by
+//! [`admission`](super::admission), from the state alone.
 //!
 //! **Invariants**
 //! - `waiting` holds the open executions with [`Outcome::Waiting`], which are exactly those without
@@ -13,38 +13,24 @@
 
 use std::sync::Arc;
 
-use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Marks, Outcome, RunResult, Target, Trigger};
-use crate::jobs::job::{Concurrency, Job};
+use crate::id::{ExecutionId, JobName};
+use crate::jobs::execution::{
+    Execution, ExecutionKind, Marks, Outcome, Phase, RunResult, Target, Trigger,
+};
+use crate::jobs::job::Job;
 use crate::jobs::run_details::InTurn;
 use crate::jobs::run_status::Group;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{Admission, AdmissionView, begins_workflow, needs_room_at_once};
 use crate::state::command::Placement;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::execution_results::count;
 use crate::state::joins::Ending;
 use crate::state::level::Level;
-use crate::state::limits::{ALL_RESULTS_LEN_MAX, OPEN_PER_JOB_MAX};
-use crate::state::node_slots::needs_room_at_once;
-use crate::state::node_turns::Turns;
+use crate::state::limits::OPEN_PER_JOB_MAX;
 use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
-
-/// The decision about a run that is about to begin.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Starts,
-    Waits,
-    /// The run is skipped, for this reason.
-    Skipped(String),
-}
-
-/// Returns whether a waiting execution of `job` is the run of a workflow, which needs no node.
-pub(crate) fn begins_workflow(job: &Job, record: &Execution) -> bool {
-    record.course.workflow.is_some() || (job.spec.is_workflow() && record.attempt < 2)
-}
 
 /// Returns the turn of the execution on the node at `place`, if not all `targets` run at once.
 pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTurn> {
@@ -63,39 +49,26 @@ impl State {
         self.expecting.iter().filter_map(|id| self.open.get(id))
     }
 
-    /// Decides whether a new run of a job may start, by pauses, the concurrency policy and limits.
-    /// With `concurrency: replace` this cancels the earlier run.
-    pub(super) fn judge(&mut self, turn: &mut Turn, job: &Job) -> Verdict {
-        if let Some(pause) = self.pauses.of(&job.spec) {
-            return Verdict::Skipped(pause.explain());
+    /// Returns the oldest run of a job, if all its open executions wait in the job's queue.
+    pub(super) fn oldest_run_if_all_wait(&self, job: &JobName) -> Option<ExecutionId> {
+        let (count, oldest) = self.queues.of(job)?;
+        (count == self.open_by_job.len_of(job)).then_some(oldest)
+    }
+
+    /// Returns the number of bytes of the results in all open runs of workflows.
+    pub(super) fn results_len(&self) -> usize {
+        self.results_len
+    }
+
+    /// Returns whether a new run starts, waits or is skipped, after it has cancelled the earlier
+    /// runs that it replaces.
+    pub(super) fn admit_run(&mut self, turn: &mut Turn, job: &Job) -> Admission {
+        let admission = AdmissionView::new(self, turn.stamp).admit(job);
+        if admission != Admission::ReplaceEarlier {
+            return admission;
         }
-        let under_way = |state: &Self| state.open_of(job).next().map(|record| record.id);
-        match (job.spec.concurrency, under_way(self)) {
-            (Concurrency::Allow, _) | (_, None) => {}
-            // A regular run neither gives way to a backfill nor ends it.
-            _ if self.open_of(job).all(|record| record.backfill().is_some()) => {
-                return Verdict::Waits;
-            }
-            (Concurrency::Forbid, Some(first)) => {
-                let reason = format!("concurrency forbid: execution {first} is still open");
-                return Verdict::Skipped(reason);
-            }
-            (Concurrency::Queue, Some(_)) => return Verdict::Waits,
-            (Concurrency::Replace, Some(_)) => {
-                self.cancel_all(turn, job, "a later run of the job replaces it");
-                if under_way(self).is_some() {
-                    return Verdict::Waits;
-                }
-            }
-        }
-        // Runs that already wait for a limit or a quota come first.
-        let is_limited = self.limits.concerns(&job.spec)
-            && (self.others_wait_for_limits(&job.spec)
-                || self.limits.reached(&job.spec, ExecutionId::default()).is_some());
-        let has_to_wait = is_limited
-            || self.waiting_for_quota(&job.spec.name) > 0
-            || self.quota_reached(&job.spec, turn.stamp).is_some();
-        if has_to_wait { Verdict::Waits } else { Verdict::Starts }
+        self.cancel_all(turn, job, "a later run of the job replaces it");
+        AdmissionView::new(self, turn.stamp).admit_replacement(job)
     }
 
     /// Creates an execution without a node. If the job already has [`OPEN_PER_JOB_MAX`] open ones,
@@ -127,71 +100,6 @@ impl State {
         Rows { first: id, count: 1, fate: Fate::Waits }
     }
 
-    /// Returns why an execution without a node may not start yet, or `None` if it may. `job` is its
-    /// [job](Self::job_of).
-    pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
-        self.kept_back_at(job, record, self.last_stamp)
-    }
-
-    /// As [`Self::kept_back`], when the cluster's clock shows `now`.
-    pub(crate) fn kept_back_at(&self, job: &Job, record: &Execution, now: Wall) -> Option<String> {
-        if record.course.is_forced {
-            return None;
-        }
-        if job.spec.is_workflow() && self.results_len > ALL_RESULTS_LEN_MAX {
-            return Some(format!(
-                "the active runs have over {} MiB of results",
-                ALL_RESULTS_LEN_MAX >> 20
-            ));
-        }
-        // A pause does not stop the retries and steps of a run that has begun.
-        if let (1, None, Some(pause)) =
-            (record.attempt, &record.course.step, self.pauses.of(&job.spec))
-            && !is_planted(Fault::WaitingRunIgnoresPause)
-        {
-            return Some(pause.explain());
-        }
-        if let Some(before) = self.found_before(record) {
-            let node = before.node.as_ref().map_or("its node", |node| node.name.as_str());
-            return Some(format!("execution {} still runs on {node}", before.id));
-        }
-        if job.spec.concurrency != Concurrency::Allow {
-            // Attempts of the same run do not hold each other back, and an earlier run comes before
-            // a later one. The nodes of a run in turns wait for its retries, so these retries wait
-            // neither for such nodes of a later run, nor for an earlier run that has not begun.
-            let mut turns = Turns::default();
-            let comes_first = |other: &&Arc<Execution>| {
-                let is_waiting = other.outcome == Outcome::Waiting;
-                if other.group < record.group {
-                    !(is_waiting && other.attempt < 2 && record.course.in_turn.is_some())
-                } else {
-                    other.group > record.group
-                        && !is_waiting
-                        && (record.attempt < 2 || !turns.waits(self, other))
-                }
-            };
-            let name = &job.spec.name;
-            let first = match self.queues.of(name) {
-                // No execution of the job has a node.
-                Some((count, first)) if count == self.open_by_job.len_of(name) => {
-                    Some(first).filter(|first| *first < record.group)
-                }
-                Some(_) | None => self.open_of(job).find(comes_first).map(|other| other.id),
-            };
-            if let Some(first) = first {
-                let how = job.spec.concurrency.as_str();
-                return Some(format!("concurrency {how}: execution {first} is still open"));
-            }
-        }
-        let Some(reached) = self.limits.reached(&job.spec, record.group) else {
-            let is_new = record.attempt < 2 && !record.is_approval();
-            return self.quota_reached(&job.spec, now).filter(|_| is_new);
-        };
-        let (label, max) = (reached.label, reached.max);
-        let runs = if max == 1 { "run" } else { "runs" };
-        Some(format!("the limit of {max} {runs} with the label {label} is reached"))
-    }
-
     /// Assigns the nodes that the leader has found to waiting executions.
     pub(super) fn place_all(&mut self, turn: &mut Turn, placements: &[Placement]) -> Applied {
         for (at, placement) in (0..).zip(placements) {
@@ -205,7 +113,7 @@ impl State {
     fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
         let Some(record) = self.open.get(&placement.execution).cloned() else { return };
         let position = ExecutionId { claim: turn.index, slot: at };
-        if record.course.awaits_slots && !placement.targets.is_empty() {
+        if record.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
             return self.give_slots(turn, record, position);
         }
         let job = self.job_of(&record).filter(|_| record.outcome == Outcome::Waiting);
@@ -215,18 +123,16 @@ impl State {
         }
         // The job may have got or lost its steps since the leader has decided.
         let is_outdated = placement.begins.is_some() != begins_workflow(&job, &record);
-        if is_outdated || record.is_approval() || self.kept_back(&job, &record).is_some() {
+        let starts = record.is_retry() || needs_room_at_once(&job.spec, placement.targets.len());
+        let mut view = AdmissionView::new(self, self.last_stamp());
+        if is_outdated
+            || record.is_approval()
+            || view.rule_hold(&job, &record).is_some()
+            || view.place_on(&placement.targets, starts.then(|| job.spec.slots())).is_some()
+        {
             return;
         }
-        let starts = record.attempt > 1 || needs_room_at_once(&job.spec, placement.targets.len());
-        let can_take = |target: &Target| {
-            !self.limits_of_target(target).is_drained
-                && (!starts || self.has_room(target, job.spec.slots()))
-        };
-        if !placement.targets.iter().all(can_take) {
-            return;
-        }
-        if record.attempt < 2 {
+        if !record.is_retry() {
             self.spend_start(&job.spec, turn.stamp, position);
         }
         if let Some(times) = &placement.begins {
@@ -255,18 +161,23 @@ impl State {
 
     /// Ends an execution that got no node in time. A first attempt is missed; a retry has failed.
     fn give_up(&mut self, turn: &mut Turn, record: Arc<Execution>, reason: &str) {
-        if record.attempt > 1 {
+        debug_assert_eq!(record.phase(), Phase::Waiting);
+        if record.is_retry() {
             let result = RunResult::new(Outcome::Failed, reason.to_owned());
             self.remove_open(record.id);
             self.close(turn, record, &result);
             return;
         }
-        if record.course.step.is_some() {
-            let outcome = if record.is_approval() { Outcome::Failed } else { Outcome::Missed };
-            return self.end_waiting_step(turn, &record, outcome, reason);
+        match record.kind() {
+            ExecutionKind::Approval => {
+                self.end_waiting_step(turn, &record, Outcome::Failed, reason)
+            }
+            ExecutionKind::Step => self.end_waiting_step(turn, &record, Outcome::Missed, reason),
+            ExecutionKind::Job | ExecutionKind::Workflow => {
+                self.end_waiting(turn, &record, Outcome::Missed, reason);
+                self.follow_unstarted(turn, &record, Ending::Missed);
+            }
         }
-        self.end_waiting(turn, &record, Outcome::Missed, reason);
-        self.follow_unstarted(turn, &record, Ending::Missed);
     }
 
     /// Ends an execution that never had a node. Returns its run if that has ended with it.
@@ -306,7 +217,7 @@ impl State {
     /// reports the end.
     pub(super) fn cancel_row(&mut self, turn: &mut Turn, record: &Arc<Execution>, reason: &str) {
         if record.outcome == Outcome::Waiting {
-            if record.attempt > 1 {
+            if record.is_retry() {
                 let mut record = (**record).clone();
                 record.course.cancelled = Some(reason.to_owned());
                 return self.give_up(turn, Arc::new(record), reason);
@@ -329,16 +240,17 @@ impl State {
         {
             Arc::make_mut(record).course.cancelled = Some(reason.to_owned());
         }
-        if record.course.workflow.is_some() {
+        if record.kind() == ExecutionKind::Workflow {
             self.cancel_run(turn, record, reason);
         }
     }
 
     /// Cancels the regular runs of a job. A workflow is cancelled once, so that its cleanup runs.
     fn cancel_all(&mut self, turn: &mut Turn, job: &Job, reason: &str) {
-        let is_one = |it: &&Arc<Execution>| {
-            let is_ending = it.course.workflow.is_some() && it.course.cancelled.is_some();
-            it.course.step.is_none() && it.backfill().is_none() && !is_ending
+        let is_one = |it: &&Arc<Execution>| match it.kind() {
+            ExecutionKind::Job => it.backfill().is_none(),
+            ExecutionKind::Workflow => it.backfill().is_none() && it.course.cancelled.is_none(),
+            ExecutionKind::Step | ExecutionKind::Approval => false,
         };
         let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
         for record in rows {

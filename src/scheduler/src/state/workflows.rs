@@ -28,9 +28,9 @@ use crate::jobs::options::RunOn;
 use crate::jobs::run_status::Group;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{Admission, Reason};
 use crate::state::command_result::{Applied, Fate, Reject};
 use crate::state::turn::{Cause, Turn};
-use crate::state::waiting_runs::Verdict;
 
 /// Reasons for which a job cannot have these parents.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -240,9 +240,9 @@ impl State {
             let rules = job.spec.rules();
             if !rules.run_on.admits(group.status()) {
                 self.met(&child, parent, None);
-                let (status, on) = (group.status().as_str(), rules.run_on.as_str());
-                let reason = format!("its parent {parent} ended as {status}, and it runs on {on}");
-                turn.pass_child(&job, cause.clone(), &reason);
+                let ending = &format!("ended as {}", group.status().as_str());
+                let reason = Reason::Parent { job: parent, ending, run_on: rules.run_on };
+                turn.pass_child(&job, cause.clone(), &reason.to_string());
                 continue;
             }
             if self.met(&child, parent, Some(group.id)) == rules.parents.len() {
@@ -304,17 +304,14 @@ impl State {
             format!("the job starts at {starts}")
         } else if let Some(expired) = spec.expires_at.filter(|at| *at < turn.stamp) {
             format!("the job has expired at {expired}")
+        } else if let Admission::Skip(hold) = self.admit_run(turn, job) {
+            hold.to_string()
         } else {
-            match self.judge(turn, job) {
-                Verdict::Starts | Verdict::Waits => {
-                    if is_planted(Fault::ChildOpenedTwice) {
-                        self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause.clone());
-                    }
-                    let rows = self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause);
-                    return (rows.fate == Fate::Ends).then_some(rows.first);
-                }
-                Verdict::Skipped(reason) => reason,
+            if is_planted(Fault::ChildOpenedTwice) {
+                self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause.clone());
             }
+            let rows = self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause);
+            return (rows.fate == Fate::Ends).then_some(rows.first);
         };
         Some(turn.pass_child(job, cause, &reason))
     }

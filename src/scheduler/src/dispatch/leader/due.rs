@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::backlog::{Gate, Sweep, Urgency};
 use super::entry_size::EntrySize;
-use super::place::waited;
+use super::place::node_wait_expired;
 use super::{
     CLAIMS_MAX, Leader, NodeView, Step, matching, no_node_for, pause_after_scan, shown_at, wake_at,
 };
@@ -23,10 +23,11 @@ use crate::id::JobName;
 use crate::jobs::execution::Trigger;
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::late_times::{SPANS_MAX, Span};
-use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
+use crate::jobs::options::{CatchUp, Misfire};
 use crate::planted::stress::{Limit, limit, spend};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{Reason, WaitKind, deadline};
 use crate::state::claim::{Claim, Plan};
 use crate::state::level::Level;
 use crate::state::pauses::Pause;
@@ -394,10 +395,7 @@ impl Leader {
             true => self.part(state, job, oldest, oldest.last),
             false => self.schedules.first_of(state, job, oldest, excess),
         };
-        let why = Why::Missed(match max {
-            1 => "misfire_max 1: only the newest late run starts".to_owned(),
-            _ => format!("misfire_max {max}: only the newest {max} late runs start"),
-        });
+        let why = Why::Missed(Reason::TooManyLate(max).to_string());
         claim(job, oldest.first, next, why.plan(span))
     }
 
@@ -422,7 +420,7 @@ impl Leader {
             return None;
         }
         let (Span { last, count, .. }, next) = self.part(state, job, oldest, now.wall - wait);
-        let reason = waited(wait, "node_wait", &no_node_for(&job.spec, nodes));
+        let reason = node_wait_expired(wait, &no_node_for(&job.spec, nodes));
         Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }))
     }
 
@@ -437,17 +435,10 @@ impl Leader {
 
     /// Returns the rules for late runs of this job.
     fn rule(&mut self, state: &State, job: &Job) -> Rule {
-        let Misfire { policy, grace, max } = state.misfire_of(&job.spec);
-        let policy = policy.unwrap_or_default();
-        let default = match policy {
-            CatchUp::All | CatchUp::Latest if is_planted(Fault::MissedWithinGrace) => {
-                self.patience.misfire_grace / 1_000
-            }
-            CatchUp::All | CatchUp::Latest => self.patience.misfire_grace,
-            CatchUp::None => ON_TIME,
-        };
-        let grace = grace.or_else(|| self.schedules.grace(state, job));
-        Rule { policy, grace: grace.unwrap_or(default), max }
+        let Misfire { policy, max, .. } = state.misfire_of(&job.spec);
+        let wait = WaitKind::Scheduled { window: self.schedules.grace(state, job) };
+        let grace = deadline(state, job.spec.rules().misfire, wait, self.patience.misfire_grace);
+        Rule { policy: policy.unwrap_or_default(), grace, max }
     }
 }
 
@@ -476,17 +467,10 @@ impl Why {
 impl Rule {
     /// Returns why a late time does not run if a later one is due, or `None` if it does.
     fn only_newest(&self, job: &Job) -> Option<Why> {
-        let how = match job.spec.concurrency {
-            Concurrency::Forbid => Some("forbid"),
-            Concurrency::Replace => Some("replace"),
-            Concurrency::Allow | Concurrency::Queue => None,
-        };
-        if let Some(how) = how {
-            let text = format!("concurrency {how}: it was due again before it could run");
-            return Some(Why::Skipped(text));
+        if let how @ (Concurrency::Forbid | Concurrency::Replace) = job.spec.concurrency {
+            return Some(Why::Skipped(Reason::DueAgain("concurrency", how.as_str()).to_string()));
         }
-        let how = self.policy.as_str();
-        let text = format!("misfire {how}: it was due again before it could run");
+        let text = Reason::DueAgain("misfire", self.policy.as_str()).to_string();
         let runs_all = self.policy == CatchUp::All
             || (self.policy == CatchUp::Latest && is_planted(Fault::MisfireLatestRunsAll));
         (!runs_all).then_some(Why::Missed(text))

@@ -15,14 +15,14 @@ use crate::dispatch::run_context;
 use crate::dispatch::trace::TraceId;
 use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, NodeId, SessionId};
-use crate::jobs::execution::{Execution, Outcome, Target};
+use crate::jobs::execution::{Execution, Outcome, Phase, Target};
 use crate::jobs::job::Job;
 use crate::jobs::options::Keeps;
 use crate::planted::stress::{Limit, Rare, is_provoked, limit, spend};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{AdmissionView, Hold};
 use crate::state::level::Level;
-use crate::state::node_turns::Turns;
 use crate::time::{Mono, Now};
 
 /// Maximum number of bytes of the secrets of one execution. Its order has to fit into one frame.
@@ -52,7 +52,7 @@ impl OrderScan {
 struct Pass<'a> {
     nodes: &'a [NodeView],
     sessions: BTreeMap<NodeId, (SessionId, &'a NodeView)>,
-    turns: Turns,
+    view: AdmissionView<'a>,
 }
 
 impl Leader {
@@ -64,7 +64,8 @@ impl Leader {
         step: &mut Step,
     ) {
         let sessions = nodes.iter().filter_map(|node| Some((node.id, (node.session?, node))));
-        let pass = &mut Pass { nodes, sessions: sessions.collect(), turns: Turns::default() };
+        let view = AdmissionView::new(state, now.wall);
+        let pass = &mut Pass { nodes, sessions: sessions.collect(), view };
         self.silent_since.retain(|node, _| !pass.sessions.contains_key(node));
         self.order_scan.placing.extend(step.placements.iter().map(|it| it.execution));
         let placed = std::mem::take(&mut self.order_scan.placed);
@@ -119,7 +120,7 @@ impl Leader {
     ) {
         spend(1);
         let Some(target) = &execution.node else { return };
-        if execution.course.cancelled.is_none() && pass.turns.waits(state, execution) {
+        if execution.course.cancelled.is_none() && pass.view.awaits_turn(execution) {
             return;
         }
         match pass.sessions.get(&target.id) {
@@ -166,13 +167,13 @@ impl Leader {
             return;
         };
         // Without that wait it may have started already, so only its node can fail it.
-        if execution.course.awaits_slots {
-            let (name, slots) = (&node.name, execution.slots());
-            let Some(max) = node.limits.max_runs.filter(|max| *max < slots) else {
+        if execution.phase() == Phase::WaitingForSlots {
+            let needs = execution.slots();
+            let Some(largest) = node.limits.max_runs.filter(|max| *max < needs) else {
                 return self.watch_wait(now, state, (&job, execution), step);
             };
-            let reason = format!("it needs {slots} slots, but {name} has max-runs {max}");
-            return self.fail(execution.id, reason, step);
+            let hold = Hold::TooLarge { needs, largest, node: Some(node.name.clone()) };
+            return self.fail(execution.id, hold.to_string(), step);
         }
         match self.launch_spec(state, &job, execution, node) {
             Ok(spec) => {

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,17 +18,18 @@ use super::{
 };
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
-use crate::jobs::execution::{Execution, Target, Trigger};
+use crate::jobs::execution::{Execution, Phase, Target, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::admission::{
+    AdmissionView, Hold, Reason, WaitKind, begins_workflow, deadline, needs_room_at_once,
+};
 use crate::state::command::Placement;
 use crate::state::level::Level;
-use crate::state::node_slots::{NO_ROOM, needs_room_at_once};
-use crate::state::node_turns::Turns;
 use crate::state::quotas::until_next_minute;
-use crate::state::{State, begins_workflow};
-use crate::time::{Mono, Now};
+use crate::time::{Mono, Now, Wall};
 
 /// Maximum number of a team's waiting executions to check in one step, of those that no limit holds
 /// back.
@@ -58,27 +60,45 @@ fn pause_after(looks: u32) -> Duration {
     }
 }
 
+/// The end of the misfire grace of an execution.
+#[derive(Clone, Copy)]
+struct Deadline {
+    grace: Duration,
+    at: Wall,
+}
+
+impl Deadline {
+    /// Returns whether it has passed. If not, the leader is woken when it has.
+    fn has_passed(self, now: Now, step: &mut Step) -> bool {
+        if now.wall <= self.at {
+            wake_at(step, now.mono + self.at.saturating_since(now.wall) + Duration::from_millis(1));
+        }
+        now.wall > self.at
+    }
+
+    /// Returns the reason for giving the execution up.
+    fn reason(self, why: &dyn Display) -> String {
+        Reason::Expired { after: self.grace, option: "misfire grace", why }.to_string()
+    }
+}
+
 /// One look at the waiting executions.
 struct Pass<'a> {
     nodes: &'a [NodeView],
     room: Room,
-    turns: Turns,
+    view: AdmissionView<'a>,
     /// Whether the nodes are full for all executions in the queue of the last one.
     is_queue_blocked: bool,
 }
 
 impl Pass<'_> {
     /// Returns the placement that gives an execution its slots on the node that it has.
-    fn admit(&mut self, now: Now, state: &State, record: &Execution) -> Option<Placement> {
+    fn give_slots(&mut self, state: &State, record: &Execution) -> Option<Placement> {
         let id = record.node.as_ref()?.id;
         let node = self.nodes.iter().find(|node| node.id == id && node.session.is_some());
         self.is_queue_blocked = node.is_none();
         let node = node.filter(|node| node.limits.can_hold(record.slots()))?;
-        if record.course.cancelled.is_some()
-            || record.not_before > now.wall
-            || self.turns.waits(state, record)
-            || state.is_held_by_pause(record)
-        {
+        if record.course.cancelled.is_some() || self.view.hold_on_node(record).is_some() {
             return None;
         }
         let targets = self.take(state, &[node], record.slots());
@@ -121,8 +141,8 @@ impl Leader {
         }
         let at = (now.wall, self.patience.misfire_grace);
         let mut next = state.next_to_place_at(from, at, limit(Limit::Looks, LOOKS_MAX));
-        let (room, turns) = Default::default();
-        let mut pass = Pass { nodes, room, turns, is_queue_blocked: false };
+        let (room, view) = (Room::default(), AdmissionView::new(state, now.wall));
+        let mut pass = Pass { nodes, room, view, is_queue_blocked: false };
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let mut size = EntrySize::default();
         while let Some(record) = next.pop() {
@@ -144,8 +164,8 @@ impl Leader {
             let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
             let has_turn = !(is_alone && begun.contains(&record.job));
             pass.is_queue_blocked = false;
-            let placement = match record.course.awaits_slots {
-                true => pass.admit(now, state, record),
+            let placement = match record.phase() == Phase::WaitingForSlots {
+                true => pass.give_slots(state, record),
                 false => self.place(now, state, job, record, has_turn, &mut pass, step),
             };
             if let Some(placement) = placement {
@@ -169,6 +189,12 @@ impl Leader {
         self.is_placing = !step.placements.is_empty();
     }
 
+    fn deadline_of(&self, state: &State, job: &Job, record: &Execution) -> Deadline {
+        let (own, default) = (job.spec.rules().misfire, self.patience.misfire_grace);
+        let grace = deadline(state, own, WaitKind::Open, default);
+        Deadline { grace, at: record.ready_at() + grace }
+    }
+
     /// Gives up runs that have waited too long for a limit or for an earlier run of their job. Only
     /// first attempts are checked here: later attempts are always among the executions that
     /// [`Leader::place_waiting`] checks.
@@ -177,22 +203,18 @@ impl Leader {
             return wake_at(step, self.late_look_at);
         }
         let placed: BTreeSet<ExecutionId> = step.placements.iter().map(|it| it.execution).collect();
-        let mut looks = 0;
-        for record in state.waiting().filter(|record| record.attempt == 1) {
+        let (mut view, mut looks) = (AdmissionView::new(state, now.wall), 0);
+        for record in state.waiting().filter(|record| !record.is_retry()) {
             looks += 1;
             let Some(job) = &state.job_of(record) else { continue };
-            let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
-            let until = record.not_before.max(record.due) + grace;
-            if now.wall <= until {
-                let left = until.saturating_since(now.wall);
-                wake_at(step, now.mono + left + Duration::from_millis(1));
-            } else if !size.is_full(&step.placements)
+            let deadline = self.deadline_of(state, job, record);
+            if deadline.has_passed(now, step)
+                && !size.is_full(&step.placements)
                 && !placed.contains(&record.id)
                 && !state.waits_for_backfill(job, record)
-                && let Some(kept) = state.kept_back_at(job, record, now.wall)
+                && let Some(hold) = view.rule_hold(job, record)
             {
-                let reason = waited(grace, "misfire grace", &kept);
-                step.placements.push(Placement::given_up(record.id, reason));
+                step.placements.push(Placement::given_up(record.id, deadline.reason(&hold)));
             }
         }
         self.late_look_at = now.mono + pause_after(looks);
@@ -214,32 +236,22 @@ impl Leader {
         if record.is_approval() {
             return give_up("nobody has decided before its timeout".to_owned());
         }
-        let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
         if let Some(before) = state.found_before(record) {
             self.watch(now, before, nodes, step);
             return None;
         }
-        let ready = record.not_before.max(record.due);
-        let is_too_late = now.wall.saturating_since(ready) > grace;
-        let kept = state.kept_back_at(job, record, now.wall);
-        if kept.is_some() || !has_turn {
-            if state.waits_for_backfill(job, record) {
-                return None;
-            }
-            if is_too_late {
-                let kept = kept.unwrap_or_else(|| "other runs came first".to_owned());
-                return give_up(waited(grace, "misfire grace", &kept));
-            }
-            let left = (ready + grace).saturating_since(now.wall);
-            wake_at(step, now.mono + left + Duration::from_millis(1));
-            return None;
+        let deadline = self.deadline_of(state, job, record);
+        let queued = (!has_turn).then_some(Hold::QueuedBehindOthers);
+        if let Some(hold) = pass.view.rule_hold(job, record).or(queued) {
+            let is_over = !state.waits_for_backfill(job, record) && deadline.has_passed(now, step);
+            return if is_over { give_up(deadline.reason(&hold)) } else { None };
         }
         if begins_workflow(job, record) {
             let begins = Some(Box::new(self.schedules.run_times(state, job, record.time())));
             return Some(Placement { begins, ..Placement::on(execution, Vec::new()) });
         }
-        let awaited = self.awaits_nodes(now, state, (&job.spec, ready + grace), nodes);
-        if let Some(until) = awaited.filter(|_| record.attempt < 2) {
+        let awaited = self.awaits_nodes(now, state, (&job.spec, deadline.at), nodes);
+        if let Some(until) = awaited.filter(|_| !record.is_retry()) {
             wake_at(step, until);
             return None;
         }
@@ -253,12 +265,12 @@ impl Leader {
             // It has nodes, so the time for `node_wait` begins anew when it has none.
             None => self.unplaced.remove(&execution).and(None),
         };
-        if is_too_late {
-            let why = since.map_or_else(|| NO_ROOM.to_owned(), |_| no_node(job, record, nodes));
-            return give_up(waited(grace, "misfire grace", &why));
+        if deadline.has_passed(now, step) {
+            return give_up(match since {
+                Some(_) => deadline.reason(&no_node(job, record, nodes)),
+                None => deadline.reason(&Hold::Slots { node: None }),
+            });
         }
-        let left = (ready + grace).saturating_since(now.wall);
-        wake_at(step, now.mono + left + Duration::from_millis(1));
         let reason = self.stops_waiting(now, state, (job, record), since?, nodes, step);
         reason.and_then(give_up)
     }
@@ -274,7 +286,7 @@ impl Leader {
         step: &mut Step,
     ) -> Option<Vec<Target>> {
         let (fit, slots) = (fit_for(job, record, pass.nodes), job.spec.slots());
-        if record.attempt > 1 {
+        if record.is_retry() {
             let node = self.choose_again(now, (state, &pass.room), job, record, &fit, step);
             return pass.take(state, node.as_slice(), slots);
         }
@@ -299,16 +311,11 @@ impl Leader {
         (job, record): (&Job, &Execution),
         step: &mut Step,
     ) {
-        let grace = state.misfire_of(&job.spec).grace.unwrap_or(self.patience.misfire_grace);
-        let until = record.not_before.max(record.due) + grace;
-        if record.course.in_turn.is_some() {
-            return;
+        let deadline = self.deadline_of(state, job, record);
+        if record.course.in_turn.is_none() && deadline.has_passed(now, step) {
+            let node = record.node.as_ref().map(|node| node.name.clone());
+            self.fail(record.id, deadline.reason(&Hold::Slots { node }), step);
         }
-        if now.wall > until {
-            let why = "its node has no free slots for it (max-runs)";
-            return self.fail(record.id, waited(grace, "misfire grace", why), step);
-        }
-        wake_at(step, now.mono + until.saturating_since(now.wall) + Duration::from_millis(1));
     }
 
     /// Returns why an execution that has had no node since `since` is given up before its misfire
@@ -324,7 +331,7 @@ impl Leader {
     ) -> Option<String> {
         if let Some(wait) = job.spec.rules().node_wait {
             if now.mono >= since + wait || is_planted(Fault::NodeWaitCutShort) {
-                return Some(waited(wait, "node_wait", &no_node(job, record, nodes)));
+                return Some(node_wait_expired(wait, &no_node(job, record, nodes)));
             }
             wake_at(step, since + wait);
         }
@@ -349,13 +356,14 @@ impl Leader {
         record: &Execution,
         since: Mono,
     ) -> Option<Mono> {
-        if record.attempt < 2 {
+        if !record.is_retry() {
             return None;
         }
         if is_planted(Fault::RetryGivesWayAtOnce) {
             return Some(since);
         }
-        let is_alone = job.spec.concurrency != Concurrency::Allow && node_of_lost(record).is_some();
+        let is_alone =
+            job.spec.concurrency != Concurrency::Allow && record.node_of_lost().is_some();
         let holds_up_own = is_alone && state.open_of(job).any(|other| other.group > record.group);
         let others = (holds_up_own || holds_up_others(state, job, record))
             .then(|| since + self.patience.target_wait);
@@ -401,7 +409,7 @@ impl Leader {
         // The only node of a run for all nodes cannot be avoided.
         let needed = if count.is_some() { 1 } else { usize::MAX };
         keep_usable(&mut found, job.spec.slots(), needed);
-        if let Some(node) = node_of_lost(record) {
+        if let Some(node) = record.node_of_lost() {
             let is_same = |other: &&NodeView| other.name == node.name;
             if count.is_none() || found.iter().any(is_same) {
                 found.retain(is_same);
@@ -507,37 +515,26 @@ impl Leader {
     }
 }
 
-/// Returns the reason for giving up an execution that has waited for `wait`, a setting called
-/// `name`.
-pub(super) fn waited(wait: Duration, name: &str, why: &str) -> String {
-    format!("it could not start within {} s ({name}): {why}", wait.as_secs())
-}
-
-/// Returns the node where the previous attempt was lost, if this one has to run there, too.
-fn node_of_lost(record: &Execution) -> Option<&Target> {
-    record.course.recovery.as_ref().and_then(|recovery| recovery.node.as_ref())
-}
-
-/// Returns the nodes on which a step with `same_node_as` has to run; empty for other executions.
-fn required_nodes(record: &Execution) -> &[NodeName] {
-    record.course.step.as_ref().map_or(&[], |step| &step.nodes)
+/// Returns the reason for giving up a run that has had no node for its whole `node_wait`.
+pub(super) fn node_wait_expired(after: Duration, why: &dyn Display) -> String {
+    Reason::Expired { after, option: "node_wait", why }.to_string()
 }
 
 /// Returns one of the required nodes of an execution that cannot run it now.
 fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
     let (there, _) = with_tags(&StringMap::default(), nodes.iter());
-    required_nodes(record).iter().find(|name| there.iter().all(|node| node.name != **name))
+    record.required_nodes().iter().find(|name| there.iter().all(|node| node.name != **name))
 }
 
 /// Returns the nodes among which those of a waiting execution are chosen by its tags.
 fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, [NodeView]> {
-    match required_nodes(record) {
+    match record.required_nodes() {
         [] => able(
             &job.spec.tags,
             || record.course.step.is_some() || needs_new_node(&job.spec),
             nodes,
         ),
-        _ if record.attempt < 2 && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
+        _ if !record.is_retry() && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
         required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
     }
 }
@@ -545,9 +542,9 @@ fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, 
 /// Returns why there is no node for a waiting execution.
 fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
     if let Some(name) = absent(record, nodes) {
-        return format!("it has to run on {name}, which is not available");
+        return Hold::NoNode { required: Some(name.clone()) }.to_string();
     }
-    match node_of_lost(record).filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
+    match record.node_of_lost().filter(|_| !matching(&job.spec, nodes).0.is_empty()) {
         Some(node) => format!("only {} can run it, which is not available", node.name),
         None => no_node_for(&job.spec, nodes),
     }

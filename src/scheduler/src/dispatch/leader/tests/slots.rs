@@ -142,7 +142,8 @@ fn large_run_keeps_one_node_for_itself_and_leaves_the_other_to_small_ones() {
     }
     assert!(bench.active().iter().any(|it| it.starts_with("large")), "{:?}", bench.active());
     bench.define("huge", json!({ "slots": 3 }));
-    assert_eq!(bench.ask("huge").unwrap_err(), too_large(3, 2));
+    let why = "it needs 3 slots, but max-runs is at most 2 on its nodes";
+    assert_eq!(bench.ask("huge").unwrap_err(), why);
 }
 
 #[test]

@@ -1,0 +1,339 @@
+//! Decides whether a run, a step, an item or a retry may start, and says why not.
+//!
+//! | question | answer | asked by |
+//! |---|---|---|
+//! | What becomes of a new run? | `admit`, then `admit_on` for its nodes | `apply` |
+//! | May a waiting execution get nodes? | `rule_hold`, then `place_on` | the leader, `apply` |
+//! | May it take slots on the node that it has? | `hold_on_node`, `slots_hold` | the same |
+//! | Why has it not started? | [`AdmissionView::hold`] | the API, the web UI, the metrics |
+//! | How long may it wait? | `deadline` | the leader |
+//! | What does a stored reason say? | [`ReasonKind::of`] | readers of the history |
+//!
+//! **Invariants**
+//! - A [`Hold`] is computed from the replicated state, and never stored. Which nodes answer or are
+//!   overloaded is known to the leader alone, so it has no part in these decisions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::State;
+use super::limits::{ALL_RESULTS_LEN_MAX, Reached};
+use super::node_turns::Turns;
+pub(crate) use super::reasons::Reason;
+pub use super::reasons::{Hold, QuotaKind, ReasonKind};
+use crate::collections::string_map::StringMap;
+use crate::id::{ExecutionId, NodeName};
+use crate::jobs::execution::{Execution, ExecutionKind, Phase, Target};
+use crate::jobs::job::{Concurrency, Job, JobSpec};
+use crate::jobs::node_tags::node_count;
+use crate::jobs::nodes::KnownNode;
+use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
+use crate::planted::{Fault, is_planted};
+use crate::time::Wall;
+
+/// Within this time a leader has placed an execution that nothing holds back.
+const PLACED_WITHIN: Duration = Duration::from_secs(1);
+
+/// The decision about a new run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Start,
+    Wait(Hold),
+    Skip(Hold),
+    /// The earlier runs are cancelled, and then [`AdmissionView::admit_replacement`] decides.
+    ReplaceEarlier,
+}
+
+/// A read-only view of the state at one time. It remembers what executions have in common, so use
+/// one view for a whole list.
+#[derive(Debug)]
+pub struct AdmissionView<'a> {
+    state: &'a State,
+    now: Wall,
+    turns: Turns,
+    /// What the nodes lack for a team, tags and a number of slots.
+    by_need: BTreeMap<(Option<&'a str>, StringMap, u32), Option<Hold>>,
+}
+
+/// New runs.
+impl<'a> AdmissionView<'a> {
+    /// Returns the view of `state` when the cluster's clock shows `now`.
+    pub fn new(state: &'a State, now: Wall) -> Self {
+        Self { state, now, turns: Turns::default(), by_need: BTreeMap::new() }
+    }
+
+    /// Decides about a new run by pauses, the concurrency policy, limits and quotas, in this order.
+    pub(crate) fn admit(&self, job: &Job) -> Admission {
+        if let Some(pause) = self.pause(&job.spec) {
+            return Admission::Skip(pause);
+        }
+        match (job.spec.concurrency, self.open_run(job)) {
+            (Concurrency::Allow, _) | (_, None) => self.admit_by_capacity(&job.spec),
+            // A regular run neither gives way to a backfill nor ends it.
+            (_, Some(earlier)) if self.state.open_of(job).all(|it| it.backfill().is_some()) => {
+                Admission::Wait(earlier)
+            }
+            (Concurrency::Forbid, Some(earlier)) => Admission::Skip(earlier),
+            (Concurrency::Queue, Some(earlier)) => Admission::Wait(earlier),
+            (Concurrency::Replace, Some(_)) => Admission::ReplaceEarlier,
+        }
+    }
+
+    /// Decides about a new run after the earlier ones were cancelled for it.
+    pub(crate) fn admit_replacement(&self, job: &Job) -> Admission {
+        debug_assert_eq!(job.spec.concurrency, Concurrency::Replace);
+        self.open_run(job).map_or_else(|| self.admit_by_capacity(&job.spec), Admission::Wait)
+    }
+
+    fn admit_by_capacity(&self, spec: &JobSpec) -> Admission {
+        let state = self.state;
+        let others_wait = (state.limits().concerns(spec) && state.others_wait_for_limits(spec))
+            || state.waiting_for_quota(&spec.name) > 0;
+        let hold = self.limit(spec, ExecutionId::default()).or_else(|| self.quota(spec));
+        let hold = hold.or(others_wait.then_some(Hold::QueuedBehindOthers));
+        hold.map_or(Admission::Start, Admission::Wait)
+    }
+
+    /// Returns why a new run cannot have the nodes that the leader has chosen.
+    pub(super) fn admit_on(&self, spec: &JobSpec, targets: &[Target]) -> Option<Hold> {
+        let takes_slots = self.state.has_limited_nodes() && needs_room_at_once(spec, targets.len());
+        self.targets(targets, |it| takes_slots && !self.state.has_room_for_new(it, spec.slots()))
+    }
+}
+
+/// Open executions.
+impl AdmissionView<'_> {
+    /// Returns why an execution waits. `None` if it is about to start, has started or is cancelled.
+    pub fn hold(&mut self, run: &Execution) -> Option<Hold> {
+        match run.phase() {
+            Phase::Running | Phase::Ended => None,
+            _ if run.course.cancelled.is_some() => None,
+            _ if run.kind() == ExecutionKind::Approval => {
+                Some(Hold::Approval { until: run.not_before })
+            }
+            _ if run.is_retry() && run.not_before > self.now => {
+                Some(Hold::Backoff { until: run.not_before })
+            }
+            Phase::Waiting => {
+                let job = self.state.job_of(run)?;
+                self.rule_hold(&job, run).or_else(|| self.node_hold(&job, run))
+            }
+            Phase::WaitingForSlots => {
+                let node = run.node.as_ref().map(|node| node.name.clone());
+                self.hold_on_node(run).or(Some(Hold::Slots { node }))
+            }
+            Phase::Ordered => self.awaits_turn(run).then_some(Hold::NodeTurn),
+        }
+    }
+
+    /// Returns the first rule that keeps an execution from getting nodes. `job` is its
+    /// [job](State::job_of).
+    pub(crate) fn rule_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
+        if run.course.is_forced {
+            return None;
+        }
+        if job.spec.is_workflow() && self.state.results_len() > ALL_RESULTS_LEN_MAX {
+            return Some(Hold::ResultsFull);
+        }
+        if run.begins_run()
+            && let Some(pause) = self.pause(&job.spec)
+            && !is_planted(Fault::WaitingRunIgnoresPause)
+        {
+            return Some(pause);
+        }
+        if let Some(lost) = self.state.found_before(run) {
+            let node = lost.node.as_ref().map(|node| node.name.clone());
+            return Some(Hold::LostAttempt { execution: lost.id, node });
+        }
+        let hold = self.earlier_run(job, run).or_else(|| self.limit(&job.spec, run.group));
+        let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
+        hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
+    }
+
+    /// Returns why a waiting execution cannot have these nodes, where it takes `slots` at once.
+    pub(super) fn place_on(&self, targets: &[Target], slots: Option<u32>) -> Option<Hold> {
+        self.targets(targets, |it| slots.is_some_and(|slots| !self.state.has_room(it, slots)))
+    }
+
+    /// Returns what keeps an execution from the slots of its node, even if they are free.
+    pub(crate) fn hold_on_node(&mut self, run: &Execution) -> Option<Hold> {
+        if self.awaits_turn(run) { Some(Hold::NodeTurn) } else { self.pause_on_node(run) }
+    }
+
+    /// Returns why an execution cannot take the slots that the leader gives it on its node.
+    pub(super) fn slots_hold(&self, run: &Execution) -> Option<Hold> {
+        match &run.node {
+            Some(node) if self.state.has_room(node, run.slots()) => self.pause_on_node(run),
+            node => Some(Hold::Slots { node: node.as_ref().map(|it| it.name.clone()) }),
+        }
+    }
+
+    /// Returns whether an execution has to wait for others of its run, because of `at_once`.
+    pub(crate) fn awaits_turn(&mut self, run: &Execution) -> bool {
+        self.turns.waits(self.state, run)
+    }
+
+    /// Returns why an execution that no rule holds back has no nodes.
+    fn node_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
+        let (state, spec) = (self.state, &job.spec);
+        let team = state.teams().owner_of(spec.name.as_str());
+        let lack_on = |name: &NodeName| {
+            let node = state.known_node(name).filter(|node| state.can_run(node, spec));
+            let absent = || Some(Hold::NoNode { required: Some(name.clone()) });
+            node.map_or_else(absent, |node| lack_among([node], spec.slots()))
+        };
+        let lost_on = run.node_of_lost().filter(|_| node_count(&spec.tags).is_none());
+        let lack = match (lost_on, run.required_nodes()) {
+            _ if begins_workflow(job, run) => None,
+            (Some(node), _) => lack_on(&node.name),
+            (None, []) => {
+                let known = self.by_need.entry((team, spec.tags.clone(), spec.slots()));
+                known.or_insert_with(|| lack_among(state.nodes_for(spec), spec.slots())).clone()
+            }
+            // Full nodes get room by themselves, so the other reasons come first.
+            (None, names) => {
+                names.iter().filter_map(lack_on).min_by_key(|it| it.kind() == ReasonKind::Slots)
+            }
+        };
+        if lack.is_some() || self.now < run.ready_at() + PLACED_WITHIN {
+            return lack;
+        }
+        // The state that a team sees lacks the runs with which others fill a limit.
+        if team.is_some() && !run.is_retry() && state.limits().concerns(spec) {
+            return Some(Hold::QueuedBehindOthers);
+        }
+        (!begins_workflow(job, run)).then_some(Hold::NoNode { required: None })
+    }
+}
+
+/// The single rules.
+impl AdmissionView<'_> {
+    fn pause(&self, spec: &JobSpec) -> Option<Hold> {
+        self.state.pauses().of(spec).cloned().map(Hold::Paused)
+    }
+
+    /// A pause does not stop retries, steps, turns and forced runs.
+    fn pause_on_node(&self, run: &Execution) -> Option<Hold> {
+        debug_assert!(run.course.awaits_slots, "{} does not wait on a node", run.id);
+        if !run.begins_run() || run.course.in_turn.is_some() || run.course.is_forced {
+            return None;
+        }
+        self.pause(&self.state.job_of(run)?.spec)
+    }
+
+    fn open_run(&self, job: &Job) -> Option<Hold> {
+        let execution = self.state.open_of(job).next()?.id;
+        Some(Hold::EarlierRun { policy: job.spec.concurrency, execution })
+    }
+
+    /// Attempts of the same run do not hold each other back, and an earlier run comes before a
+    /// later one. The nodes of a run in turns wait for its retries, so these retries wait neither
+    /// for such nodes of a later run, nor for an earlier run that has not begun.
+    fn earlier_run(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
+        let (state, policy) = (self.state, job.spec.concurrency);
+        if policy == Concurrency::Allow {
+            return None;
+        }
+        let comes_first = |other: &&Arc<Execution>| {
+            let is_waiting = other.phase() == Phase::Waiting;
+            if other.group < run.group {
+                return !is_waiting || other.is_retry() || run.course.in_turn.is_none();
+            }
+            other.group > run.group && !is_waiting && !(run.is_retry() && self.awaits_turn(other))
+        };
+        let execution = match state.oldest_run_if_all_wait(&job.spec.name) {
+            Some(oldest) => (oldest < run.group).then_some(oldest)?,
+            None => state.open_of(job).find(comes_first)?.id,
+        };
+        Some(Hold::EarlierRun { policy, execution })
+    }
+
+    fn limit(&self, spec: &JobSpec, run: ExecutionId) -> Option<Hold> {
+        let Reached { label, max } = self.state.limits().reached(spec, run)?;
+        Some(Hold::Limit { label: label.to_owned(), max })
+    }
+
+    /// Quotas are the only rule for forced runs. They count the steps of a workflow, not its run.
+    pub(super) fn quota(&self, spec: &JobSpec) -> Option<Hold> {
+        let (name, team) = self.state.teams().of_job(&spec.name)?;
+        let (kind, max) = match self.state.room_of(name, self.now) {
+            _ if spec.is_workflow() => return None,
+            [0, _] => (QuotaKind::Runs, team.quotas.runs?),
+            [_, 0] => (QuotaKind::RunsPerMinute, team.quotas.runs_per_minute?),
+            _ => return None,
+        };
+        Some(Hold::Quota { team: name.to_owned(), kind, max })
+    }
+
+    fn targets(&self, targets: &[Target], is_full: impl Fn(&Target) -> bool) -> Option<Hold> {
+        targets.iter().find_map(|it| match self.state.limits_of_target(it).is_drained {
+            true => Some(Hold::Drained(it.name.clone())),
+            false => is_full(it).then(|| Hold::Slots { node: Some(it.name.clone()) }),
+        })
+    }
+}
+
+/// Returns why a run that has to wait gets none of `nodes`; `None` if one of them has no limit.
+pub(super) fn lack_among<'a>(
+    nodes: impl IntoIterator<Item = &'a Arc<KnownNode>>,
+    needs: u32,
+) -> Option<Hold> {
+    let (mut drained, mut largest) = (None, None);
+    for node in nodes {
+        match node.drain {
+            Some(_) => drained = drained.or(Some(&node.profile.name)),
+            None => largest = largest.max(Some(node.profile.max_runs?)),
+        }
+    }
+    Some(match (largest, drained) {
+        (Some(largest), _) if largest < needs => Hold::TooLarge { needs, largest, node: None },
+        (Some(_), _) => Hold::Slots { node: None },
+        (None, Some(name)) => Hold::Drained(name.clone()),
+        (None, None) => Hold::NoNode { required: None },
+    })
+}
+
+/// Returns whether a waiting execution of `job` is the run of a workflow, which needs no node.
+pub(crate) fn begins_workflow(job: &Job, run: &Execution) -> bool {
+    run.kind() == ExecutionKind::Workflow || (job.spec.is_workflow() && !run.is_retry())
+}
+
+/// Returns whether a run on this many nodes takes the slots on all of them together.
+pub(crate) fn needs_room_at_once(spec: &JobSpec, nodes: usize) -> bool {
+    node_count(&spec.tags).is_some() && spec.rules().at_once.is_none_or(|it| it as usize >= nodes)
+}
+
+/// The thing that waits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WaitKind {
+    /// A scheduled time, with the window of `@after` if its schedule has one.
+    Scheduled { window: Option<Duration> },
+    /// An open execution.
+    Open,
+}
+
+/// Returns the longest wait before a start. `own` are the options of the job, and `default` is the
+/// leader's setting `misfire-grace`.
+pub(crate) fn deadline(state: &State, own: Misfire, wait: WaitKind, default: Duration) -> Duration {
+    let Misfire { policy, grace, .. } = own.or(state.misfire());
+    grace.unwrap_or(match wait {
+        WaitKind::Scheduled { window: Some(window) } => window,
+        WaitKind::Scheduled { .. } if policy == Some(CatchUp::None) => ON_TIME,
+        WaitKind::Scheduled { .. } if is_planted(Fault::MissedWithinGrace) => default / 1_000,
+        WaitKind::Scheduled { .. } | WaitKind::Open => default,
+    })
+}
+
+impl State {
+    /// Returns why a rule keeps an execution from getting nodes. `job` is its [job](Self::job_of).
+    pub fn kept_back(&self, job: &Job, record: &Execution) -> Option<String> {
+        Some(AdmissionView::new(self, self.last_stamp()).rule_hold(job, record)?.to_string())
+    }
+
+    /// Returns why a run of a job waits although a node with its tags is known, if that is so.
+    pub fn lack_of_room(&self, spec: &JobSpec) -> Option<String> {
+        let lack = lack_among(self.nodes_for(spec), spec.slots())?;
+        (lack.kind() != ReasonKind::NoNode).then(|| lack.to_string())
+    }
+}
