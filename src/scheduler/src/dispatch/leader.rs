@@ -17,9 +17,9 @@ mod backlog;
 mod claim_pace;
 mod confinement;
 mod due;
-mod each;
 mod entry_size;
 mod failed_starts;
+mod old_levels;
 mod orders;
 mod pass;
 mod pauses;
@@ -28,7 +28,6 @@ mod room;
 mod tell;
 mod young;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Ter
 use crate::jobs::execution::{Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::node_tags::fits;
-use crate::jobs::node_tags::{has, node_count, split_count};
+use crate::jobs::node_tags::{has, split_count};
 use crate::jobs::nodes::NodeLimits;
 use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, limit};
@@ -308,7 +307,7 @@ impl Leader {
         if job.spec.is_workflow() {
             return Some(Vec::new());
         }
-        let able = able(&job.spec.tags, || needs_new_node(&job.spec), nodes);
+        let able = old_levels::able_nodes(&job.spec, false, nodes);
         Some(self.choose_new(state, job, &able)).filter(|targets| !targets.is_empty())
     }
 
@@ -373,25 +372,6 @@ fn with_tags<'a>(
     (found, wanted.iter().filter_map(|(_, _, count)| *count).min())
 }
 
-/// Returns `nodes` without those of an older version, if a run `needs_new` ones and can choose. A
-/// run for all matching nodes fails on the older ones, so that none is left out in silence.
-fn able<'a>(
-    tags: &StringMap,
-    needs_new: impl FnOnce() -> bool,
-    nodes: &'a [NodeView],
-) -> Cow<'a, [NodeView]> {
-    let is_new = |node: &NodeView| node.level >= Level::STEPS;
-    if nodes.iter().all(is_new) || node_count(tags).is_none() || !needs_new() {
-        return Cow::Borrowed(nodes);
-    }
-    nodes.iter().filter(|node| is_new(node)).cloned().collect()
-}
-
-/// Returns whether a job runs only on nodes of the present version.
-fn needs_new_node(spec: &JobSpec) -> bool {
-    spec.uses_run_values() || spec.rules().confined
-}
-
 /// Returns why none of `nodes` can run a job.
 fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
     let found = matching(spec, nodes).0;
@@ -400,11 +380,7 @@ fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
     {
         return Hold::TooLarge { needs: spec.slots(), largest, node: None }.to_string();
     }
-    match found.iter().find(|node| node.level < Level::STEPS) {
-        Some(node) if spec.rules().confined => confinement::too_old(&node.name),
-        Some(node) => format!("{} has an older version, without steps and parameters", node.name),
-        None => no_match(spec, nodes),
-    }
+    old_levels::too_old_among(spec, &found).unwrap_or_else(|| no_match(spec, nodes))
 }
 
 /// Returns what the clock of `now` would have shown at `at`, which is earlier. The clock may have

@@ -5,16 +5,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::NodeView;
+use super::{NodeView, old_levels};
 use crate::dispatch::launch::{Confinement, SharedFiles};
 use crate::executors::secret_refs::names;
-use crate::id::{JobName, NodeName};
+use crate::id::JobName;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
 use crate::jobs::workflow_run::StepStatus;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::level::Level;
 
 /// How long a node keeps the files of steps for later ones, beside the time for approvals.
 const FILES_KEPT_FOR: Duration = Duration::from_secs(7 * 86_400);
@@ -34,9 +33,7 @@ pub(super) fn of(
     if !is_confined || is_planted(Fault::TeamJobUnconfined) {
         return Ok(None);
     }
-    if node.level < Level::TEAMS {
-        return Err(too_old(&node.name));
-    }
+    old_levels::check_confinement(node)?;
     let lacks_tokens = !state.access().is_closed || state.access().tokens.is_empty();
     let shared_files = shared_files(state, execution);
     let mut confinement = Confinement { lacks_tokens, shared_files, ..Confinement::default() };
@@ -69,11 +66,6 @@ fn shared_files(state: &State, execution: &Execution) -> Option<SharedFiles> {
     let approvals = run.iter().filter_map(|(step, _)| Some(step.approval()?.timeout));
     let keep = approvals.fold(FILES_KEPT_FOR, Duration::saturating_add);
     Some(SharedFiles { run: own.run, keep, is_last })
-}
-
-/// Returns the reason why a confined job does not run on a node of an older version.
-pub(super) fn too_old(node: &NodeName) -> String {
-    format!("{node} has an older version, which would run the job with all its rights")
 }
 
 /// Checks the secrets to which `texts` refer and that the cluster has not `found` for a job. Its

@@ -50,9 +50,9 @@ const LATE_LOOKS_EVERY: Duration = Duration::from_millis(50);
 const SWEEP_PAUSE: Duration = Duration::from_millis(1);
 
 /// The claims of one step.
-struct Batch<'a> {
-    nodes: &'a [NodeView],
-    claims: Vec<Claim>,
+pub(super) struct Batch<'a> {
+    pub(super) nodes: &'a [NodeView],
+    pub(super) claims: Vec<Claim>,
     size: EntrySize,
     /// The number of jobs with several due times, and of those that were costly to count.
     catch_ups: usize,
@@ -65,7 +65,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Returns whether no more due jobs may be added.
-    fn is_full(&mut self) -> bool {
+    pub(super) fn is_full(&mut self) -> bool {
         self.size.is_full(&self.claims)
             || self.costly >= CATCH_UPS_MAX
             || self.catch_ups >= limit(Limit::CatchUps, CLAIMS_MAX)
@@ -101,15 +101,7 @@ impl Leader {
         }
         let mut batch = Batch::new(nodes);
         if state.level() < Level::LATE {
-            // At the first level, a job that waits for a node gets no claim.
-            for job in
-                state.due_in_turns(now.wall, usize::MAX).iter().filter_map(|it| state.job(it))
-            {
-                if batch.is_full() {
-                    break;
-                }
-                self.claim_each(now, state, job, nodes, &mut batch.claims, step);
-            }
+            self.claim_each_due(now, state, &mut batch, step);
         } else if self.backlog.is_any_full() {
             self.claim_past_overload(now, state, &mut batch, step);
         } else {
@@ -504,7 +496,7 @@ fn put_off(job: &Job, Span { first, last, count }: Span, reason: String) -> Plan
     Plan::MissAll { last, count, reason }
 }
 
-fn claim(job: &Job, due: Wall, next: Option<Wall>, plan: Plan) -> Claim {
+pub(super) fn claim(job: &Job, due: Wall, next: Option<Wall>, plan: Plan) -> Claim {
     let (job, revision) = (job.spec.name.clone(), job.revision);
     Claim { job, revision, trigger: Trigger::Schedule, due, next, plan }
 }

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 
 use super::backlog::Backlog;
 use super::{
-    Leader, NodeView, ORDER_REPEAT, ORDERS_MAX, Step, confinement, pause_after_scan, wake_at,
+    Leader, NodeView, ORDER_REPEAT, ORDERS_MAX, Step, confinement, old_levels, pause_after_scan,
+    wake_at,
 };
 use crate::dispatch::launch::LaunchSpec;
 use crate::dispatch::message::Order;
 use crate::dispatch::run_context;
 use crate::dispatch::trace::TraceId;
-use crate::executors::secret_refs::names;
 use crate::id::{ExecutionId, NodeId, SessionId};
 use crate::jobs::execution::{Execution, Outcome, Phase, Target};
 use crate::jobs::job::Job;
@@ -22,7 +22,6 @@ use crate::planted::stress::{Limit, Rare, is_provoked, limit, spend};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Hold};
-use crate::state::level::Level;
 use crate::time::{Mono, Now};
 
 /// Maximum number of bytes of the secrets of one execution. Its order has to fit into one frame.
@@ -124,11 +123,8 @@ impl Leader {
             return;
         }
         match pass.sessions.get(&target.id) {
-            // An agent of an older version cannot end an execution. One that may not have started
-            // there is ordered although it was cancelled, because it would stay open for ever
-            // otherwise.
             Some((_, node))
-                if node.level >= Level::RULES && execution.course.cancelled.is_some() =>
+                if old_levels::can_cancel(node) && execution.course.cancelled.is_some() =>
             {
                 self.end_cancelled(now, execution, target, step);
             }
@@ -195,28 +191,22 @@ impl Leader {
         execution: &Execution,
         view: &NodeView,
     ) -> Result<LaunchSpec, String> {
-        let (node, level) = (&view.name, view.level);
         if job.spec.is_workflow() {
             return Err("its job was changed into a workflow before it started".to_owned());
         }
         let mut config: BTreeMap<String, String> = (&job.spec.executor_config).into();
         let with = execution.course.with.iter().flat_map(|settings| settings.iter());
         config.extend(with.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        // An older version would use the reference to a secret instead of the secret.
-        if level < Level::EXECUTORS && config.values().any(|text| names(text).next().is_some()) {
-            return Err(format!("{node} has an older version, which does not support secrets"));
-        }
+        old_levels::check_secrets(view, &config)?;
         let workflow = execution.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
         let times = match workflow {
             Some(run) => run.times.clone(),
             None => self.schedules.run_times(state, job, execution.time()),
         };
         let run = run_context::of(state, (&job.spec, execution), &times, &config)?;
-        if level < Level::STEPS
-            && (run.is_step || !run.values.is_empty() || job.spec.uses_run_values())
-        {
-            return Err(format!("{node} has an older version, without steps and parameters"));
-        }
+        old_levels::check_steps(view, || {
+            run.is_step || !run.values.is_empty() || job.spec.uses_run_values()
+        })?;
         let processors = job.spec.rules().processors.clone();
         let also = processors.iter().flat_map(|it| it.config.iter().map(|(_, text)| text));
         let texts = config.values().map(String::as_str).chain(also);

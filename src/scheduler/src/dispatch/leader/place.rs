@@ -8,13 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
-use rand::seq::IndexedRandom;
 
 use super::entry_size::EntrySize;
 use super::room::{Room, keep_usable, target};
 use super::{
-    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, able, matching, needs_new_node, no_node_for,
-    wake_at, with_tags,
+    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, matching, no_node_for, old_levels, wake_at,
+    with_tags,
 };
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
@@ -423,14 +422,14 @@ impl Leader {
         let others: Vec<&NodeView> =
             found.iter().filter(is_free).filter(is_other).copied().collect();
         let mut found = if others.is_empty() { found } else { others };
-        if state.level() >= Level::FLEET {
-            // Of equal nodes, the one that the sequence begins with is chosen.
-            let first = (!found.is_empty()).then(|| self.rng.random_range(..found.len()))?;
-            found.rotate_left(first);
-            room.sort(state, job, &mut found);
-            return found.first().copied();
+        if state.level() < Level::FLEET {
+            return self.choose_at_random(&found);
         }
-        found.choose(&mut self.rng).copied()
+        // Of equal nodes, the one that the sequence begins with is chosen.
+        let first = (!found.is_empty()).then(|| self.rng.random_range(..found.len()))?;
+        found.rotate_left(first);
+        room.sort(state, job, &mut found);
+        found.first().copied()
     }
 
     /// Returns whether the node of a lost attempt has been back long enough to report whether that
@@ -529,11 +528,7 @@ fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName>
 /// Returns the nodes among which those of a waiting execution are chosen by its tags.
 fn fit_for<'a>(job: &Job, record: &Execution, nodes: &'a [NodeView]) -> Cow<'a, [NodeView]> {
     match record.required_nodes() {
-        [] => able(
-            &job.spec.tags,
-            || record.course.step.is_some() || needs_new_node(&job.spec),
-            nodes,
-        ),
+        [] => old_levels::able_nodes(&job.spec, record.course.step.is_some(), nodes),
         _ if !record.is_retry() && absent(record, nodes).is_some() => Cow::Borrowed(&[]),
         required => nodes.iter().filter(|node| required.contains(&node.name)).cloned().collect(),
     }

@@ -161,20 +161,6 @@ impl Leader {
         })
     }
 
-    /// Turns a deferral into a failure of the whole attempt, so that an older cluster keeps the
-    /// notices in the queue of their rule. Only this leader knows who already has them.
-    fn hold_back(&mut self, result: &mut DeliveryResult) {
-        let remaining = self.remaining.entry(result.rule.clone()).or_default();
-        for message in &result.sent {
-            let mut deferred = message.errors.iter().filter(|error| !error.is_final);
-            let names: Vec<String> = deferred.clone().map(|it| it.recipient.clone()).collect();
-            remaining.extend(message.notices.iter().map(|id| (*id, names.clone())));
-            if let Some(error) = deferred.next().filter(|_| result.error.is_empty()) {
-                result.error = error.to_string();
-            }
-        }
-    }
-
     /// Handles the delivery result for the notices of `rule` before the number `upto`. Returns
     /// whether it belongs into the log: it does not if the rule was deleted meanwhile.
     pub(super) fn on_told(&mut self, state: &State, rule: &str, upto: u64) -> bool {
