@@ -218,6 +218,7 @@ impl Leader {
         claims: &mut Vec<Claim>,
         may_run: bool,
     ) -> Option<Span> {
+        debug_assert!(state.level() >= Level::LATE, "older servers cannot read these claims");
         spend(1);
         let mut first = job.next.filter(|due| *due <= now.wall)?;
         let begun = shown_at(now, self.since);
@@ -279,6 +280,7 @@ impl Leader {
     }
 
     fn claim_late(&mut self, now: Now, state: &State, batch: &mut Batch<'_>, step: &mut Step) {
+        debug_assert!(self.claiming.is_empty(), "one batch of claims at a time");
         if now.mono < self.late_at {
             return wake_at(step, self.late_at);
         }
@@ -382,6 +384,7 @@ impl Leader {
 
     /// Misses those of the `oldest` late times that are too many for `misfire_max`.
     fn miss_excess(&mut self, state: &State, job: &Job, oldest: Span, max: u32) -> Claim {
+        debug_assert!(job.late.count() > u64::from(max));
         let excess = job.late.count() - u64::from(max);
         let (span, next) = match oldest.count <= excess {
             true => self.part(state, job, oldest, oldest.last),

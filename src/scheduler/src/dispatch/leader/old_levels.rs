@@ -76,6 +76,7 @@ impl Leader {
         nodes: &[NodeView],
         step: &mut Step,
     ) -> Option<Plan> {
+        debug_assert!(state.level() < Level::LATE && due <= now.wall);
         let (late, grace) = (now.wall.saturating_since(due), self.patience.misfire_grace);
         if late > grace {
             let (late, grace) = (late.as_secs(), grace.as_secs());

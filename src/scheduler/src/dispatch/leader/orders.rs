@@ -117,6 +117,7 @@ impl Leader {
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) {
+        debug_assert!(execution.outcome.is_open());
         spend(1);
         let Some(target) = &execution.node else { return };
         if execution.course.cancelled.is_none() && pass.view.awaits_turn(execution) {
@@ -141,6 +142,7 @@ impl Leader {
         (session, node): (SessionId, &NodeView),
         step: &mut Step,
     ) {
+        debug_assert_eq!(execution.node.as_ref().map(|it| it.id), Some(node.id));
         // One whose failure is proposed must not start, even if it has got its slots meanwhile.
         if execution.outcome != Outcome::Claimed || self.reporting.contains(&(execution.id, true)) {
             return;
@@ -191,6 +193,7 @@ impl Leader {
         execution: &Execution,
         view: &NodeView,
     ) -> Result<LaunchSpec, String> {
+        debug_assert_eq!(execution.phase(), Phase::Ordered, "nothing starts without its slots");
         if job.spec.is_workflow() {
             return Err("its job was changed into a workflow before it started".to_owned());
         }

@@ -93,6 +93,7 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Returns the placement that gives an execution its slots on the node that it has.
     fn give_slots(&mut self, state: &State, record: &Execution) -> Option<Placement> {
+        debug_assert_eq!(record.phase(), Phase::WaitingForSlots);
         let id = record.node.as_ref()?.id;
         let node = self.nodes.iter().find(|node| node.id == id && node.session.is_some());
         self.is_queue_blocked = node.is_none();
@@ -230,6 +231,8 @@ impl Leader {
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) -> Option<Placement> {
+        debug_assert_eq!(record.phase(), Phase::Waiting);
+        debug_assert!(record.not_before <= now.wall, "its backoff or its approval is not over");
         let (execution, nodes) = (record.id, pass.nodes);
         let give_up = |reason| Some(Placement::given_up(execution, reason));
         if record.is_approval() {
@@ -284,6 +287,7 @@ impl Leader {
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) -> Option<Vec<Target>> {
+        debug_assert!(!begins_workflow(job, record), "a workflow needs no node");
         let (fit, slots) = (fit_for(job, record, pass.nodes), job.spec.slots());
         if record.is_retry() {
             let node = self.choose_again(now, (state, &pass.room), job, record, &fit, step);
@@ -310,6 +314,7 @@ impl Leader {
         (job, record): (&Job, &Execution),
         step: &mut Step,
     ) {
+        debug_assert_eq!(record.phase(), Phase::WaitingForSlots);
         let deadline = self.deadline_of(state, job, record);
         if record.course.in_turn.is_none() && deadline.has_passed(now, step) {
             let node = record.node.as_ref().map(|node| node.name.clone());
@@ -374,6 +379,7 @@ impl Leader {
     /// Watches an execution that was given up as lost but still runs. If its node is silent again,
     /// it is recorded as lost once more.
     fn watch(&mut self, now: Now, lost: &Execution, nodes: &[NodeView], step: &mut Step) {
+        debug_assert!(lost.phase() == Phase::Running, "its node has not reported it");
         let Some(target) = &lost.node else { return };
         let answers = |node: &NodeView| node.id == target.id && node.session.is_some();
         if !nodes.iter().any(answers) {
@@ -396,6 +402,7 @@ impl Leader {
         nodes: &'a [NodeView],
         step: &mut Step,
     ) -> Option<&'a NodeView> {
+        debug_assert!(record.is_retry());
         let siblings = state.open_of(job).filter(|other| other.group == record.group);
         let taken: BTreeSet<NodeId> =
             siblings.filter_map(|other| other.node.as_ref()).map(|node| node.id).collect();
