@@ -33,9 +33,9 @@ const PURE: [(&str, &[&str]); 7] = [
 
 /// Modules, and the modules of their own crates that they do not use.
 const APART: [(&str, &[&str]); 9] = [
-    ("codec", &["consensus", "membership"]),
-    ("consensus", &["membership"]),
-    ("membership", &["consensus"]),
+    ("codec", &["consensus", "leader", "membership"]),
+    ("consensus", &["leader", "membership"]),
+    ("membership", &["consensus", "leader"]),
     ("schedule", &["values"]),
     ("executors", &["jobs", "history"]),
     ("jobs", &["history"]),

@@ -23,7 +23,7 @@ const FOLDERS: [(&str, &[&str]); 6] = [
     ("jobs", &["executors", "jobs", "history"]),
     ("history", &[""]),
     ("scheduler", &[""]),
-    ("consensus", &["membership", "consensus"]),
+    ("consensus", &["membership", "consensus", "leader"]),
     ("core", &["node"]),
 ];
 

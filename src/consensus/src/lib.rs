@@ -4,6 +4,7 @@
 
 pub mod codec;
 pub mod consensus;
+pub mod leader;
 pub mod membership;
 pub mod quorum;
 

@@ -76,6 +76,11 @@ pub struct Follower {
 }
 
 impl Status {
+    /// Returns how far the log of a server is known to agree with the leader's.
+    pub(crate) fn matched(&self, id: NodeId) -> Option<LogIndex> {
+        self.followers.get(&id)?.matched
+    }
+
     /// Returns whether the role, term, leader, membership or doubt of both statuses are the same.
     /// Positions and times change with every entry and are not compared.
     pub(crate) fn is_same_shape(&self, other: &Self) -> bool {

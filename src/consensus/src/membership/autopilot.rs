@@ -237,8 +237,7 @@ impl Autopilot {
     }
 
     /// Sets the servers that cannot be relied on even if they answer.
-    #[doc(hidden)]
-    pub fn set_unhealthy(&mut self, unhealthy: BTreeSet<NodeId>) {
+    pub(crate) fn set_unhealthy(&mut self, unhealthy: BTreeSet<NodeId>) {
         self.unhealthy = unhealthy;
     }
 

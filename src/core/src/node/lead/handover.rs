@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use cronclave_consensus::leader::transfer::{named_voter, successor, successor_for_full_disk};
+
 use super::clock::OFF_MAX;
 use super::{Context, Lead, LeadEffect};
 use crate::id::{NodeId, NodeName};
-use crate::node::ailment::Ailment;
 use crate::node::io::Event;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::request::RequestError;
 use crate::planted::{Fault, is_planted};
-use crate::quorum;
 use crate::time::Mono;
 
 /// Pause before a leader whose clock is off tries again to hand over leadership.
@@ -38,20 +38,9 @@ impl Lead {
     /// Hands over leadership to the best other voter, if this node is the leader.
     pub(in crate::node) fn hand_over(&mut self, context: &Context<'_>) {
         let is_due = self.is_elected() && !is_planted(Fault::StopWithoutHandOver);
-        if let (true, Some(to)) = (is_due, self.heir(context)) {
+        if let (true, Some(to)) = (is_due, successor(context)) {
             self.transfer(to);
         }
-    }
-
-    /// Returns the best next leader: the connected voter with the most log entries. One that is
-    /// stopping is chosen only if all are stopping. One that is not healthy is never chosen.
-    fn heir(&self, context: &Context<'_>) -> Option<NodeId> {
-        let linked = |id: &&NodeId| **id != self.me && context.peers.is_linked(**id);
-        let stays = |id: NodeId| context.peers.get(id).is_some_and(|peer| !peer.hello.stopping);
-        let fitness = |id: &&NodeId| (stays(**id), context.matched(**id));
-        let is_healthy = |id: &&NodeId| context.peers.ailment_of(**id).is_none();
-        let able = context.raft().voters.iter().filter(linked).filter(is_healthy);
-        able.max_by_key(fitness).copied()
     }
 
     /// Handles the request of a client of `from`, which may be this node, for another leader.
@@ -79,15 +68,10 @@ impl Lead {
         let stays = |text: &str| RequestError::NotHandedOver(text.to_owned());
         let heir = match to {
             None => {
-                self.heir(context).ok_or_else(|| stays("no other voter answers and is healthy"))?
+                successor(context).ok_or_else(|| stays("no other voter answers and is healthy"))?
             }
-            Some(text) => {
-                let is_meant = |id: &&NodeId| {
-                    context.peers.name_of(**id).as_str() == text || id.to_string() == text
-                };
-                let meant = context.raft().voters.iter().find(is_meant).copied();
-                meant.ok_or_else(|| RequestError::ServerNotFound(text.to_owned()))?
-            }
+            Some(text) => named_voter(context, text)
+                .ok_or_else(|| RequestError::ServerNotFound(text.to_owned()))?,
         };
         if heir != self.me {
             context.replica.check_transfer(heir).map_err(|error| stays(&error.to_string()))?;
@@ -128,33 +112,12 @@ impl Lead {
     }
 
     /// Returns whether this node is the leader with a full disk, and another voter can take over.
-    /// It remains the leader only if the voters with room are no quorum. Then no other server could
-    /// be elected without its vote, which it cannot write.
     pub(in crate::node) fn is_to_be_replaced(&self, context: &Context<'_>) -> bool {
-        let able = voters_with_room(context).count();
-        context.storage.full().is_some() && quorum::is_reached(able, context.raft().voters.len())
+        context.storage.full().is_some() && successor_for_full_disk(context).is_some()
     }
 
     /// Hands over leadership to a voter with room, if the voters with room can elect it.
     pub(super) fn hand_over_full_disk(&mut self, context: &Context<'_>) {
-        if !self.is_to_be_replaced(context) {
-            return;
-        }
-        let best = voters_with_room(context).max_by_key(|&id| context.matched(id));
-        if let Some(to) = best {
-            self.transfer(to);
-        }
+        self.effects.extend(successor_for_full_disk(context).map(LeadEffect::Transfer));
     }
-}
-
-/// Returns the connected voters whose disks accept writes.
-fn voters_with_room(context: &Context<'_>) -> impl Iterator<Item = NodeId> {
-    let has_room = |id: &NodeId| match *id == context.peers.id() {
-        true => context.storage.full().is_none(),
-        false => {
-            context.peers.is_linked(*id)
-                && !context.peers.ailment_of(*id).is_some_and(Ailment::stops_runs)
-        }
-    };
-    context.raft().voters.iter().copied().filter(has_room)
 }

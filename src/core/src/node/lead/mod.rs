@@ -10,8 +10,7 @@
 //! | [`proposals`] | open proposals, and the nodes that wait for their results |
 //! | [`runs`] | due runs, orders and results |
 //! | [`unanswered`] | notifications without a result, also of earlier terms |
-//! | [`voter_changes`], [`removals`] | changes of the Raft configuration |
-//! | [`voter_health`] | voters that are behind, or cut off from each other |
+//! | [`voter_changes`] | changes of the Raft configuration |
 //! | [`handover`] | transfer of leadership |
 //! | [`idle_time`] | time that a simulation skips |
 //! | [`levels`], [`zone`], [`introduction`] | what the state contains about the cluster itself |
@@ -32,13 +31,11 @@ mod known_nodes;
 mod levels;
 mod pending_changes;
 mod proposals;
-mod removals;
 mod runs;
 #[cfg(test)]
 mod tests;
 mod unanswered;
 mod voter_changes;
-mod voter_health;
 mod writes;
 mod zone;
 mod zone_rules;
@@ -48,6 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cronclave_consensus::leader::voter_changes::VoterChanges;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -58,7 +56,6 @@ use self::pending_changes::PendingChanges;
 use self::proposals::Proposals;
 use self::runs::Nodes;
 use self::unanswered::Unanswered;
-use self::voter_changes::VoterChanges;
 use super::clients::Ready;
 use super::config::NodeConfig;
 use super::io::{Event, Output};
@@ -125,11 +122,6 @@ pub(super) struct Context<'a> {
 impl Context<'_> {
     fn raft(&self) -> &Status {
         self.replica.raft()
-    }
-
-    /// Returns how far the log of a server is known to agree with the leader's.
-    fn matched(&self, id: NodeId) -> Option<LogIndex> {
-        self.raft().followers.get(&id).and_then(|follower| follower.matched)
     }
 }
 
@@ -324,7 +316,7 @@ impl Lead {
                 claims: false,
                 sets_clock: false,
                 clock_off: ClockOff::default(),
-                voter_changes: VoterChanges::new(now, &self.config),
+                voter_changes: VoterChanges::new(now, self.config.dead_server_grace),
                 introduced: Introduced::default(),
                 node_news: known_nodes::Proposed::default(),
                 pending: PendingChanges::default(),

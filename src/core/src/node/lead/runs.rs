@@ -58,7 +58,7 @@ fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
         id: hello.id,
         name: hello.name.clone(),
         tags: hello.tags.clone(),
-        disk_full: peers.reported_ailment(hello.id).is_some_and(Ailment::stops_runs),
+        disk_full: peers.reported_ailment(hello.id).is_some_and(Ailment::blocks_writes),
         stopping: hello.stopping,
         level: hello.level,
         session,
