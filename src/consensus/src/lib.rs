@@ -1,4 +1,33 @@
 //! A consensus engine without I/O: Raft, membership, bootstrap and the log.
+//!
+//! Each part is a state machine that takes inputs and the time, and returns effects. The same seed
+//! and inputs give the same effects. The caller, called the driver, owns sockets, files and clocks.
+//! `examples/counter.rs` is a small driver for three servers.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`consensus`] | the [`Engine`](consensus::Engine), which replicates a state machine by Raft |
+//! | [`membership`] | gossip, the bootstrap of a cluster, and safe steps between sets of voters |
+//! | [`leader`] | the health of voters, requests to remove one, and the choice of the next leader |
+//! | [`codec`] | the formats of the log, snapshots and frames, and disks in memory |
+//! | [`quorum`] | the size of a majority |
+//!
+//! A cluster with fixed members needs neither `membership` nor `leader`.
+//!
+//! # Driving an engine
+//!
+//! Implement [`Machine`](consensus::Machine), [boot](consensus::Engine::boot) each server from its
+//! log, and [initialize](consensus::Engine::initialize) one of them once. Then repeat: pass in what
+//! has arrived, [run](consensus::Engine::run) the engine, carry out its
+//! [effects](consensus::Effect), and wait for an input or its
+//! [timeout](consensus::Engine::poll_timeout). The driver has to:
+//!
+//! - [confirm a write](consensus::Engine::on_persisted) only after it is synced;
+//! - authenticate peers, and report the start and end of each session;
+//! - deliver the messages of a [lane](consensus::Lane) in order, and only in their session;
+//! - send the [state of the log](consensus::Engine::standing) to new peers, and when it changes;
+//! - use a clock that never goes back;
+//! - give a server that has lost its disk a new id, because it has forgotten its vote.
 #![cfg_attr(not(test), warn(clippy::unwrap_used))]
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

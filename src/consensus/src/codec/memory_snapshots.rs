@@ -140,12 +140,12 @@ impl MemorySnapshots {
         self.incoming.take_if(|(known, _)| *known == file);
     }
 
-    /// Returns the newest snapshot, without its execution history.
+    /// Returns the newest snapshot, without its history.
     pub fn newest(&self) -> Option<Snapshot> {
         self.newest.as_ref().map(|newest| newest.snapshot.clone())
     }
 
-    /// Returns the execution history in the newest snapshot.
+    /// Returns the history in the newest snapshot.
     pub fn history(&self) -> History {
         self.newest.as_ref().map(|newest| newest.history.clone()).unwrap_or_default()
     }

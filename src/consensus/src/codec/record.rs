@@ -1,7 +1,7 @@
 //! Records of the log on disk: [`Record`], and the data read back from it at start, [`Recovered`].
 //!
 //! One log stores everything that a node must remember: Raft's vote and entries, and the node's own
-//! data (its pledge, its cluster, the journal of started executions, the outbox of results). So a
+//! data (its pledge, its cluster, and whatever the application adds as opaque bytes). So a
 //! single sync makes everything durable that one turn of the node has written.
 //!
 //! The log knows the index and the term of an entry. All other contents belong to the module that
@@ -88,7 +88,7 @@ pub struct Doubt {
 /// A snapshot of the replicated state: its file, and the parts of it that are held in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The file, which also contains the execution history.
+    /// The file, which also contains the history.
     pub file: SnapshotFile,
     /// Description of what the snapshot covers, written by `consensus`.
     pub meta: Bytes,

@@ -1,9 +1,10 @@
 //! The format of a snapshot file: [`Header`], a description of what it covers, the replicated state
-//! and the execution history. It can be read and written in pieces of any size.
+//! and the history, which is opaque data that the application keeps outside that state. The file
+//! can be read and written in pieces of any size.
 //!
 //! `docs/internals/snapshot-format.md` describes the bytes. A file is a header of [`HEADER_LEN`]
 //! bytes, then the description of what the snapshot covers ([`Snapshot::meta`]), then the state
-//! ([`Snapshot::data`]), then the execution history in blocks, each after its length. The header
+//! ([`Snapshot::data`]), then the history in blocks, each after its length. The header
 //! contains one checksum over everything after it, so it is known last but stored first: an
 //! [`Encoder`] processes the parts as they are written and returns the header at the end, and a
 //! [`Decoder`] processes a file as it is read.
@@ -325,7 +326,7 @@ pub fn block_len(prefix: [u8; BLOCK_PREFIX_LEN]) -> Result<usize, SnapshotDamage
     }
 }
 
-/// The execution history of a snapshot, in memory.
+/// The history of a snapshot, in memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// The last entry whose changes are in the history.
@@ -369,7 +370,7 @@ pub fn decode(file: &[u8]) -> Result<Snapshot, SnapshotDamage> {
     decoder.finish()
 }
 
-/// Returns the execution history in a whole snapshot file.
+/// Returns the history in a whole snapshot file.
 ///
 /// # Errors
 /// If the lengths in the file are wrong.

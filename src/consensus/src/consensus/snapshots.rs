@@ -163,7 +163,7 @@ impl<M> Clone for Slot<M> {
 /// A task with snapshot files.
 #[derive(Debug)]
 pub enum SnapshotTask {
-    /// Write a snapshot to a new file, with the execution history as of its index or later. Make
+    /// Write a snapshot to a new file, with the history as of its index or later. Make
     /// the history durable first, then the snapshot. Afterwards the other files may be deleted.
     /// Answered by [`SnapshotDone::Built`].
     Build(SnapshotSource),
@@ -203,7 +203,7 @@ pub enum SnapshotTask {
         /// Decoder for the state.
         restore: Restore,
     },
-    /// Make the received snapshot durable under its name, then durably replace the execution
+    /// Make the received snapshot durable under its name, then durably replace the
     /// history by the one in the snapshot. Afterwards the other files may be deleted. The snapshot
     /// has been verified before. Answered by [`SnapshotDone::Installed`].
     Install {
@@ -228,12 +228,12 @@ pub enum SnapshotDone {
     Received(Result<(), String>),
     /// The snapshot is complete and its state is decoded. After an error the snapshot is dropped.
     Verified(Result<(), String>),
-    /// The snapshot is durable, and its execution history is in place.
+    /// The snapshot is durable, and its history is in place.
     Installed,
 }
 
 impl SnapshotTask {
-    /// Carries out the task on files in memory, where `history` is the current execution history.
+    /// Carries out the task on files in memory, where `history` is the current history.
     /// Returns `None` if the task is not answered.
     pub fn perform(self, files: &mut MemorySnapshots, history: &History) -> Option<SnapshotDone> {
         Some(match self {

@@ -35,7 +35,7 @@ const HOLDINGS: u8 = 0xc3;
 pub struct Holdings {
     /// Number of log entries, including those covered by the snapshot.
     pub entries: u64,
-    /// Number of jobs in the state.
+    /// Number of items in the state, as the application counts them.
     pub jobs: u64,
     /// Time of the last entry applied.
     pub last: Wall,
