@@ -34,6 +34,7 @@ use crate::state::parts::Part;
 use crate::state::run_command::RunCommand;
 use crate::time::Wall;
 
+mod old_levels;
 mod transaction;
 
 pub(super) use self::transaction::PART_TIMEOUT;

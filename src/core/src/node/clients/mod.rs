@@ -4,6 +4,7 @@
 //! A request goes to the leader as a message, also if the leader is this node. What the leader
 //! answers comes back as a message, too.
 
+mod old_levels;
 mod outputs;
 mod requests;
 #[cfg(test)]
@@ -22,7 +23,6 @@ use super::request::{Consistency, Reply, Request, RequestError, Transaction, Wri
 use crate::consensus::ProposeError;
 use crate::history::query::{Page, Query, Select};
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId};
-use crate::jobs::access::Credential;
 use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
 use crate::state::command_result::{Applied, Reject};
@@ -131,7 +131,7 @@ impl Clients {
             Request::Remove { member, is_forced } => What::Remove { member, is_forced },
             Request::HandOver { to } => What::HandOver { to },
         };
-        let opened = check_for_old_servers(&what, replica)
+        let opened = old_levels::authorize(&what, replica)
             .and_then(|()| self.requests.open(now, id, changes_cluster, what, stage));
         if let Err(error) = opened {
             self.reply(id, Reply::Failed(error));
@@ -510,21 +510,4 @@ impl Clients {
     pub(super) fn poll_effect(&mut self) -> Option<ClientsEffect> {
         self.effects.pop_front()
     }
-}
-
-/// Checks the role of a client against this server's state, while the cluster's level is so low
-/// that neither the leader nor the replicated state does.
-fn check_for_old_servers(what: &What, replica: &Replica) -> Result<(), RequestError> {
-    let What::Write { write, by: Some(by) } = what else { return Ok(()) };
-    let checked = replica.read(|state| match state.level() >= Level::TRANSACTIONS {
-        true => Ok(()),
-        // A server that has applied nothing yet knows no roles, and no jobs that they hide.
-        false
-            if state.cluster().is_none() && matches!(by.credential, Some(Credential::Token(_))) =>
-        {
-            Err(RequestError::NoLeader("this server has not joined its cluster yet".to_owned()))
-        }
-        false => write.authorize(state, by),
-    });
-    checked.unwrap_or(Ok(()))
 }

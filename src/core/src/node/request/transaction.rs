@@ -3,17 +3,13 @@
 use cronclave_scheduler::state::transactions::PARTS_MAX;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
-use super::Write;
+use super::{Write, old_levels};
 use crate::dispatch::plan::edits::Plan;
-use crate::jobs::definitions::{Edit, Progress};
-use crate::jobs::run_status::Counts;
-use crate::state::command::{Command, Timing};
+use crate::jobs::definitions::Edit;
 use crate::state::level::Level;
 use crate::state::parts::Part;
-use crate::time::Wall;
 
 /// How long a server tries to get one part into the log. That is enough for some elections, and for
 /// a large part on slow links and disks.
@@ -33,7 +29,7 @@ impl Transaction {
     pub fn of(plan: &Plan) -> Result<Self, String> {
         let (level, parts) = (plan.before.level(), plan.batches());
         if level < Level::TRANSACTIONS {
-            return Ok(Self::for_old_servers(level, &parts));
+            return Ok(Self { writes: old_levels::separate_writes(level, &parts) });
         }
         if parts.len() > PARTS_MAX {
             let count = parts.len();
@@ -52,34 +48,6 @@ impl Transaction {
         Self { writes: (0..).zip(parts).map(write).collect() }
     }
 
-    /// Returns writes that servers below level 9 know. Each takes effect on its own.
-    fn for_old_servers(level: Level, parts: &[&[Edit]]) -> Self {
-        let is_batched =
-            |edit: &Edit| level >= Level::BATCHES && !edit.after.key().kind.is_credential();
-        let (mut writes, mut afterwards) = (VecDeque::new(), Vec::new());
-        for edits in parts.iter().flat_map(|it| it.chunk_by(|a, b| is_batched(a) && is_batched(b)))
-        {
-            let changed = edits.iter().filter(|edit| edit.before != edit.after);
-            let changed = changed.map(|edit| Edit::new(edit.before.clone(), edit.after.clone()));
-            match &changed.collect::<Vec<Edit>>()[..] {
-                [] => {}
-                [edit] if !is_batched(edit) => writes.extend(single(edit)),
-                batch => writes.push_back(Write::Batch(Arc::new(batch.to_vec()))),
-            }
-            for (spec, progress) in
-                edits.iter().filter_map(|it| it.after.job().zip(it.progress.as_ref()))
-            {
-                let (Progress { counts, catches_up, .. }, job) =
-                    (&**progress, || spec.name.clone());
-                afterwards
-                    .extend((*counts != Counts::default()).then(|| Write::Count(job(), *counts)));
-                afterwards.extend(catches_up.then(|| Write::RunJob(job())));
-            }
-        }
-        writes.extend(afterwards);
-        Self { writes }
-    }
-
     /// Returns the writes, in the order in which they are sent.
     pub fn writes(&self) -> impl ExactSizeIterator<Item = &Write> {
         self.writes.iter()
@@ -94,18 +62,5 @@ impl Transaction {
     /// Returns the longest time until the transaction is answered.
     pub fn timeout(&self) -> Duration {
         PART_TIMEOUT.saturating_mul(u32::try_from(self.writes.len()).unwrap_or(u32::MAX))
-    }
-}
-
-/// Returns the write with which a server below level 8 makes an edit.
-#[expect(clippy::wildcard_enum_match_arm, reason = "no other command defines anything")]
-fn single(edit: &Edit) -> Option<Write> {
-    match Command::defining(&edit.after.definition, Timing { anchor: Wall::EPOCH, next: None }) {
-        Command::PutJob { spec, .. } => Some(Write::PutJob(spec)),
-        Command::DeleteJob { name } => Some(Write::DeleteJob(name)),
-        Command::Settings { timezone } => Some(Write::SetTimezone(timezone)),
-        Command::Rule(rule) => Some(Write::Rule(rule)),
-        Command::Access(change) => Some(Write::Access(change)),
-        _ => None,
     }
 }
