@@ -140,7 +140,7 @@ impl<'a> JobView<'a> {
         let children: Vec<&str> = state.children_of(&job.spec.name).map(JobName::as_str).collect();
         Self {
             dependent_jobs: Some(children).filter(|names| !names.is_empty()),
-            next: state.retimed(job).map_or(job.next, |job| job.next),
+            next: state.next_of(job),
             paused: state.pauses().of(&job.spec).is_some(),
             ..Self::from(job)
         }

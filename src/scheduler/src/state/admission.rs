@@ -133,7 +133,7 @@ impl AdmissionView<'_> {
         if run.course.is_forced {
             return None;
         }
-        if job.spec.is_workflow() && self.state.results_len() > ALL_RESULTS_LEN_MAX {
+        if job.spec.is_workflow() && self.state.runs.results_len() > ALL_RESULTS_LEN_MAX {
             return Some(Hold::ResultsFull);
         }
         if run.begins_run()

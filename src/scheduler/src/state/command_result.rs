@@ -10,6 +10,9 @@ use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::time::Wall;
 
+/// The most bytes that are kept of a reason.
+pub(super) const REASON_LEN_MAX: usize = 4_096;
+
 /// Result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Applied {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeName};
@@ -19,20 +18,25 @@ use crate::jobs::recent::Acknowledgement;
 use crate::jobs::run_status::Group;
 use crate::jobs::secrets::Secret;
 use crate::schedule::Zones;
-use crate::state::joins::Join;
+use crate::state::alerts::Alerts;
+use crate::state::alerts::outlet::NotificationQueue;
+use crate::state::alerts::run_counts::Day;
+use crate::state::alerts::run_problems::JobProblem;
+use crate::state::capacity::Capacity;
+use crate::state::capacity::limits::Limits;
+use crate::state::capacity::pauses::Pauses;
+use crate::state::capacity::team_accounts::Spent;
+use crate::state::catalog::Catalog;
+use crate::state::catalog::pass_tasks::Pass;
+use crate::state::catalog::shared_values::SharedValues;
+use crate::state::collections::entries;
+use crate::state::flows::joins::Join;
 use crate::state::level::Level;
-use crate::state::limits::Limits;
-use crate::state::outlet::NotificationQueue;
-use crate::state::pass_tasks::Pass;
-use crate::state::pauses::Pauses;
-use crate::state::request_ids::RequestIds;
-use crate::state::run_counts::Day;
-use crate::state::run_problems::JobProblem;
-use crate::state::shared_values::SharedValues;
-use crate::state::staged_parts::Staged;
-use crate::state::team_accounts::Spent;
-use crate::state::timetable::Division;
-use crate::state::write_dedup::{ClientImage, WriteDedup};
+use crate::state::security::Security;
+use crate::state::writes::Writes;
+use crate::state::writes::request_ids::RequestIds;
+use crate::state::writes::staged_parts::Staged;
+use crate::state::writes::write_dedup::ClientImage;
 use crate::state::{NodeRecord, State};
 use crate::time::Wall;
 
@@ -108,130 +112,104 @@ pub(crate) struct Image {
     pass: Pass,
 }
 
-impl From<State> for Image {
-    fn from(state: State) -> Self {
-        let nodes = state.nodes.iter().map(|(name, node)| (name.clone(), node.clone()));
+impl Image {
+    /// Returns the image of a state, with an empty list of jobs.
+    pub(crate) fn without_jobs(state: &State) -> Self {
+        let State { catalog, runs, capacity, flows, security, alerts, writes, .. } = state;
         Self {
             applied: state.applied,
             last_stamp: state.last_stamp,
             cluster: state.cluster,
-            nodes: nodes.collect(),
-            jobs: state.jobs.values().cloned().collect(),
-            open: state.open.values().cloned().collect(),
-            groups: state.groups.values().copied().collect(),
-            dedup: state.dedup.image(),
-            timezone: state.timezone,
-            lost: state.lost.values().cloned().collect(),
+            timezone: catalog.timezone().clone(),
+            nodes: entries(&state.nodes),
+            jobs: Vec::new(),
+            open: runs.open().values().cloned().collect(),
+            groups: runs.groups().values().copied().collect(),
+            lost: runs.lost().values().cloned().collect(),
+            dedup: writes.dedup().image(),
             level: state.level,
-            raised_by: state.raised_by,
-            limits: state.limits,
-            pauses: state.pauses,
-            calendars: state.calendars.into_iter().collect(),
-            misfire: state.misfire,
-            met: state.met.into_iter().collect(),
-            tally: state.tally.into(),
-            totals: state.totals,
-            problems: state.problems.into_iter().collect(),
-            access: state.access,
-            secrets: state.secrets.into_iter().collect(),
-            outlets: state.outlets.into_iter().collect(),
-            owners: state.owners.into_iter().collect(),
-            zones: state.zones,
-            joins: state.joins.into_iter().collect(),
-            newest_runs: state.newest_runs.into_iter().collect(),
-            staged: state.staged,
-            backfills: state.backfills.values().cloned().collect(),
-            request_ids: state.request_ids,
-            repeat_ended: state.repeat_ended,
-            deliveries: state.deliveries.into_iter().collect(),
-            spent: state.accounts.spent.into_iter().collect(),
-            known_nodes: state.known_nodes.by_name.values().cloned().collect(),
-            acknowledged: state.acknowledged,
-            pass: state.pass,
+            raised_by: state.raised_by.clone(),
+            limits: capacity.limits().clone(),
+            pauses: capacity.pauses().clone(),
+            calendars: entries(catalog.calendars()),
+            misfire: *catalog.misfire(),
+            met: entries(flows.met()),
+            tally: alerts.tally().clone().into(),
+            access: Arc::clone(security.access()),
+            secrets: entries(security.secrets()),
+            outlets: entries(alerts.outlets()),
+            totals: *alerts.totals(),
+            problems: entries(alerts.problems()),
+            owners: entries(writes.owners()),
+            zones: Arc::clone(catalog.zones()),
+            joins: entries(flows.joins()),
+            newest_runs: entries(flows.newest_runs()),
+            staged: writes.staged().clone(),
+            backfills: state.backfills().cloned().collect(),
+            request_ids: writes.request_ids().clone(),
+            repeat_ended: *flows.repeat_ended(),
+            deliveries: entries(writes.deliveries()),
+            spent: entries(&capacity.accounts().spent),
+            known_nodes: state.known_nodes().cloned().collect(),
+            acknowledged: alerts.acknowledged().clone(),
+            pass: catalog.pass().clone(),
         }
     }
-}
 
-impl From<Image> for State {
-    fn from(image: Image) -> Self {
-        let mut state = Self {
-            applied: image.applied,
-            last_stamp: image.last_stamp,
-            cluster: image.cluster,
-            timezone: image.timezone,
-            nodes: image.nodes.into_iter().collect(),
-            groups: image.groups.into_iter().map(|group| (group.id, group)).collect(),
-            dedup: WriteDedup::restore(image.dedup),
-            level: image.level,
-            raised_by: image.raised_by,
-            limits: image.limits,
-            pauses: image.pauses,
-            calendars: image.calendars.into_iter().collect(),
-            misfire: image.misfire,
-            tally: image.tally.into(),
-            totals: image.totals,
-            problems: image.problems.into_iter().collect(),
-            access: image.access,
-            secrets: image.secrets.into_iter().collect(),
-            outlets: image.outlets.into_iter().collect(),
-            owners: image.owners.into_iter().collect(),
-            zones: image.zones,
-            staged: image.staged,
-            request_ids: image.request_ids,
-            repeat_ended: image.repeat_ended,
-            deliveries: image.deliveries.into_iter().collect(),
-            acknowledged: image.acknowledged,
-            pass: image.pass,
-            ..Self::default()
+    /// Returns the fields before the jobs.
+    pub(crate) fn head(&self) -> Head {
+        (self.applied, self.last_stamp, self.cluster, self.timezone.clone(), self.nodes.clone())
+    }
+
+    /// Returns the state, with its indexes. `shared` has the values that the jobs share.
+    fn into_state(self, shared: SharedValues) -> State {
+        let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
+        let (limits, requests) = (
+            self.limits.for_teams(&self.access.teams),
+            (self.dedup, self.staged, self.request_ids),
+        );
+        let mut state = State {
+            applied: self.applied,
+            last_stamp: self.last_stamp,
+            cluster: self.cluster,
+            level: self.level,
+            raised_by: self.raised_by,
+            nodes: self.nodes.into(),
+            catalog: Catalog::restore(self.calendars, zones, self.misfire, self.pass, shared),
+            capacity: Capacity::new(limits, self.pauses, self.known_nodes, self.spent.into()),
+            security: Security::new(self.access, self.secrets.into()),
+            alerts: Alerts::new(
+                self.outlets.into(),
+                self.problems.into(),
+                self.acknowledged,
+                counts,
+            ),
+            writes: Writes::restore(requests, self.deliveries, self.owners),
+            ..State::default()
         };
-        for node in image.known_nodes {
-            state.known_nodes.store(Arc::unwrap_or_clone(node));
-        }
-        state.limits.teams = state.teams().clone();
-        state.accounts.spent = image.spent.into_iter().collect();
-        for job in image.jobs {
-            state.store_job(job);
-        }
-        if state.pass.labels().next().is_some() {
-            state.timetable.division = Division::Pending;
-        }
-        state.update_firsts();
-        state.met = image.met.into_iter().collect();
-        state.joins = image.joins.into_iter().collect();
-        state.newest_runs = image.newest_runs.into_iter().collect();
+        let children = self.jobs.iter().filter(|job| state.insert_job(job));
+        let children = children.map(|job| job.spec.name.clone()).collect();
+        state.flows.update_firsts(&children, &state.catalog);
+        let reruns = (self.backfills, self.repeat_ended);
+        state.flows.restore(self.joins, self.met, self.newest_runs, reruns);
+        state.runs.restore_groups(self.groups);
         // The queue of a step depends on its run, which has a lower id.
-        for record in image.open {
-            state.store_open(record);
-        }
-        state.backfills = image.backfills.into_iter().map(|it| (it.plan.job.clone(), it)).collect();
-        for record in image.lost {
-            state.store_lost(record);
-        }
+        self.open.into_iter().for_each(|record| state.store_open(record));
+        self.lost.into_iter().for_each(|record| state.store_lost(record));
         state
     }
 }
 
 impl Serialize for State {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Image::from(self.clone()).serialize(serializer)
+        Image { jobs: self.jobs().cloned().collect(), ..Image::without_jobs(self) }
+            .serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for State {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Image::deserialize(deserializer).map(Self::from)
-    }
-}
-
-impl Image {
-    /// Returns the image of a state, with an empty list of jobs.
-    pub(crate) fn without_jobs(state: &State) -> Self {
-        State { jobs: OrdMap::new(), ..state.clone() }.into()
-    }
-
-    /// Returns the fields before the jobs.
-    pub(crate) fn head(&self) -> Head {
-        (self.applied, self.last_stamp, self.cluster, self.timezone.clone(), self.nodes.clone())
+        Image::deserialize(deserializer).map(|image| image.into_state(SharedValues::default()))
     }
 }
 
@@ -251,6 +229,6 @@ impl ReadJobs {
     /// Returns the state of `image` with these jobs.
     pub(crate) fn into_state(mut self, mut image: Image) -> State {
         self.jobs.append(&mut image.jobs);
-        State { shared: self.shared, ..Image { jobs: self.jobs, ..image }.into() }
+        Image { jobs: self.jobs, ..image }.into_state(self.shared)
     }
 }

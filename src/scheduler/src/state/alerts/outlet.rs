@@ -39,8 +39,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 /// The most notifications that wait for the deferred recipients of one rule, and for one of them,
 /// so that a full mailbox leaves room for others. Further ones are dropped and counted.
-pub(super) const DEFERRED_MAX: usize = 10_000;
-pub(super) const DEFERRED_PER_RECIPIENT_MAX: usize = 1_000;
+pub(crate) const DEFERRED_MAX: usize = 10_000;
+pub(crate) const DEFERRED_PER_RECIPIENT_MAX: usize = 1_000;
 
 /// Returns the most notifications in one message.
 pub(crate) fn notices_max() -> usize {

@@ -45,7 +45,7 @@ impl DailyCounts {
     }
 
     /// Counts an execution that ended.
-    pub(super) fn count(&mut self, outcome: Outcome, at: Wall) {
+    pub(crate) fn count(&mut self, outcome: Outcome, at: Wall) {
         match outcome {
             Outcome::Succeeded => self.day(at).succeeded += 1,
             Outcome::Failed | Outcome::Lost | Outcome::Cancelled => self.day(at).failed += 1,
@@ -61,7 +61,7 @@ impl DailyCounts {
     }
 
     /// Moves an execution that was counted as lost at `lost_at` to its real result.
-    pub(super) fn correct(&mut self, lost_at: Wall, outcome: Outcome, at: Wall) {
+    pub(crate) fn correct(&mut self, lost_at: Wall, outcome: Outcome, at: Wall) {
         if let Some(day) = self.0.get_mut(&number(lost_at))
             && !is_planted(Fault::LostStaysInItsDay)
         {
@@ -71,7 +71,7 @@ impl DailyCounts {
     }
 
     /// Adds the numbers of these days.
-    pub(super) fn add(&mut self, days: &[Day]) {
+    pub(crate) fn add(&mut self, days: &[Day]) {
         for more in days {
             let day = self.day(more.start());
             (day.succeeded, day.failed) =

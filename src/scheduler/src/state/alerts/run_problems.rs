@@ -87,7 +87,7 @@ impl Kind {
     }
 
     /// Returns whether an ended execution without this problem shows that `job` has recovered.
-    pub(super) fn is_ended_by(self, job: &Job, record: &Execution) -> bool {
+    pub(crate) fn is_ended_by(self, job: &Job, record: &Execution) -> bool {
         match self {
             Self::Failed | Self::Lost => {
                 let is_last = job.last_group.is_some_and(|group| group.id == record.group);

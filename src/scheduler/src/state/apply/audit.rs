@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 
-use super::command_properties::{AuditedAs, ChangedJobs};
 use super::turn::Turn;
 use crate::history::audit_entry::{Act, AuditEntry, Author, RENAMED_FROM};
 use crate::history::change::Change;
@@ -19,6 +18,7 @@ use crate::jobs::execution::Trigger;
 use crate::jobs::job::JobSpec;
 use crate::state::State;
 use crate::state::command::{Command, Timing};
+use crate::state::command_properties::{AuditedAs, ChangedJobs};
 use crate::state::command_result::{Applied, Fate, Rows};
 use crate::state::level::Level;
 
@@ -28,7 +28,7 @@ pub(super) struct Before(Vec<Arc<JobSpec>>, Option<Item>);
 impl State {
     /// Returns the jobs and the setting that `command` changes.
     pub(super) fn before(&self, turn: &Turn, command: &Command) -> Before {
-        let spec = |name: &JobName| self.jobs.get(name).map(|job| Arc::clone(&job.spec));
+        let spec = |name: &JobName| self.job(name).map(|job| Arc::clone(&job.spec));
         let jobs = match command.changed_jobs() {
             None => Vec::new(),
             Some(ChangedJobs::Saved(name) | ChangedJobs::Deleted(name)) => {
@@ -85,7 +85,7 @@ impl State {
             }
             (AuditedAs::Runs(_), _) => {}
             (AuditedAs::Cancelled(execution, reason), _) => {
-                let job = self.open.get(&execution).map(|record| record.job.clone());
+                let job = self.runs.open().get(&execution).map(|record| record.job.clone());
                 note(Act::Cancel, job.as_ref(), format!("{execution}: {reason}"), None);
             }
             (AuditedAs::ZoneRules(update, moved), _) => {

@@ -5,7 +5,6 @@
 //!
 //! **Invariants**
 //! - A backfill belongs to an existing job, and never changes the job's scheduled times.
-//! - `stirred` is empty between log entries.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,45 +26,26 @@ use crate::state::run_command::BackfillChange;
 use crate::time::Wall;
 
 impl State {
-    /// Returns the last backfill of each job that has had one, sorted by the names of the jobs.
-    pub fn backfills(&self) -> impl Iterator<Item = &Arc<Backfill>> {
-        self.backfills.values()
-    }
-
-    /// Returns the last backfill of a job.
-    pub fn backfill_of(&self, job: &JobName) -> Option<&Arc<Backfill>> {
-        self.backfills.get(job)
-    }
-
-    /// Returns whether a backfill is the reason for which a run waits, so that it is not missed:
-    /// the run is one of the backfill, or waits for one.
-    pub(crate) fn waits_for_backfill(&self, job: &Job, record: &Execution) -> bool {
-        let is_active = self.backfills.get(&record.job).is_some_and(|it| !it.active.is_empty());
-        record.course.step.is_none()
-            && (record.backfill().is_some()
-                || (is_active && job.spec.concurrency != Concurrency::Allow))
-    }
-
     pub(super) fn begin_backfill(
         &mut self,
         turn: &mut Turn,
         plan: &BackfillTimes,
     ) -> Result<Applied, Reject> {
         let is_busy = |it: &Arc<Backfill>| !it.status.has_ended() || !it.active.is_empty();
-        if self.backfills.get(&plan.job).is_some_and(is_busy) {
+        if self.backfill_of(&plan.job).is_some_and(is_busy) {
             return Err(Reject::BackfillIsActive);
         }
         self.check_plan(plan)?;
         let id = turn.draw_id();
         let backfill = Backfill::new(id, plan, turn.stamp);
-        self.backfills.insert(plan.job.clone(), Arc::new(backfill));
-        self.stirred.insert(plan.job.clone());
+        self.flows.store_backfill(Arc::new(backfill));
+        turn.stirred.insert(plan.job.clone());
         Ok(Applied::Claimed(vec![Ok(Rows { first: id, count: 0, fate: Fate::Starts })]))
     }
 
     /// Checks that a plan is for the present definition of its job, and that there is room for it.
     fn check_plan(&self, plan: &BackfillTimes) -> Result<(), Reject> {
-        let job = self.jobs.get(&plan.job).ok_or(Reject::JobNotFound)?;
+        let job = self.job(&plan.job).ok_or(Reject::JobNotFound)?;
         if job.revision != plan.revision {
             return Err(Reject::StaleRevision(job.revision));
         }
@@ -84,7 +64,7 @@ impl State {
         (job, id): (&JobName, ExecutionId),
         change: &BackfillChange,
     ) -> Result<Applied, Reject> {
-        let found = self.backfills.get(job).filter(|it| it.id == id).ok_or(Reject::RuleNotFound)?;
+        let found = self.backfill_of(job).filter(|it| it.id == id).ok_or(Reject::RuleNotFound)?;
         let mut backfill = Backfill::clone(found);
         if backfill.status.has_ended() {
             return Err(Reject::BackfillHasEnded);
@@ -117,9 +97,9 @@ impl State {
                 cancelled.clone_from(&backfill.active);
             }
         }
-        self.backfills.insert(job.clone(), Arc::new(backfill));
-        self.stirred.insert(job.clone());
-        let rows = self.jobs.get(job).into_iter().flat_map(|job| self.open_of(job));
+        self.flows.store_backfill(Arc::new(backfill));
+        turn.stirred.insert(job.clone());
+        let rows = self.job(job).into_iter().flat_map(|job| self.open_of(job));
         for row in rows.filter(|it| cancelled.contains(&it.group)).cloned().collect::<Vec<_>>() {
             self.cancel_row(turn, &row, "its backfill was cancelled");
         }
@@ -127,24 +107,30 @@ impl State {
     }
 
     /// Notes the end of a run. Returns whether its children follow it.
-    pub(super) fn end_for_backfill(&mut self, record: &Execution, has_succeeded: bool) -> bool {
-        let is_its = |it: &&mut Arc<Backfill>| it.active.contains(&record.group);
-        if let Some(backfill) = self.backfills.get_mut(&record.job).filter(is_its) {
-            let backfill = Arc::make_mut(backfill);
+    pub(super) fn end_for_backfill(
+        &mut self,
+        turn: &mut Turn,
+        record: &Execution,
+        has_succeeded: bool,
+    ) -> bool {
+        let is_its = |it: &&Arc<Backfill>| it.active.contains(&record.group);
+        if let Some(backfill) = self.backfill_of(&record.job).filter(is_its) {
+            let mut backfill = Backfill::clone(backfill);
             backfill.active.remove(&record.group);
             backfill.last_run = Some(record.id);
-            count(backfill, record.time(), has_succeeded);
-            self.stirred.insert(record.job.clone());
+            count(&mut backfill, record.time(), has_succeeded);
+            self.flows.store_backfill(Arc::new(backfill));
+            turn.stirred.insert(record.job.clone());
         }
         !record.course.request.as_ref().is_some_and(|request| request.is_without_children)
     }
 
     /// Creates the next runs of the backfills whose jobs this entry has touched.
     pub(super) fn advance_backfills(&mut self, turn: &mut Turn) {
-        while let Some(name) = self.stirred.remove_min() {
+        while let Some(name) = turn.stirred.pop_first() {
             let is_on = |it: &&Arc<Backfill>| !it.status.has_ended();
             let (Some(job), Some(backfill)) =
-                (self.jobs.get(&name), self.backfills.get(&name).filter(is_on))
+                (self.job(&name), self.backfill_of(&name).filter(is_on))
             else {
                 continue;
             };
@@ -157,7 +143,7 @@ impl State {
             if backfill.status != before {
                 self.notice_backfill(turn, &job, &backfill);
             }
-            self.backfills.insert(name, Arc::new(backfill));
+            self.flows.store_backfill(Arc::new(backfill));
         }
     }
 

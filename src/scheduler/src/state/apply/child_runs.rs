@@ -1,20 +1,21 @@
 //! Runs of child jobs from [`Level::JOINS`] on: what follows when a job ends or does not run.
 //!
 //! A command only lists the runs that it ends. At the end of the log entry each end goes to the
-//! [`Join`] of each child. A child that is skipped has ended too, so the same entry reaches all
+//! join of each child. A child that is skipped has ended too, so the same entry reaches all
 //! jobs after it, in a loop and not by recursion.
 //!
 //! **Invariants**
 //! - A workflow with one first job gives each of its jobs one record for each run of that job.
 //!   Only runs by hand, results that arrive after a skip, and changed parents add further ones.
-//! - `joins` has no empty entry. `newest_runs` holds only jobs that have or had children.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::turn::{Cause, Turn};
 use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Outcome, Trigger};
+use crate::jobs::job::Job;
 use crate::jobs::lineage::{Lineage, Origins};
 use crate::jobs::options::RunOn;
 use crate::jobs::run_details::RunRequest;
@@ -22,10 +23,10 @@ use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values::Values;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::command_result::Rows;
-use crate::state::joins::{Decision, End, Ending, Join, OPEN_RUNS_MAX};
+use crate::state::admission::Admission;
+use crate::state::command_result::{Fate, Rows};
+use crate::state::flows::joins::{Decision, End, Ending, OPEN_RUNS_MAX};
 use crate::state::level::Level;
-use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
 
 /// Ends of runs, as commands report them.
@@ -35,7 +36,7 @@ impl State {
         if self.level < Level::JOINS {
             return self.follow_unmatched(turn, &row.job, group);
         }
-        if !self.end_for_backfill(row, group.status() == JobStatus::Success) {
+        if !self.end_for_backfill(turn, row, group.status() == JobStatus::Success) {
             return;
         }
         note_results(turn, row, group);
@@ -55,7 +56,7 @@ impl State {
         if self.level < Level::JOINS {
             return self.follow_late_unmatched(turn, &row.job, group);
         }
-        if !self.end_for_backfill(row, true) {
+        if !self.end_for_backfill(turn, row, true) {
             return;
         }
         note_results(turn, row, group);
@@ -63,10 +64,10 @@ impl State {
         let (again, others): (Vec<JobName>, Vec<JobName>) =
             self.children_of(&row.job).cloned().partition(|it| self.run_on(it) == RunOn::Success);
         for child in &others {
-            self.edit_join(child, |join| join.amend(end.run));
+            self.flows.edit_join(child, |join| join.amend(end.run));
         }
         if !is_planted(Fault::LateSuccessStartsNoChild) {
-            self.reopen(&row.job, &again, &end.lineage.origins);
+            self.flows.reopen(&row.job, &again, &end.lineage.origins, &self.catalog);
             turn.ends.extend(again.into_iter().map(|child| (child, end.clone())));
         }
     }
@@ -79,10 +80,10 @@ impl State {
             return;
         }
         // The children of a repeat have been decided in an earlier round.
-        if !self.end_for_backfill(row, false) || row.course.workflow.is_some() {
+        if !self.end_for_backfill(turn, row, false) || row.course.workflow.is_some() {
             return;
         }
-        if self.parents_of(&row.job).is_empty() {
+        if self.catalog.parents_of(&row.job).is_empty() {
             turn.unstarted.insert(row.id);
         } else if let Some(end) = self.end_of(row, ending) {
             self.pass_on(turn, &end);
@@ -91,23 +92,22 @@ impl State {
 
     /// Lets a run by hand of a child count for the newest runs of its first jobs.
     pub(super) fn join_newest(&mut self, turn: &Turn, job: &JobName, rows: Rows) {
-        if self.level < Level::JOINS || self.is_first(job) || !self.open.contains_key(&rows.first) {
+        if self.level < Level::JOINS
+            || self.flows.is_first(job)
+            || !self.runs.open().contains_key(&rows.first)
+        {
             return;
         }
         let lineage = Arc::new(self.newest_lineage(job, turn.stamp));
-        for id in rows.ids() {
-            if let Some(row) = self.open.get_mut(&id) {
-                Arc::make_mut(row).course.lineage = Some(Arc::clone(&lineage));
-            }
-        }
+        rows.ids().for_each(|id| self.runs.set_lineage(id, Arc::clone(&lineage)));
         let children: Vec<JobName> = self.children_of(job).cloned().collect();
-        self.reopen(job, &children, &lineage.origins);
+        self.flows.reopen(job, &children, &lineage.origins, &self.catalog);
     }
 
     /// Returns the end of a run for the children of its job; `None` if no job ever needed it.
     fn end_of(&mut self, row: &Execution, ending: Ending) -> Option<End> {
         let (job, run, time) = (&row.job, row.group, row.time());
-        if !self.children.contains_key(job) && !self.newest_runs.contains_key(job) {
+        if !self.flows.children().contains_key(job) && !self.flows.newest_runs().contains_key(job) {
             return None;
         }
         // The job may have got other first jobs since the run began.
@@ -117,70 +117,40 @@ impl State {
             (first.clone(), known.unwrap_or_else(|| self.run_before(first, run)))
         };
         let lineage = Lineage::new(time, self.firsts_of(job).iter().map(origin).collect());
-        Some(self.end(job, run, ending, Arc::new(lineage)))
+        Some(self.flows.end(job, run, ending, Arc::new(lineage)))
+    }
+
+    /// Returns the newest run of a first job that has ended, with its time if that is known.
+    pub(super) fn newest_run(&self, first: &JobName) -> (ExecutionId, Option<Wall>) {
+        if let Some((run, time)) = self.flows.newest_runs().get(first) {
+            return (*run, Some(*time));
+        }
+        let last = self.job(first).and_then(|job| job.last_group);
+        (last.map(|group| group.id).unwrap_or_default(), None)
+    }
+
+    /// Returns the lineage of a run of `job` that counts for the newest runs of its first jobs.
+    fn newest_lineage(&self, job: &JobName, now: Wall) -> Lineage {
+        let firsts = self.firsts_of(job);
+        let runs = || firsts.iter().map(|first| (first, self.newest_run(first)));
+        Lineage::new(
+            runs().filter_map(|(_, (_, time))| time).max().unwrap_or(now),
+            runs().map(|(first, (run, _))| (first.clone(), run)).collect(),
+        )
     }
 
     /// Returns the run of `first` for which `run` counts if it does not descend from one: the last
     /// ended run, unless that began later. All such older runs count for one without an id.
-    fn run_before(&self, first: &JobName, run: ExecutionId) -> ExecutionId {
+    pub(super) fn run_before(&self, first: &JobName, run: ExecutionId) -> ExecutionId {
         Some(self.newest_run(first).0).filter(|newest| *newest <= run).unwrap_or_default()
-    }
-
-    /// Returns an end. That of a first job begins a run of its workflows.
-    fn end(&mut self, job: &JobName, run: ExecutionId, ending: Ending, of: Arc<Lineage>) -> End {
-        if !self.is_first(job) {
-            return End { job: job.clone(), run, ending, lineage: of };
-        }
-        if self.newest_runs.get(job).is_none_or(|(newest, _)| *newest < run) {
-            self.newest_runs.insert(job.clone(), (run, of.time));
-        }
-        End { job: job.clone(), run, ending, lineage: Arc::new(Lineage::first(job, run, of.time)) }
     }
 
     fn pass_on(&self, turn: &mut Turn, end: &End) {
         turn.ends.extend(self.children_of(&end.job).map(|child| (child.clone(), end.clone())));
     }
 
-    /// Makes the joins after `job` wait for another end of it, which goes to `children`, and for
-    /// the jobs that will be decided again because of that end.
-    fn reopen(&mut self, job: &JobName, children: &[JobName], origins: &Origins) {
-        let mut again = BTreeSet::new();
-        let mut edges: Vec<_> = children.iter().map(|it| (job.clone(), it.clone())).collect();
-        let mut reached = BTreeSet::new();
-        while let Some((parent, child)) = edges.pop() {
-            self.edit_join(&child, |join| join.reopen(&parent, origins));
-            reached.insert((parent, child.clone()));
-            let will_end = |parent: &JobName| {
-                reached.contains(&(parent.clone(), child.clone()))
-                    || self.joins.get(&child).is_some_and(|join| join.has_open(parent, origins))
-            };
-            if self.parents_of(&child).iter().all(will_end) && again.insert(child.clone()) {
-                edges.extend(self.children_of(&child).map(|next| (child.clone(), next.clone())));
-            }
-        }
-    }
-
-    /// Returns the run of a child for `time` that waits for parents, or else the oldest one: its
-    /// time, and these parents.
-    pub(crate) fn awaited_parents(
-        &self,
-        job: &JobName,
-        time: Option<Wall>,
-    ) -> Option<(Wall, Vec<JobName>)> {
-        self.joins.get(job)?.awaited(&self.parents(job), time)
-    }
-
-    fn run_on(&self, job: &JobName) -> RunOn {
-        self.jobs.get(job).map(|job| job.spec.rules().run_on).unwrap_or_default()
-    }
-
-    fn edit_join<T>(&mut self, job: &JobName, edit: impl FnOnce(&mut Join) -> T) -> T {
-        let mut join = self.joins.remove(job).unwrap_or_default();
-        let result = edit(Arc::make_mut(&mut join));
-        if !join.is_empty() {
-            self.joins.insert(job.clone(), join);
-        }
-        result
+    pub(super) fn run_on(&self, job: &JobName) -> RunOn {
+        self.job(job).map(|job| job.spec.rules().run_on).unwrap_or_default()
     }
 }
 
@@ -197,23 +167,26 @@ impl State {
     pub(super) fn follow_all(&mut self, turn: &mut Turn) {
         // The joins to look through, and whether their newest run may be incomplete too.
         let mut touched = BTreeMap::new();
-        for (job, has_other_parents) in self.update_firsts() {
-            if self.joins.contains_key(&job) {
+        for (job, has_other_parents) in self.update_firsts(turn) {
+            if self.flows.joins().contains_key(&job) {
                 let parents = self.parents(&job);
-                let ends = self.edit_join(&job, |join| join.rewire(&parents, has_other_parents));
+                let ends =
+                    self.flows.edit_join(&job, |join| join.rewire(&parents, has_other_parents));
                 turn.ends.extend(ends.into_iter().map(|end| (job.clone(), end)));
                 touched.insert(job, true);
             }
         }
         self.advance_runs(turn);
-        if self.level < Level::JOINS || self.children.is_empty() {
+        if self.level < Level::JOINS || self.flows.children().is_empty() {
             return;
         }
         let mut seen = self.skip_after_unstarted(turn, 0);
         loop {
             while let Some((child, end)) = turn.ends.pop_front() {
                 let (parents, run_on) = (self.parents(&child), self.run_on(&child));
-                if let Some(decision) = self.edit_join(&child, |it| it.add(&parents, run_on, end)) {
+                if let Some(decision) =
+                    self.flows.edit_join(&child, |it| it.add(&parents, run_on, end))
+                {
                     self.carry_out_decision(turn, &child, decision);
                 }
                 if !parents.shared().is_empty() {
@@ -243,7 +216,7 @@ impl State {
                 && row.course.workflow.is_none()
                 && matches!(row.outcome, Outcome::Skipped | Outcome::Missed | Outcome::Cancelled);
             let counts = is_scheduled || turn.unstarted.contains(&row.id);
-            (counts && self.children.contains_key(&row.job)).then(|| Arc::clone(row))
+            (counts && self.flows.children().contains_key(&row.job)).then(|| Arc::clone(row))
         });
         for row in unstarted.collect::<Vec<_>>() {
             let times = row.span.map(|span| format!(" {} times", span.count)).unwrap_or_default();
@@ -251,10 +224,10 @@ impl State {
             let time = row.span.map_or(row.time(), |span| span.last);
             let lineage = Some(Arc::new(Lineage::new(time, Origins::new())));
             let cause = Cause { after: Some(row.id), lineage, request: None };
-            for name in self.parents_first(std::iter::once(&row.job)).iter().skip(1) {
-                if let Some(job) = self.jobs.get(name) {
+            for name in self.flows.parents_first(std::iter::once(&row.job)).iter().skip(1) {
+                if let Some(job) = self.job(name) {
                     turn.pass_child(
-                        self.retimed(job).as_ref().unwrap_or(job),
+                        self.catalog.retimed(job).as_ref().unwrap_or(job),
                         cause.clone(),
                         &reason,
                     );
@@ -267,7 +240,7 @@ impl State {
     /// Starts or skips a child.
     fn carry_out_decision(&mut self, turn: &mut Turn, child: &JobName, decision: Decision) {
         self.update_times(child);
-        let Some(job) = self.jobs.get(child).cloned() else { return };
+        let Some(job) = self.job(child).cloned() else { return };
         let Decision { refusal, after, lineage, if_skipped } = decision;
         let inherited = Some(Arc::clone(&lineage)).filter(|_| !is_planted(Fault::TimeNotInherited));
         let rules = job.spec.rules();
@@ -282,7 +255,7 @@ impl State {
             None => self.start_child(turn, &job, cause),
         };
         if let Some(record) = record.filter(|_| !is_planted(Fault::SkipNotPassedOn)) {
-            let end = self.end(child, record, if_skipped, lineage);
+            let end = self.flows.end(child, record, if_skipped, lineage);
             self.pass_on(turn, &end);
         }
     }
@@ -290,7 +263,8 @@ impl State {
     /// Skips the runs of a child for which a parent cannot end any more, and those beyond
     /// [`OPEN_RUNS_MAX`].
     fn give_up_runs(&mut self, turn: &mut Turn, job: &JobName, all: bool) {
-        let overtaken = self.joins.get(job).map(|join| join.overtaken(all)).unwrap_or_default();
+        let overtaken =
+            self.flows.joins().get(job).map(|join| join.overtaken(all)).unwrap_or_default();
         if overtaken.is_empty() {
             return;
         }
@@ -300,15 +274,19 @@ impl State {
                 let firsts: Vec<&str> = key.keys().map(JobName::as_str).collect();
                 format!("its parent {parent} has no result for this run of {}", firsts.join(", "))
             };
-            if let Some(decision) = self.edit_join(job, |it| it.give_up(&parents, &key, reason)) {
+            if let Some(decision) =
+                self.flows.edit_join(job, |it| it.give_up(&parents, &key, reason))
+            {
                 self.carry_out_decision(turn, job, decision);
             }
         }
-        while let Some(key) = self.joins.get(job).and_then(|join| join.surplus(&parents)) {
+        while let Some(key) = self.flows.joins().get(job).and_then(|join| join.surplus(&parents)) {
             let reason = |parent: &JobName| {
                 format!("its parent {parent} is more than {OPEN_RUNS_MAX} runs behind the others")
             };
-            if let Some(decision) = self.edit_join(job, |it| it.give_up(&parents, &key, reason)) {
+            if let Some(decision) =
+                self.flows.edit_join(job, |it| it.give_up(&parents, &key, reason))
+            {
                 self.carry_out_decision(turn, job, decision);
             }
         }
@@ -317,59 +295,48 @@ impl State {
     /// Returns those of the runs `keys` for which no job before `job` is active or undecided. The
     /// search goes upwards, and ends as soon as it has found them all.
     fn finished_before(&self, job: &JobName, mut keys: Vec<Origins>) -> Vec<Origins> {
-        let mut earlier: Vec<&JobName> = self.parents_of(job).iter().collect();
+        let mut earlier: Vec<&JobName> = self.catalog.parents_of(job).iter().collect();
         let mut seen: BTreeSet<&JobName> = earlier.iter().copied().collect();
         let mut next = 0;
         while let Some(name) = earlier.get(next).copied().filter(|_| !keys.is_empty()) {
             next += 1;
-            let rows = self.jobs.get(name).into_iter().flat_map(|job| self.open_of(job));
+            let rows = self.job(name).into_iter().flat_map(|job| self.open_of(job));
             let lineages = rows.filter_map(|row| row.course.lineage.as_ref());
             let active: BTreeSet<ExecutionId> = lineages
                 .flat_map(|lineage| lineage.origins.values().copied())
-                .chain(self.joins.get(name).into_iter().flat_map(|join| join.pending()))
+                .chain(self.flows.joins().get(name).into_iter().flat_map(|join| join.pending()))
                 .collect();
             keys.retain(|key| !key.values().any(|run| active.contains(run)));
-            earlier.extend(self.parents_of(name).iter().filter(|parent| seen.insert(parent)));
+            earlier
+                .extend(self.catalog.parents_of(name).iter().filter(|parent| seen.insert(parent)));
         }
         keys
     }
-}
 
-/// The upgrade of a cluster.
-impl State {
-    /// Converts the workflows in progress when the cluster reaches [`Level::JOINS`].
-    ///
-    /// Runs from before have no lineage. One that was created after the last ended run of a first
-    /// job counts for that run, and all older ones for one run before it. So ends that an earlier
-    /// failure has left behind never meet the next run, and a workflow in progress continues.
-    pub(super) fn begin_joins(&mut self, turn: &mut Turn) {
-        let is_of_child = |row: &&Arc<Execution>| !self.is_first(&row.job);
-        let rows = self.open.values().chain(self.lost.values()).filter(is_of_child);
-        let guess = |row: &Arc<Execution>| (row.id, self.guess(&row.job, row.group, row.due));
-        for (id, lineage) in rows.map(guess).collect::<Vec<_>>() {
-            if let Some(row) = self.open.get_mut(&id).or_else(|| self.lost.get_mut(&id)) {
-                Arc::make_mut(row).course.lineage = Some(lineage);
+    /// Creates the run of a child whose parents allow it. Returns the record if its own rules skip
+    /// it.
+    pub(super) fn start_child(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        cause: Cause,
+    ) -> Option<ExecutionId> {
+        let spec = &job.spec;
+        let reason = if spec.disabled {
+            "the job is disabled".to_owned()
+        } else if let Some(starts) = spec.starts_at.filter(|at| *at > turn.stamp) {
+            format!("the job starts at {starts}")
+        } else if let Some(expired) = spec.expires_at.filter(|at| *at < turn.stamp) {
+            format!("the job has expired at {expired}")
+        } else if let Admission::Skip(hold) = self.admit_run(turn, job) {
+            hold.to_string()
+        } else {
+            if is_planted(Fault::ChildOpenedTwice) {
+                self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause.clone());
             }
-        }
-        for job in self.firsts.keys().cloned().collect::<Vec<_>>() {
-            let newest = |first: &JobName| (first.clone(), self.newest_run(first).0);
-            let decided = self.parents(&job).shared().iter().map(newest).collect();
-            self.edit_join(&job, |join| *join = Join::after(decided));
-        }
-        for (child, ends) in std::mem::take(&mut self.met) {
-            let has_failed = self.run_on(&child) == RunOn::Failure;
-            for (job, run) in ends {
-                let ending = if has_failed { Ending::Failed } else { Ending::Succeeded };
-                // The child gets the time of a parent that ends later.
-                let lineage = self.guess(&job, run, Wall::EPOCH);
-                turn.ends.push_back((child.clone(), End { job, run, ending, lineage }));
-            }
-        }
-    }
-
-    /// Returns the lineage of a run from before the upgrade.
-    fn guess(&self, job: &JobName, run: ExecutionId, time: Wall) -> Arc<Lineage> {
-        let origin = |first: &JobName| (first.clone(), self.run_before(first, run));
-        Arc::new(Lineage::new(time, self.firsts_of(job).iter().map(origin).collect()))
+            let rows = self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause);
+            return (rows.fate == Fate::Ends).then_some(rows.first);
+        };
+        Some(turn.pass_child(job, cause, &reason))
     }
 }

@@ -1,44 +1,27 @@
-//! Queries and changes of the [cluster-wide settings](ClusterRule): limits, pauses, calendars and
-//! defaults.
+//! Changes of the [cluster-wide settings](ClusterRule), and of tokens, roles and teams.
 
-use crate::id::{ExecutionId, JobName};
+use super::turn::Turn;
+use crate::id::JobName;
+use crate::jobs::access::AccessChange;
 use crate::jobs::definitions::Definition;
 use crate::jobs::execution::Outcome;
-use crate::jobs::job::JobSpec;
-use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::teams::Team;
 use crate::state::State;
+use crate::state::capacity::limits::LIMITS_MAX;
+use crate::state::capacity::pauses::{OPEN_MAX, Pause, Pauses};
+use crate::state::catalog::pass_tasks::Times;
 use crate::state::command::ClusterRule;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
-use crate::state::limits::{LIMITS_MAX, Limits};
-use crate::state::pauses::{OPEN_MAX, Pause, Pauses};
-use crate::state::turn::Turn;
 use crate::time::Wall;
 
 impl State {
-    /// Returns the limits on runs of jobs with a label.
-    pub fn limits(&self) -> &Limits {
-        &self.limits
-    }
-
-    /// Returns the pauses in force, and the last ones that ended.
-    pub fn pauses(&self) -> &Pauses {
-        &self.pauses
-    }
-
-    /// Returns the cluster's default for late scheduled times.
-    pub fn misfire(&self) -> Misfire {
-        self.misfire
-    }
-
-    /// Returns what happens with late scheduled times of this job, by its own options and the
-    /// cluster's defaults.
-    pub fn misfire_of(&self, spec: &JobSpec) -> Misfire {
-        spec.rules().misfire.or(self.misfire)
-    }
-
-    pub(super) fn set_rule(&mut self, turn: &Turn, rule: &ClusterRule) -> Result<Applied, Reject> {
+    pub(super) fn set_rule(
+        &mut self,
+        turn: &mut Turn,
+        rule: &ClusterRule,
+    ) -> Result<Applied, Reject> {
         match rule {
             ClusterRule::Limit { label, max } => self.set_limit(label, *max)?,
             ClusterRule::Pause { scope, reason, allows_edits } => {
@@ -57,10 +40,16 @@ impl State {
                     return Err(Reject::RuleNotFound);
                 }
             }
-            ClusterRule::Calendar { name, days } => self.set_calendar(turn, name, days.as_ref())?,
-            ClusterRule::Misfire(misfire) => self.misfire = *misfire,
-            ClusterRule::Secret { name, secret } => self.set_secret(name, secret.as_ref())?,
-            ClusterRule::Notify { name, rule } => self.set_notify(name, rule.as_ref())?,
+            ClusterRule::Calendar { name, days } => {
+                if self.catalog.set_calendar(name, days.as_ref())? {
+                    self.begin_retiming(turn, turn.stamp, Times::Calendar(name.clone()));
+                }
+            }
+            ClusterRule::Misfire(misfire) => self.catalog.set_misfire(*misfire),
+            ClusterRule::Secret { name, secret } => {
+                self.security.set_secret(name, secret.as_ref())?
+            }
+            ClusterRule::Notify { name, rule } => self.alerts.set_notify(name, rule.as_ref())?,
         }
         Ok(Applied::SettingsChanged)
     }
@@ -74,12 +63,13 @@ impl State {
         allows_edits: bool,
     ) -> Result<(), Reject> {
         // The whole cluster can always be paused, for an emergency.
-        let has_place = *scope == Scope::Cluster || self.pauses.get(scope).is_some();
-        if self.pauses.len() >= OPEN_MAX && !(has_place && self.level >= Level::NO_SILENT_LIMITS) {
-            return Err(Reject::TooManyRules(self.pauses.len() as u64));
+        let has_place = *scope == Scope::Cluster || self.pauses().get(scope).is_some();
+        if self.pauses().len() >= OPEN_MAX && !(has_place && self.level >= Level::NO_SILENT_LIMITS)
+        {
+            return Err(Reject::TooManyRules(self.pauses().len() as u64));
         }
         if let Scope::Job(name) = scope
-            && !self.jobs.contains_key(name)
+            && !self.catalog.jobs().contains_key(name)
         {
             return Err(Reject::JobNotFound);
         }
@@ -93,20 +83,17 @@ impl State {
 
     fn set_limit(&mut self, label: &str, max: Option<u32>) -> Result<(), Reject> {
         let is_change =
-            self.limits.max_of(label).is_some() && self.level >= Level::NO_SILENT_LIMITS;
-        if max.is_some() && self.limits.len() >= LIMITS_MAX && !is_change {
-            return Err(Reject::TooManyRules(self.limits.len() as u64));
+            self.limits().max_of(label).is_some() && self.level >= Level::NO_SILENT_LIMITS;
+        if max.is_some() && self.limits().len() >= LIMITS_MAX && !is_change {
+            return Err(Reject::TooManyRules(self.limits().len() as u64));
         }
         let has_label = |job: &JobName| {
-            self.jobs.get(job).is_some_and(|it| it.spec.has_label(label))
+            self.job(job).is_some_and(|it| it.spec.has_label(label))
                 && !self.teams().is_foreign(label, job.as_str())
         };
-        let has_node = self.open.values().filter(|record| record.outcome != Outcome::Waiting);
-        let mut runs: Vec<ExecutionId> =
-            has_node.filter(|record| has_label(&record.job)).map(|record| record.group).collect();
-        runs.sort_unstable();
-        runs.dedup();
-        self.limits.set(label, max, runs);
+        let has_node = self.open().filter(|record| record.outcome != Outcome::Waiting);
+        let runs = has_node.filter(|record| has_label(&record.job)).map(|it| it.group).collect();
+        self.capacity.set_limit(label, max, runs);
         self.sort_queues();
         Ok(())
     }
@@ -114,17 +101,36 @@ impl State {
     /// Changes the pauses, and updates the timetable, which does not list jobs that are paused by
     /// name or by label. A pause of the whole cluster does not change it.
     fn change_pause<T>(&mut self, scope: &Scope, change: impl FnOnce(&mut Pauses) -> T) -> T {
-        let was_paused = self.pauses.get(scope).is_some();
-        let changed = change(&mut self.pauses);
+        let was_paused = self.pauses().get(scope).is_some();
+        let changed = self.capacity.change_pauses(change);
         self.trim_pauses();
         self.forget_owner(&Definition::Pause(scope.clone(), None));
         match scope {
-            Scope::Job(name) => self.job(name).cloned().into_iter().for_each(|it| self.relist(&it)),
-            Scope::Label(label) if was_paused != self.pauses.get(scope).is_some() => {
-                self.begin_relisting(label);
+            Scope::Job(name) => {
+                if let Some(job) = self.job(name).cloned() {
+                    self.catalog.relist(&job, self.capacity.pauses());
+                }
+            }
+            Scope::Label(label) if was_paused != self.pauses().get(scope).is_some() => {
+                self.catalog.begin_relisting(label, self.capacity.pauses(), self.level);
             }
             Scope::Label(_) | Scope::Cluster => {}
         }
         changed
+    }
+
+    pub(super) fn change_access(&mut self, change: &AccessChange) -> Result<Applied, Reject> {
+        self.security.change_access(change)?;
+        if let AccessChange::SetTeam { name, team } = change {
+            let both = self.capacity.teams().get(name).zip(team.as_ref());
+            let has_same_names = both.is_some_and(|(old, new)| old.prefixes == new.prefixes);
+            self.capacity.set_teams(&self.security.access().teams);
+            if !has_same_names {
+                let jobs = |team: &Team| self.catalog.jobs_under(&team.prefixes).count();
+                self.capacity.recount(jobs, self.runs.open().values());
+                self.sort_queues();
+            }
+        }
+        Ok(Applied::SettingsChanged)
     }
 }

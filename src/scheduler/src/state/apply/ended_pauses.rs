@@ -1,44 +1,42 @@
-//! Removes ended [pauses](super::pauses) that no job needs any more.
+//! Removes ended [pauses](crate::state::pauses) that no job needs any more.
 //!
 //! The scheduled times in a pause are skipped after its end, by the leader. Any number of pauses
 //! can end before that, so each one is kept while a job has undecided times in it.
 
 use std::collections::BTreeSet;
 
+use imbl::OrdMap;
+
 use crate::jobs::job::Job;
 use crate::jobs::pause_scope::Scope;
-use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::capacity::pauses::{Pause, Pauses, scopes_of};
 use crate::state::level::Level;
-use crate::state::pauses::{Pause, scopes_of};
 use crate::time::Wall;
-
-/// The least number of pauses that are added between two searches for obsolete ones. A search reads
-/// all jobs that are paused or late.
-const SWEEP_EVERY: u64 = 256;
 
 impl State {
     /// Limits the number of ended pauses, after one may have ended.
     pub(super) fn trim_pauses(&mut self) {
-        let Some(pause) = self.pauses.take_surplus() else { return };
+        let Some(pause) = self.capacity.change_pauses(Pauses::take_surplus) else { return };
         if self.level < Level::NO_SILENT_LIMITS || is_planted(Fault::EndedPauseForgotten) {
             return;
         }
-        self.pauses.older.push(pause);
         // A job that a pass has not reached may get an earlier time.
-        if self.pauses.older.len > self.pauses.older.sweep_above && !self.pass.retimes() {
-            let needed = self.needed_pauses();
-            let mut older =
-                self.pauses.older.filtered(|it| needed.contains(&(&it.scope, it.until)));
-            older.sweep_above = older.len * 2 + limit(Limit::EndedPauses, SWEEP_EVERY);
-            self.pauses.older = older;
+        if self.capacity.change_pauses(|pauses| pauses.keep(pause))
+            && !self.catalog.pass().retimes()
+        {
+            let older = self.pauses().older().clone();
+            let needed = self.needed_pauses(&older);
+            self.capacity.change_pauses(|pauses| pauses.sweep(&needed));
         }
     }
 
     /// Returns the scope and the end of each older pause in which a job may have undecided times.
-    fn needed_pauses(&self) -> BTreeSet<(&Scope, Option<Wall>)> {
-        let by_scope = &self.pauses.older.by_scope;
+    fn needed_pauses<'a>(
+        &self,
+        by_scope: &'a OrdMap<Scope, Vec<Pause>>,
+    ) -> BTreeSet<(&'a Scope, Option<Wall>)> {
         let (mut needed, mut last_shared_end) = (BTreeSet::new(), None);
         for (scope, pauses) in by_scope {
             match scope {
@@ -51,7 +49,7 @@ impl State {
             }
         }
         if let Some(end) = last_shared_end {
-            let names = self.timetable.all_before(end).chain(&self.late);
+            let names = self.catalog.timetable().all_before(end).chain(self.catalog.late());
             for job in names.filter_map(|name| self.job(name)) {
                 let lists = scopes_of(&job.spec).filter_map(|scope| by_scope.get(&scope));
                 needed.extend(lists.flat_map(|pauses| self.needs(job, pauses)));
@@ -68,7 +66,7 @@ impl State {
         pauses: &'a [Pause],
     ) -> impl Iterator<Item = (&'a Scope, Option<Wall>)> + use<'a> {
         let lasts = |pause: &&Pause| pause.until.is_none_or(|end| end > self.last_stamp);
-        let open = scopes_of(&job.spec).filter_map(|scope| self.pauses.get(&scope));
+        let open = scopes_of(&job.spec).filter_map(|scope| self.pauses().get(&scope));
         let covered_from = open.filter(lasts).map(|pause| pause.from).min();
         let is_uncovered = move |at: Wall| covered_from.is_none_or(|from| at < from);
         let first = first_undecided(job).filter(|at| is_uncovered(*at));

@@ -7,16 +7,16 @@
 
 use std::sync::Arc;
 
-use super::execution_results::{book, count};
 use super::failing_jobs::note_node;
 use super::turn::Turn;
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Execution, Outcome, RunResult};
+use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, Outcome, RunResult};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::{Group, JobStatus};
+use crate::jobs::text_ends::{head, tail};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::command_result::{Applied, Reject};
+use crate::state::command_result::{Applied, REASON_LEN_MAX, Reject};
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -31,17 +31,18 @@ impl State {
         at: Wall,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let Some(record) = self.open.get_mut(&id) else {
+        let Some(record) = self.runs.open().get(&id) else {
             self.find_again(id, Outcome::Running);
             return Ok(Applied::Started);
         };
         // No order was sent for one that waits for slots.
         if record.outcome == Outcome::Claimed && !record.course.awaits_slots {
-            let record = Arc::make_mut(record);
-            record.outcome = Outcome::Running;
-            record.started_at = Some(at.max(record.not_before).min(turn.stamp));
             let before = record.course.marks;
-            record.course.marks = before.and(record.course.expect.marks(record, turn.stamp));
+            self.runs.edit(id, |record| {
+                record.outcome = Outcome::Running;
+                record.started_at = Some(at.max(record.not_before).min(turn.stamp));
+                record.course.marks = before.and(record.course.expect.marks(record, turn.stamp));
+            });
             self.notice_start(turn.stamp, before, id);
         }
         Ok(Applied::Started)
@@ -65,7 +66,7 @@ impl State {
             | Outcome::Waiting => return Err(Reject::NotAnEnd),
         }
         turn.check_claimed(id)?;
-        let known = self.open.get(&id).or_else(|| self.lost.get(&id));
+        let known = self.open_execution(id).or_else(|| self.runs.lost().get(&id));
         // Only its steps can end the run of a workflow.
         if known.is_some_and(|record| record.course.workflow.is_some() || record.is_approval()) {
             return Err(Reject::NotAnEnd);
@@ -81,7 +82,7 @@ impl State {
             None => result,
         };
         let mut retry = None;
-        if let Some(record) = self.remove_open(id) {
+        if let Some(record) = self.remove_open(turn, id) {
             retry = self.close(turn, record, result);
         } else if result.outcome == Outcome::Lost {
             self.find_again(id, Outcome::Lost);
@@ -99,9 +100,10 @@ impl State {
         record: Arc<Execution>,
         result: &RunResult,
     ) -> Option<ExecutionId> {
+        debug_assert!(!result.outcome.is_open(), "{} ends as {:?}", record.id, result.outcome);
         let marks = record.course.marks;
         let mut record = book(record, result, turn.stamp);
-        self.spend_output(&mut record, turn.stamp);
+        self.capacity.spend_output(&mut record, turn.stamp);
         self.notice_marks(turn.stamp, marks, &record);
         let Some(job) = self.job_of(&record) else {
             self.leave_group(&record);
@@ -122,7 +124,7 @@ impl State {
             let (reason, output) = (String::new(), Arc::from(""));
             self.store_lost(Arc::new(Execution { reason, output, ..record.clone() }));
         } else if record.outcome == Outcome::Succeeded && record.course.recovery.is_some() {
-            self.spare_others(&job, record.first_lost());
+            self.runs.spare_others(&job, record.first_lost());
         }
         match record.course.step {
             Some(_) => self.end_in_step(turn, record, retry.is_none(), ended),
@@ -163,31 +165,49 @@ impl State {
         if is_done && self.children_of(name).next().is_none() && self.check_idle(name).is_ok() {
             self.forget_job(turn, &job.spec.name);
         } else {
-            self.store_job(Arc::new(job));
+            self.store_job(turn, Arc::new(job));
         }
     }
+}
 
-    /// Counts an ended execution in its group. Returns the group if it was the last open one.
-    pub(super) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
-        let group = self.groups.get_mut(&record.group)?;
-        group.open = group.open.saturating_sub(1);
-        let counts_as = if record.is_spare() { Outcome::Succeeded } else { record.outcome };
-        match counts_as {
-            Outcome::Succeeded => group.succeeded = group.succeeded.saturating_add(1),
-            Outcome::Failed | Outcome::Lost | Outcome::Cancelled => {
-                group.failed = group.failed.saturating_add(1);
-            }
-            // An execution that never had a node.
-            Outcome::Claimed
-            | Outcome::Running
-            | Outcome::Skipped
-            | Outcome::Missed
-            | Outcome::Waiting => {}
+/// Returns the execution with its result.
+pub(super) fn book(record: Arc<Execution>, result: &RunResult, stamp: Wall) -> Execution {
+    let output = tail(&result.output, OUTPUT_LEN_MAX);
+    let mut record = Arc::unwrap_or_clone(record);
+    // The node did not report a start before the end, so the execution had started by now at the
+    // latest.
+    if result.outcome == Outcome::Succeeded && record.started_at.is_none() {
+        record.started_at = Some(stamp);
+    }
+    record.finished_at = Some(stamp);
+    record.outcome = result.outcome;
+    record.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
+    if let (Outcome::Failed, Some(reason)) = (record.outcome, &record.course.cancelled) {
+        record.outcome = Outcome::Cancelled;
+        record.reason = head(reason, REASON_LEN_MAX).to_owned();
+    }
+    record.course.marks = record.course.marks.and(record.course.expect.marks(&record, stamp));
+    record.course.results = (!result.results.is_empty()).then(|| Arc::new(result.results.clone()));
+    record.exit_code = result.exit_code;
+    record.output = Arc::from(output);
+    record.output_truncated = result.output_truncated || output.len() < result.output.len();
+    record
+}
+
+pub(super) fn count(job: &mut Job, outcome: Outcome, stamp: Wall) {
+    match outcome {
+        Outcome::Succeeded => {
+            job.success_count = job.success_count.saturating_add(1);
+            job.last_success = Some(stamp);
         }
-        if group.open > 0 {
-            return None;
+        Outcome::Failed | Outcome::Lost | Outcome::Cancelled => {
+            job.error_count = job.error_count.saturating_add(1);
+            job.last_error = Some(stamp);
         }
-        self.limits.free(record.group);
-        self.groups.remove(&record.group)
+        Outcome::Claimed
+        | Outcome::Running
+        | Outcome::Skipped
+        | Outcome::Missed
+        | Outcome::Waiting => {}
     }
 }

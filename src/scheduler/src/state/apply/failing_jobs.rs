@@ -1,7 +1,5 @@
 //! What the end of a run means for the options `pause_after_failures` and `sticky`.
 
-use super::State;
-use super::admission::Reason;
 use super::turn::Turn;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
@@ -10,6 +8,8 @@ use crate::jobs::notifications::Occasion;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::JobStatus;
 use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::reasons::Reason;
 
 /// Remembers the node on which an execution of a sticky job has succeeded.
 pub(super) fn note_node(job: &mut Job, record: &Execution) {
@@ -43,7 +43,7 @@ impl State {
         if !matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed)
             || record.outcome == Outcome::Cancelled
             || record.backfill().is_some()
-            || self.pauses.get(&scope).is_some()
+            || self.pauses().get(&scope).is_some()
         {
             return false;
         }

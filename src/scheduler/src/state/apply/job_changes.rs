@@ -4,15 +4,15 @@
 //! - If a change of a job cancels a scheduled time that was already due, the history gets a
 //!   `missed` record for it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::late_runs::CHANGED;
 use super::turn::Turn;
-use super::workflows::ParentError;
 use crate::history::change::Change;
 use crate::id::{JobName, Revision};
 use crate::jobs::definitions::{Definition, Edit};
-use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::late_times::Span;
 use crate::jobs::pause_scope::Scope;
@@ -23,6 +23,7 @@ use crate::state::State;
 use crate::state::command::{Counts, Timing};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
+use crate::state::queries::workflows::ParentError;
 use crate::time::Wall;
 
 /// Commands that change job definitions.
@@ -37,19 +38,17 @@ impl State {
             ParentError::NotFound(_) => Reject::ParentNotFound,
             ParentError::Circle(_) => Reject::Circle,
         })?;
-        if spec.rules().calendars.iter().any(|name| !self.calendars.contains_key(name)) {
+        if spec.rules().calendars.iter().any(|name| !self.catalog.calendars().contains_key(name)) {
             return Err(Reject::RuleNotFound);
         }
-        let mut spec = JobSpec::clone(spec);
-        self.shared.share(&mut spec);
-        let spec = &Arc::new(spec);
-        let Some(old) = self.jobs.get(&spec.name).cloned() else {
+        let spec = &self.catalog.share(spec);
+        let Some(old) = self.job(&spec.name).cloned() else {
             self.check_job_quota(&spec.name)?;
             let mut job = Job::new(Arc::clone(spec), turn.index, turn.stamp);
             job.anchor = timing.anchor;
             retime(&mut job, turn, timing);
             let job = Arc::new(job);
-            self.store_job(Arc::clone(&job));
+            self.store_job(turn, Arc::clone(&job));
             return Ok(Applied::Put { job, created: true });
         };
         if old.spec == *spec {
@@ -68,6 +67,7 @@ impl State {
         spec: &Arc<JobSpec>,
         timing: Timing,
     ) -> Arc<Job> {
+        debug_assert_eq!(old.spec.name, spec.name);
         let same_schedule = old.spec.has_schedule_of(spec);
         let keeps_next = old.spec.has_times_of(spec) && !old.spec.disabled && !spec.disabled;
         let mut job = Job { spec: Arc::clone(spec), revision: turn.revision(), ..old.clone() };
@@ -80,7 +80,7 @@ impl State {
             retime(&mut job, turn, timing);
         }
         let job = Arc::new(job);
-        self.store_job(Arc::clone(&job));
+        self.store_job(turn, Arc::clone(&job));
         job
     }
 
@@ -99,7 +99,7 @@ impl State {
 
     /// Checks that a job has no active run with steps, which would stop halfway without its job.
     pub(super) fn check_idle(&self, name: &JobName) -> Result<(), Reject> {
-        match self.jobs.get(name).is_some_and(|job| self.active_runs(job).next().is_some()) {
+        match self.job(name).is_some_and(|job| self.active_runs(job).next().is_some()) {
             true => Err(Reject::RunIsActive),
             false => Ok(()),
         }
@@ -113,11 +113,11 @@ impl State {
             let ended = pause.definition.clone().deleted().into();
             turn.edits.push(Edit::new(pause, ended));
         }
-        let job = self.remove_job(name)?;
+        let job = self.remove_job(turn, name)?;
         let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();
         for record in waiting {
-            self.remove_open(record.id);
+            self.remove_open(turn, record.id);
             self.leave_group(&record);
         }
         self.forget_ended(turn, name);
@@ -131,7 +131,7 @@ impl State {
         revision: Revision,
         next: Option<Wall>,
     ) -> Result<Applied, Reject> {
-        let old = self.jobs.get(name).cloned().ok_or(Reject::JobNotFound)?;
+        let old = self.job(name).cloned().ok_or(Reject::JobNotFound)?;
         if old.revision != revision {
             return Err(Reject::StaleRevision(old.revision));
         }
@@ -140,7 +140,7 @@ impl State {
         miss_overdue(turn, &old);
         retime(&mut job, turn, Timing { anchor: old.anchor, next });
         let job = Arc::new(job);
-        self.store_job(Arc::clone(&job));
+        self.store_job(turn, Arc::clone(&job));
         Ok(Applied::Toggled(job))
     }
 
@@ -150,11 +150,11 @@ impl State {
         turn: &mut Turn,
         name: &JobName,
     ) -> Result<Applied, Reject> {
-        let mut job = self.jobs.get(name).map(|job| (**job).clone()).ok_or(Reject::JobNotFound)?;
+        let mut job = self.job(name).map(|job| (**job).clone()).ok_or(Reject::JobNotFound)?;
         (job.success_count, job.error_count) = (0, 0);
         (job.last_success, job.last_error) = (None, None);
         let job = Arc::new(job);
-        self.store_job(Arc::clone(&job));
+        self.store_job(turn, Arc::clone(&job));
         let awaited = self.awaited_lost(&job);
         self.forget_ended(turn, name);
         awaited.into_iter().for_each(|record| self.store_lost(record));
@@ -163,15 +163,22 @@ impl State {
 
     /// Deletes the history of a job, and what is remembered of its lost executions.
     fn forget_ended(&mut self, turn: &mut Turn, name: &JobName) {
-        self.forget_lost(name);
+        for id in self.runs.lost_by_job().of(name).collect::<Vec<_>>() {
+            self.remove_lost(id);
+        }
         turn.changes.push(Change::Forget(name.clone()));
     }
 }
 
 impl State {
     /// Raises the counters of a job to those of another cluster, where these are greater.
-    pub(super) fn count_more(&mut self, name: &JobName, counts: Counts) -> Result<Applied, Reject> {
-        let mut job = self.jobs.get(name).map(|job| (**job).clone()).ok_or(Reject::JobNotFound)?;
+    pub(super) fn count_more(
+        &mut self,
+        turn: &mut Turn,
+        name: &JobName,
+        counts: Counts,
+    ) -> Result<Applied, Reject> {
+        let mut job = self.job(name).map(|job| (**job).clone()).ok_or(Reject::JobNotFound)?;
         job.success_count = job.success_count.max(counts.successes);
         job.error_count = job.error_count.max(counts.errors);
         job.last_success = job.last_success.max(counts.last_success);
@@ -182,8 +189,66 @@ impl State {
             job.status = counts.status;
         }
         let job = Arc::new(job);
-        self.store_job(Arc::clone(&job));
+        self.store_job(turn, Arc::clone(&job));
         Ok(Applied::Put { job, created: false })
+    }
+
+    /// Deletes a job and all jobs that depend on it.
+    pub(super) fn delete_tree(
+        &mut self,
+        turn: &mut Turn,
+        name: &JobName,
+    ) -> Result<Applied, Reject> {
+        let root = self.job(name).cloned().ok_or(Reject::JobNotFound)?;
+        let tree = self.own_tree(turn.restricted_role(), name);
+        tree.iter().try_for_each(|it| self.check_idle(it))?;
+        let own: BTreeSet<&JobName> = tree.iter().collect();
+        for name in &tree {
+            let others = self.children_of(name).filter(|it| !own.contains(it)).cloned().collect();
+            self.detach(turn, name, others, "was deleted");
+            self.forget_job(turn, name);
+        }
+        Ok(Applied::Deleted(root))
+    }
+
+    /// Lets the children of `parent` go whose teams it is not shared with any more.
+    fn unshare(&mut self, turn: &mut Turn, old: &JobSpec, new: &JobSpec) {
+        let (before, after) = (&old.rules().shared_with, &new.rules().shared_with);
+        if before == after {
+            return;
+        }
+        let has = |teams: &[String], team: &str| teams.iter().any(|it| it == team);
+        let is_cut_off = |child: &&JobName| {
+            let team = self.teams().owner_of(child.as_str());
+            team != self.teams().owner_of(new.name.as_str())
+                && team.is_some_and(|team| has(before, team) && !has(after, team))
+        };
+        let children = self.children_of(&new.name).filter(is_cut_off).cloned().collect();
+        self.detach(turn, &new.name, children, "is not shared with its team any more");
+    }
+
+    /// Takes `parent` from these jobs. They are disabled, since they must not run without it, and
+    /// their history says why.
+    fn detach(&mut self, turn: &mut Turn, parent: &JobName, children: Vec<JobName>, why: &str) {
+        for child in children {
+            self.update_times(&child);
+            let Some(old) = self.job(&child).cloned() else { continue };
+            let (mut spec, mut rules) = (JobSpec::clone(&old.spec), old.spec.rules().clone());
+            rules.parents.retain(|other| other != parent);
+            if rules.parents.is_empty() {
+                "@manually".clone_into(&mut spec.schedule);
+            }
+            spec.set_rules(rules);
+            let spec = Arc::new(JobSpec { disabled: true, ..spec });
+            let job =
+                self.replace_job(turn, &old, &spec, Timing { anchor: turn.stamp, next: None });
+            let id = turn.draw_id();
+            let mut record = turn.new_row(&job, id, Trigger::Parent, turn.stamp);
+            record.outcome = Outcome::Missed;
+            record.reason = format!("its parent {parent} {why}, so the job was disabled");
+            turn.put_row(record);
+            turn.edits.push(Edit::new(Arc::clone(&old.spec).into(), spec.into()));
+        }
     }
 }
 

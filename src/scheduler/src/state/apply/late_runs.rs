@@ -12,13 +12,13 @@
 
 use std::sync::Arc;
 
+use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::execution::Outcome;
 use crate::jobs::job::Job;
 use crate::state::State;
 use crate::state::claim::{Claim, Plan};
 use crate::state::command_result::Reject;
-use crate::state::turn::Turn;
 use crate::time::TICK;
 
 /// Reason in the history of a scheduled time that was not decided when its job's schedule changed.
@@ -57,7 +57,7 @@ impl State {
             if let Some(rest) = rest {
                 turn.pass(&job, rest, Outcome::Missed, CHANGED);
             }
-            self.store_job(Arc::new(job));
+            self.store_job(turn, Arc::new(job));
             return Ok(Timeliness::Late);
         }
         let (is_new, is_next) = (claim.due > job.cursor, job.next == Some(claim.due));
@@ -84,14 +84,20 @@ impl State {
             }
             job.cursor = job.cursor.max(span.last);
             job.next = claim.next;
-            self.store_job(Arc::new(job));
+            self.store_job(turn, Arc::new(job));
         }
         if is_due { Ok(Timeliness::Present) } else { Err(Reject::NotDue(job.cursor)) }
     }
 
     /// Notes that this claim has started a run: the job does not wait for a node any more.
-    pub(super) fn on_run(&mut self, claim: &Claim, first: ExecutionId, timeliness: Timeliness) {
-        let Some(job) = self.jobs.get(&claim.job) else { return };
+    pub(super) fn on_run(
+        &mut self,
+        turn: &mut Turn,
+        claim: &Claim,
+        first: ExecutionId,
+        timeliness: Timeliness,
+    ) {
+        let Some(job) = self.job(&claim.job) else { return };
         let is_late = timeliness == Timeliness::Late;
         if !is_late && job.late.reason.is_empty() {
             return;
@@ -103,11 +109,6 @@ impl State {
                 late.run = Some(first);
             }
         });
-        self.store_job(Arc::new(job));
-    }
-
-    /// Returns whether a late run of this job is in progress.
-    pub fn runs_late(&self, job: &Job) -> bool {
-        job.late.run.is_some_and(|claim| self.groups.contains_key(&claim))
+        self.store_job(turn, Arc::new(job));
     }
 }

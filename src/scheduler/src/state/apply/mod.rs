@@ -2,28 +2,57 @@
 //!
 //! No command can fail to be applied: whatever it says, the result is an [`Applied`], and
 //! arithmetic saturates. The current time is the time stamp of the entry, never a clock.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `turn` | what lives for one entry |
+//! | `store` | how a job or an execution gets into all parts, and out of them |
+//! | `job_changes`, `renames`, `cluster_rules`, `ended_pauses` | changes of jobs and settings |
+//! | `transactions`, `audit` | many such changes, all or none; their audit log |
+//! | `late_runs`, `clock` | scheduled times that are late or change |
+//! | `new_runs`, `waiting_runs` | how a run begins and gets its nodes |
+//! | `execution_reports`, `retries`, `failing_jobs` | what follows the end of an execution |
+//! | `child_runs`, [`step_runs`], `backfills` | runs that follow from other runs |
+//! | `notifications`, `problem_updates` | what is reported about runs |
+//! | `old_levels` | the rules of earlier releases, and upgrades |
+
+mod audit;
+mod backfills;
+mod child_runs;
+mod clock;
+mod cluster_rules;
+mod ended_pauses;
+mod execution_reports;
+mod failing_jobs;
+mod job_changes;
+mod late_runs;
+mod new_runs;
+mod notifications;
+mod old_levels;
+mod problem_updates;
+mod renames;
+mod retries;
+pub mod step_runs;
+mod store;
+mod transactions;
+pub(super) mod turn;
+mod waiting_runs;
 
 use std::sync::Arc;
 
+use self::turn::Turn;
 use crate::history::change::Change;
 use crate::id::{LogIndex, NodeName};
 use crate::jobs::access::{Rank, Role};
-use crate::jobs::execution::Outcome;
 use crate::jobs::job::Job;
 use crate::planted::stress::spend;
 use crate::planted::{Fault, is_planted};
-use crate::state::cluster_state::is_failing;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::state::run_command::RunCommand;
-use crate::state::turn::Turn;
-use crate::state::write_dedup::{Seen, StoredResult};
+use crate::state::writes::write_dedup::{Seen, StoredResult};
 use crate::state::{NodeRecord, State};
-
-/// The most nodes that the cluster admits: ten times the number of agents that one cluster is
-/// designed for.
-pub const NODE_COUNT_MAX: usize = 65_536;
 
 impl State {
     /// Applies the entry at `index`. Returns the result, and the changes that the entry makes to
@@ -37,16 +66,16 @@ impl State {
         self.applied = Some(index);
         self.last_stamp = self.last_stamp.max(entry.stamp);
         let mut turn = Turn::new(index, self.last_stamp, self.level);
-        self.staged.drop_abandoned(turn.stamp);
+        self.writes.drop_abandoned(turn.stamp);
         let applied = match entry.id {
             None => self.carry_out_for(&mut turn, entry),
-            Some(id) => match self.dedup.look(id) {
+            Some(id) => match self.writes.dedup().look(id) {
                 Seen::Before(answer) => self.repeat(&entry.command, answer),
                 Seen::Forgotten => Applied::Rejected(Reject::Forgotten),
                 Seen::Never => {
                     let applied = self.carry_out_for(&mut turn, entry);
                     if let Some(answer) = StoredResult::of(&applied, self.level) {
-                        self.dedup.remember(id, index, answer);
+                        self.writes.remember(id, index, answer);
                     }
                     applied
                 }
@@ -56,40 +85,6 @@ impl State {
         self.count_ends(index, &turn.changes);
         self.record_problems(turn.stamp, &turn.changes);
         (applied, turn.changes)
-    }
-
-    /// Adds everything that ended with this entry to the totals of the cluster and of the jobs.
-    /// Each record passes here once.
-    fn count_ends(&mut self, index: LogIndex, changes: &[Change]) {
-        if self.level < Level::TOTALS {
-            return;
-        }
-        for change in changes {
-            let Change::Put(record) = change else { continue };
-            if record.course.step.is_some() {
-                continue;
-            }
-            self.note_round(index, record);
-            self.totals.count(record);
-            if let Some(spent) = self.spent_of(&record.job) {
-                spent.totals.count(record);
-            }
-            let job = self.jobs.get_mut(&record.job);
-            if let Some(job) = job.filter(|job| job.created == record.job_created) {
-                Arc::make_mut(job).totals.edit(|totals| {
-                    totals.count(record);
-                    if record.outcome == Outcome::Missed && self.level >= Level::LOST {
-                        totals.missed_at = record.finished_at.unwrap_or(record.claimed_at);
-                    }
-                });
-                if record.outcome == Outcome::Missed {
-                    match is_failing(job) {
-                        true => self.failing.insert(record.job.clone()),
-                        false => self.failing.remove(&record.job),
-                    };
-                }
-            }
-        }
     }
 
     /// Carries out a command and decides about the children of the jobs that it has ended. If a
@@ -108,6 +103,9 @@ impl State {
         let audited = by.map(|by| (by, self.before(turn, &entry.command)));
         let applied = self.carry_out(turn, &entry.command);
         self.follow_all(turn);
+        // An ephemeral job may have been deleted by the end of its steps.
+        self.update_firsts(turn);
+        debug_assert!(turn.stirred.is_empty(), "the backfills of {:?} wait", turn.stirred);
         if let Some((by, before)) = audited {
             self.audit(turn, by, &entry.command, &applied, before);
         }
@@ -137,23 +135,7 @@ impl State {
                 self.cluster = Some(*cluster);
                 Ok(Applied::Founded(*cluster))
             }
-            Command::Raise { level, by } => {
-                if *level > self.level {
-                    if self.level < Level::CLOCK {
-                        self.begin_served();
-                    }
-                    // A cluster whose servers all support tokens when it is founded requires them
-                    // from the start.
-                    if self.cluster.is_none() && *level >= Level::ACCESS {
-                        Arc::make_mut(&mut self.access).is_closed = true;
-                    }
-                    if self.level < Level::JOINS && *level >= Level::JOINS {
-                        self.begin_joins(turn);
-                    }
-                    (self.level, self.raised_by) = (*level, by.clone());
-                }
-                Ok(Applied::SettingsChanged)
-            }
+            Command::Raise { level, by } => Ok(self.raise(turn, *level, by)),
             Command::SetClock { to } => Ok(self.set_clock(turn, *to)),
             Command::Rule(rule) => self.set_rule(turn, rule),
             Command::DeleteTree { name } => self.delete_tree(turn, name),
@@ -161,23 +143,27 @@ impl State {
             Command::Place(placements) => Ok(self.place_all(turn, placements)),
             Command::Mark(marked) => Ok(self.mark_all(turn, marked)),
             Command::ForgetRuns { name } => self.forget_runs(turn, name),
-            Command::Count { name, counts } => self.count_more(name, *counts),
+            Command::Count { name, counts } => self.count_more(turn, name, *counts),
             Command::Access(change) => self.change_access(change),
-            Command::Delivery(result) => self.record_delivery(turn.stamp, result),
-            Command::Told { rule, upto, refusal } => self.told(turn.stamp, rule, *upto, refusal),
+            Command::Delivery(result) => {
+                self.alerts.record_delivery((turn.stamp, self.level), result)
+            }
+            Command::Told { rule, upto, refusal } => {
+                self.alerts.told((turn.stamp, self.level), rule, *upto, refusal)
+            }
             Command::Batch(edits) => self.batch(turn, edits),
             Command::ZoneRules { update, .. } => self.set_zone_rules(turn, update),
             Command::Transaction(part) => self.stage_or_commit(turn, part),
             Command::Run(command) => self.change_run(turn, command),
-            Command::Nodes(news) => Ok(self.learn_of_nodes(turn.stamp, news)),
-            Command::Node(name, change) => self.change_node(turn.stamp, name, change),
+            Command::Nodes(news) => Ok(self.capacity.learn_of_nodes(turn.stamp, news)),
+            Command::Node(name, change) => self.capacity.change_node(turn.stamp, name, change),
             Command::Acknowledge(it) => self.acknowledge(turn, it),
             Command::Pass => {
-                self.continue_pass();
+                self.catalog.continue_pass(self.capacity.pauses());
                 Ok(Applied::SettingsChanged)
             }
         };
-        self.staged.drop_outdated_by(command);
+        self.writes.drop_outdated_by(command);
         if let Some(setting) = command.changed_setting() {
             self.forget_owner(&setting);
         }
@@ -205,7 +191,7 @@ impl State {
                 let Command::PutJob { spec, .. } = command else { return Applied::Repeated };
                 let is_same =
                     |job: &&Arc<Job>| job.spec == *spec || is_planted(Fault::LaterValueAnswered);
-                let job = self.jobs.get(&spec.name).filter(is_same).cloned();
+                let job = self.job(&spec.name).filter(is_same).cloned();
                 job.map_or(Applied::Repeated, |job| Applied::Put { job, created })
             }
             StoredResult::Claimed(claims) => Applied::Claimed(claims),
@@ -215,12 +201,6 @@ impl State {
                 Applied::Repeated
             }
         }
-    }
-
-    /// Returns whether the cluster has admitted as many node names as it can.
-    #[doc(hidden)]
-    pub fn is_full_of_nodes(&self) -> bool {
-        self.nodes.len() >= NODE_COUNT_MAX
     }
 
     fn admit(&mut self, name: &NodeName, node: NodeRecord) -> Result<Applied, Reject> {

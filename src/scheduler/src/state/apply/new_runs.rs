@@ -6,28 +6,25 @@
 //! - An execution's id is the log index of the entry that created it, and its number in that entry.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::admission::{Admission, AdmissionView};
 use super::late_runs::Timeliness;
-use super::level::Level;
-use super::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
-use super::turn::{Cause, REASON_LEN_MAX, Turn};
+use super::turn::{Cause, Turn};
 use super::waiting_runs::in_turn;
 use crate::collections::string_map::StringMap;
 use crate::id::ExecutionId;
-use crate::jobs::execution::{Outcome, Target, Trigger};
-use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::execution::{Execution, Outcome, Target, Trigger};
+use crate::jobs::job::Job;
 use crate::jobs::run_details::RunRequest;
-use crate::jobs::run_status::Group;
 use crate::jobs::text_ends::head;
 use crate::planted::stress::{Limit, limit};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
+use crate::state::admission::{Admission, AdmissionView};
+use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
 use crate::state::claim::{Asked, Claim, Plan};
-use crate::state::command_result::{Applied, Fate, Reject, Rows};
-use crate::state::limits::OPEN_PER_JOB_MAX;
-use crate::time::Wall;
+use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
+use crate::state::level::Level;
+use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
 
 /// Claims: decisions about scheduled times, and manual runs.
 impl State {
@@ -64,37 +61,25 @@ impl State {
         asked: &Asked,
     ) -> Result<Rows, Reject> {
         let Asked { targets, is_forced, settings, request, id, is_hook } = asked;
-        let job = self.jobs.get(&claim.job).ok_or(Reject::JobNotFound)?;
+        let job = self.job(&claim.job).ok_or(Reject::JobNotFound)?;
         let (spec, key) = (Arc::clone(&job.spec), (job.created, id.clone()));
-        if let Some(first) = self.request_ids.run_of(&key, turn.stamp) {
+        if let Some(first) = self.writes.request_ids().run_of(&key, turn.stamp) {
             return Ok(Rows { first, count: 1, fate: Fate::Known });
         }
-        let deliveries = is_hook.then(|| self.next_delivery(&spec, turn.stamp)).transpose()?;
+        let deliveries =
+            is_hook.then(|| self.writes.next_delivery(&spec, turn.stamp)).transpose()?;
         let rows =
             self.claim_with(turn, claim, (targets, *is_forced), settings.as_ref(), Some(request))?;
-        self.deliveries.extend(deliveries.map(|count| (claim.job.clone(), count)));
+        if let Some(count) = deliveries {
+            self.writes.count_delivery(&claim.job, count);
+        }
         // A request whose run was skipped can be sent again.
         if !id.is_empty() && rows.fate != Fate::Ends && !is_planted(Fault::RequestIdForgotten) {
             let is_long = *is_hook && self.level() >= Level::HOOK_EVENTS;
             let lasts = if is_long { DELIVERY_REMEMBERED_FOR } else { REMEMBERED_FOR };
-            self.request_ids.remember(key, rows.first, turn.stamp, lasts);
+            self.writes.remember_request(key, rows.first, turn.stamp, lasts);
         }
         Ok(rows)
-    }
-
-    /// Returns the start of the minute in which the deliveries to a hook are counted, and their
-    /// number with one more.
-    fn next_delivery(&self, spec: &JobSpec, now: Wall) -> Result<(Wall, u32), Reject> {
-        let hook = spec.rules().hook.as_ref().ok_or(Reject::RuleNotFound)?;
-        let is_current =
-            |(since, _): &&(Wall, u32)| (*since..*since + Duration::from_secs(60)).contains(&now);
-        match self.deliveries.get(&spec.name).filter(is_current).copied().unwrap_or((now, 0)) {
-            _ if spec.disabled => Err(Reject::Disabled),
-            (_, count) if count >= hook.per_minute => {
-                Err(Reject::TooManyDeliveries(hook.per_minute))
-            }
-            (since, count) => Ok((since, count + 1)),
-        }
     }
 
     /// Creates a manual run with its own settings, time or parameters.
@@ -110,18 +95,17 @@ impl State {
         let rows =
             self.claim_plain(turn, &Claim { plan: plan(targets.to_vec()), ..claim.clone() })?;
         for id in rows.ids() {
-            if let Some(record) = self.open.get_mut(&id) {
-                let course = &mut Arc::make_mut(record).course;
+            self.runs.edit(id, |Execution { course, .. }| {
                 course.with = settings.cloned();
                 course.is_confined = settings.is_some() && turn.restricted_role().is_some();
                 course.request = request.cloned().or(course.request.take());
-            }
+            });
         }
         Ok(rows)
     }
 
     fn claim_plain(&mut self, turn: &mut Turn, claim: &Claim) -> Result<Rows, Reject> {
-        let job = self.jobs.get(&claim.job).cloned().ok_or(Reject::JobNotFound)?;
+        let job = self.job(&claim.job).cloned().ok_or(Reject::JobNotFound)?;
         if job.revision != claim.revision {
             return Err(Reject::StaleRevision(job.revision));
         }
@@ -144,8 +128,10 @@ impl State {
                 } else {
                     self.open_all(turn, &job, claim, targets)
                 };
-                if claim.trigger == Trigger::Schedule && self.groups.contains_key(&rows.first) {
-                    self.on_run(claim, rows.first, timeliness);
+                if claim.trigger == Trigger::Schedule
+                    && self.runs.groups().contains_key(&rows.first)
+                {
+                    self.on_run(turn, claim, rows.first, timeliness);
                 }
                 rows
             }
@@ -174,7 +160,7 @@ impl State {
             false => self.open_all(turn, job, claim, targets),
         };
         for id in rows.ids() {
-            if let Some(mut record) = self.remove_open(id) {
+            if let Some(mut record) = self.remove_open(turn, id) {
                 Arc::make_mut(&mut record).course.is_forced = true;
                 self.store_open(record);
             }
@@ -186,7 +172,7 @@ impl State {
         if AdmissionView::new(self, turn.stamp).admit_on(&job.spec, targets).is_some() {
             return self.open_waiting(turn, job, claim.trigger, claim.due, Cause::default());
         }
-        let open = self.open_by_job.len_of(&job.spec.name);
+        let open = self.runs.open_by_job().len_of(&job.spec.name);
         if open.saturating_add(targets.len()) > limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX) {
             let reason = format!(
                 "{open} executions are still open, with {} more there would be over \
@@ -211,9 +197,9 @@ impl State {
             self.spend_slots(&record, first);
             self.store_open(Arc::new(record));
         }
-        self.groups.insert(first, Group { id: first, open: count, succeeded: 0, failed: 0 });
-        self.limits.take(&job.spec, first);
-        self.spend_start(&job.spec, turn.stamp, first);
+        self.runs.begin_group(first, count);
+        self.capacity.begin_run(&job.spec, first);
+        self.capacity.spend_start(&job.spec, turn.stamp, first);
         Rows { first, count, fate: Fate::Starts }
     }
 }

@@ -5,93 +5,18 @@
 //! has sent it, so none is lost when a leader dies. If one was being sent at that moment, it is
 //! sent again with the same id.
 
-use std::sync::Arc;
-
 use crate::history::change::Change;
-use crate::id::{ExecutionId, JobName};
+use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Marks, Outcome};
 use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::notifications::{Notice, Notify, Occasion};
+use crate::jobs::notifications::{Notice, Occasion};
 use crate::jobs::run_status::JobStatus;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::command_result::{Applied, Reject};
-use crate::state::delivery::{DeliveryResult, shortened};
-use crate::state::outlet::NotificationQueue;
+use crate::state::alerts::outlet::NotificationQueue;
+use crate::state::delivery::shortened;
 use crate::time::Wall;
 
-/// The most notification rules in a cluster.
-pub const RULES_MAX: usize = 1_000;
-
 impl State {
-    /// Returns the notification rules with their unsent notifications, sorted by name.
-    pub fn outlets(&self) -> impl Iterator<Item = (&String, &Arc<NotificationQueue>)> {
-        self.outlets.iter()
-    }
-
-    /// Returns the rule with this name, with its unsent notifications.
-    pub fn outlet(&self, name: &str) -> Option<&Arc<NotificationQueue>> {
-        self.outlets.get(name)
-    }
-
-    /// Saves or deletes a notification rule. If the rule existed before, its unsent notifications
-    /// stay.
-    pub(super) fn set_notify(
-        &mut self,
-        name: &str,
-        rule: Option<&Arc<Notify>>,
-    ) -> Result<(), Reject> {
-        let Some(rule) = rule else {
-            return self.outlets.remove(name).map(drop).ok_or(Reject::RuleNotFound);
-        };
-        if let Some(outlet) = self.outlets.get_mut(name) {
-            let outlet = Arc::make_mut(outlet);
-            outlet.rule = Arc::clone(rule);
-            // The new rule may have another address.
-            outlet.trouble = None;
-            outlet.dropped_at = None;
-            if is_planted(Fault::NoticesDroppedWithAChange) {
-                outlet.waiting.clear();
-            }
-            return Ok(());
-        }
-        if self.outlets.len() >= RULES_MAX {
-            return Err(Reject::TooManyRules(self.outlets.len() as u64));
-        }
-        self.outlets.insert(name.to_owned(), Arc::new(NotificationQueue::new(rule)));
-        Ok(())
-    }
-
-    /// Records the result of a message with the notifications of `rule` before the number `upto`.
-    /// `refusal` is the error, or empty if the message was sent.
-    pub(super) fn told(
-        &mut self,
-        now: Wall,
-        rule: &str,
-        upto: u64,
-        refusal: &str,
-    ) -> Result<Applied, Reject> {
-        let outlet = self.outlets.get_mut(rule).ok_or(Reject::RuleNotFound)?;
-        Arc::make_mut(outlet).settle(now, upto, refusal, self.level);
-        Ok(Applied::SettingsChanged)
-    }
-
-    /// Records a delivery result that differs between messages or recipients.
-    pub(super) fn record_delivery(
-        &mut self,
-        now: Wall,
-        result: &DeliveryResult,
-    ) -> Result<Applied, Reject> {
-        let outlet = self.outlets.get_mut(&result.rule).ok_or(Reject::RuleNotFound)?;
-        Arc::make_mut(outlet).record(now, result, self.level);
-        Ok(Applied::SettingsChanged)
-    }
-
-    /// Returns whether a rule may hear of a job. That of a team hears only of the team's jobs.
-    pub(crate) fn may_tell(&self, rule: &str, job: &JobName) -> bool {
-        !self.teams().is_foreign(rule, job.as_str()) || is_planted(Fault::RuleHearsOfAllTeams)
-    }
-
     /// Adds a notification to each matching rule. `occasions` describe one event, and a rule gets
     /// only the first of them that it asks for.
     pub(super) fn notice(
@@ -114,7 +39,7 @@ impl State {
             | Occasion::Paused
             | Occasion::Lost => row.backfill().is_none() && row.course.step.is_none(),
         };
-        if self.outlets.is_empty() || !occasions.iter().any(is_wanted) {
+        if self.alerts.outlets().is_empty() || !occasions.iter().any(is_wanted) {
             return;
         }
         // The id of a notification must differ between the rounds of a run.
@@ -126,7 +51,7 @@ impl State {
             let occasion = occasions.iter().copied().find(|occasion| rule.on.contains(occasion))?;
             rule.covers(spec).then_some(occasion)
         };
-        let found = self.outlets.iter().filter(|(name, _)| self.may_tell(name, &spec.name));
+        let found = self.outlets().filter(|(name, _)| self.may_tell(name, &spec.name));
         let found = found.filter_map(|(name, it)| Some((name.clone(), wanted(it)?)));
         let found: Vec<(String, Occasion)> = found.collect();
         for (name, occasion) in found {
@@ -141,20 +66,18 @@ impl State {
                 reason: shortened(&row.reason),
                 owner_email: spec.owner_email.to_string(),
             };
-            if let Some(outlet) = self.outlets.get_mut(&name) {
-                Arc::make_mut(outlet).push(Arc::new(notice), self.level);
-            }
+            self.alerts.push(&name, notice, self.level);
         }
     }
 
     /// Adds notifications for the start of an execution, and for new marks.
     pub(super) fn notice_start(&mut self, now: Wall, before: Marks, id: ExecutionId) {
-        if self.outlets.is_empty() {
+        if self.alerts.outlets().is_empty() {
             return;
         }
-        let Some(row) = self.open.get(&id).cloned() else { return };
+        let Some(row) = self.open_execution(id).cloned() else { return };
         self.notice_marks(now, before, &row);
-        if let Some(job) = self.jobs.get(&row.job).cloned() {
+        if let Some(job) = self.job(&row.job).cloned() {
             self.notice(now, &job.spec, &row, &[Occasion::Start]);
         }
     }
@@ -179,10 +102,10 @@ impl State {
     /// Adds notifications for marks that an execution did not have before.
     pub(super) fn notice_marks(&mut self, now: Wall, before: Marks, row: &Execution) {
         let after = row.course.marks;
-        if before == after || self.outlets.is_empty() {
+        if before == after || self.alerts.outlets().is_empty() {
             return;
         }
-        let Some(job) = self.jobs.get(&row.job).cloned() else { return };
+        let Some(job) = self.job(&row.job).cloned() else { return };
         for (is_new, occasion) in [
             (after.is_late && !before.is_late, Occasion::Late),
             (after.is_overdue && !before.is_overdue, Occasion::Overdue),
@@ -195,13 +118,13 @@ impl State {
 
     /// Adds notifications for the missed runs among the changes of the history.
     pub(super) fn notice_missed(&mut self, now: Wall, changes: &[Change]) {
-        if self.outlets.is_empty() {
+        if self.alerts.outlets().is_empty() {
             return;
         }
         for change in changes {
             if let Change::Put(row) = change
                 && row.outcome == Outcome::Missed
-                && let Some(job) = self.jobs.get(&row.job).cloned()
+                && let Some(job) = self.job(&row.job).cloned()
             {
                 self.notice(now, &job.spec, row, &[Occasion::Missed]);
             }

@@ -1,27 +1,20 @@
-//! Keeps the [problems of jobs](super::run_problems) up to date when executions end.
+//! Keeps problems, their acknowledgements and the counts up to date when executions end.
 
 use std::sync::Arc;
 
+use super::turn::Turn;
 use crate::history::change::Change;
-use crate::id::JobName;
-use crate::jobs::execution::Execution;
+use crate::id::{JobName, LogIndex};
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::recent::{ACKNOWLEDGED_FOR, Acknowledge, Acknowledgement};
 use crate::state::State;
+use crate::state::alerts::run_counts::DailyCounts;
+use crate::state::alerts::run_problems::Kind;
+use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
-use crate::state::run_problems::{JobProblem, Kind};
 use crate::time::Wall;
 
 impl State {
-    /// Returns the recorded problems of a job.
-    pub fn problems_of(&self, job: &JobName) -> &[JobProblem] {
-        self.problems.get(job).map_or(&[], |problems| problems.as_slice())
-    }
-
-    /// Returns the names of the jobs with recorded problems.
-    #[doc(hidden)]
-    pub fn jobs_with_problems(&self) -> impl Iterator<Item = &JobName> {
-        self.problems.keys()
-    }
-
     /// Records the problems and recoveries of the executions that ended with one log entry.
     pub(super) fn record_problems(&mut self, now: Wall, changes: &[Change]) {
         if self.level < Level::PROBLEMS {
@@ -30,44 +23,79 @@ impl State {
         for change in changes {
             match change {
                 Change::Put(record) if record.course.step.is_none() => self.record_end(now, record),
-                Change::Forget(job) => drop(self.problems.remove(job)),
+                Change::Forget(job) => self.alerts.forget_job(job),
                 Change::Put(_) | Change::Did(_) | Change::Rename { .. } => {}
             }
         }
     }
 
     fn record_end(&mut self, now: Wall, record: &Execution) {
-        if let Some(job) = self.job(&record.job).filter(|it| !it.recent.acknowledged.is_empty()) {
+        let Some(job) = self.catalog.jobs().get(&record.job) else { return };
+        if job.created == record.job_created {
+            self.alerts.record_problems(job, record, now, self.level);
+        }
+        // Notes end with the problems from which the job has recovered.
+        if !job.recent.acknowledged.is_empty() {
             let is_over = |kind: &Kind| {
                 kind.is_ended_by(job, record) && Kind::all_of(record).all(|it| it != *kind)
             };
             let over: Vec<&str> = Kind::ALL.into_iter().filter(is_over).map(Kind::as_str).collect();
-            self.drop_acknowledgements(&record.job, |problem| over.contains(&problem));
+            self.catalog.edit(&record.job, |job| {
+                job.recent.edit(|it| it.acknowledged.retain(|it| !over.contains(&&*it.problem)));
+            });
         }
-        let before = self.problems_of(&record.job);
-        if before.is_empty() && Kind::all_of(record).next().is_none() {
+    }
+
+    pub(super) fn acknowledge(&mut self, turn: &Turn, it: &Acknowledge) -> Result<Applied, Reject> {
+        if !it.jobs.iter().all(|job| self.catalog.jobs().contains_key(job)) {
+            return Err(Reject::JobNotFound);
+        }
+        let by = turn.by.as_ref().map(|by| if by.name.is_empty() { &by.from } else { &by.name });
+        let (problem, by, at) = (it.problem.clone(), by.cloned().unwrap_or_default(), turn.stamp);
+        let new = it.note.clone().map(|note| Arc::new(Acknowledgement::new(problem, by, at, note)));
+        let change = |all: &mut Vec<Arc<Acknowledgement>>| {
+            all.retain(|old| old.problem != it.problem && at < old.at + ACKNOWLEDGED_FOR);
+            all.extend(new.clone());
+        };
+        if it.jobs.is_empty() {
+            self.alerts.change_notes(change);
+        }
+        for job in &it.jobs {
+            self.catalog.edit(job, |job| job.recent.edit(|it| change(&mut it.acknowledged)));
+        }
+        Ok(Applied::SettingsChanged)
+    }
+
+    /// Adds everything that ended with this entry to the totals of the cluster and of the jobs.
+    /// Each record passes here once.
+    pub(super) fn count_ends(&mut self, index: LogIndex, changes: &[Change]) {
+        if self.level < Level::TOTALS {
             return;
         }
-        let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created);
-        let Some(job) = job else { return };
-        let mut problems = before.to_vec();
-        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
-        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, record)) {
-            problem.recovered_at.get_or_insert(now);
-        }
-        for kind in Kind::all_of(record) {
-            let mut problem = JobProblem::of(record, kind, now);
-            // Older servers, which apply the same log, do not keep that line.
-            if self.level < Level::ACKNOWLEDGEMENTS {
-                problem.error_line = String::new();
+        for change in changes {
+            let Change::Put(record) = change else { continue };
+            if record.course.step.is_some() {
+                continue;
             }
-            problem.add_to(&mut problems);
+            self.flows.note_round(index, record);
+            self.alerts.count_end(record);
+            self.capacity.count_end(record);
+            self.catalog.edit(&record.job, |job| {
+                if job.created == record.job_created {
+                    job.totals.edit(|totals| {
+                        totals.count(record);
+                        if record.outcome == Outcome::Missed && self.level >= Level::LOST {
+                            totals.missed_at = record.finished_at.unwrap_or(record.claimed_at);
+                        }
+                    });
+                }
+            });
         }
-        if problems.is_empty() {
-            self.problems.remove(&record.job);
-        } else if problems != before {
-            problems.shrink_to_fit();
-            self.problems.insert(record.job.clone(), Arc::new(problems));
-        }
+    }
+
+    /// Changes the daily counts of the cluster, and those of the team of a job.
+    pub(super) fn change_tally(&mut self, job: &JobName, change: impl Fn(&mut DailyCounts)) {
+        self.alerts.change_tally(&change);
+        self.capacity.change_tally(job, change);
     }
 }

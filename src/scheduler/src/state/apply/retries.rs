@@ -12,6 +12,9 @@
 
 use std::sync::Arc;
 
+use super::execution_reports::{book, count};
+use super::old_levels::retries_before_lost;
+use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome, Recovery, RunResult, Trigger};
 use crate::jobs::job::Job;
@@ -19,17 +22,15 @@ use crate::jobs::options::RetryOn;
 use crate::jobs::run_status::JobStatus;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::execution_results::{book, count};
 use crate::state::level::Level;
-use crate::state::turn::Turn;
+use crate::state::runs::count_late_success;
 use crate::time::Wall;
 
 impl State {
-    /// Returns whether an execution with this result may be retried. Before [`Level::LOST`],
-    /// servers did not retry lost executions, and did retry those that got no node.
+    /// Returns whether an execution with this result may be retried.
     pub(super) fn may_try_again(&self, job: &Job, record: &Execution) -> bool {
         if self.level < Level::LOST {
-            return record.outcome == Outcome::Failed;
+            return retries_before_lost(record);
         }
         let never_lost =
             job.spec.rules().retry.never_lost && !is_planted(Fault::LostRunAlwaysRetried);
@@ -104,17 +105,6 @@ impl State {
         id
     }
 
-    /// Returns the attempt before `record`, if it was given up as lost and has no real result yet.
-    pub fn lost_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
-        let before = record.course.after.filter(|_| record.trigger == Trigger::Retry)?;
-        self.lost.get(&before)
-    }
-
-    /// Returns the lost attempt before `record`, if its node has reported since that it still runs.
-    pub fn found_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
-        self.lost_before(record).filter(|before| before.outcome == Outcome::Running)
-    }
-
     /// Returns the lost attempts of a job whose retries wait, as they are remembered when its
     /// history is deleted: see [`without_history`].
     pub(super) fn awaited_lost(&self, job: &Job) -> Vec<Arc<Execution>> {
@@ -130,7 +120,7 @@ impl State {
     pub(super) fn find_again(&mut self, id: ExecutionId, outcome: Outcome) {
         let differs = |record: &&Arc<Execution>| record.outcome != outcome;
         if self.level >= Level::LOST
-            && let Some(record) = self.lost.get(&id).filter(differs)
+            && let Some(record) = self.runs.lost().get(&id).filter(differs)
         {
             self.store_lost(Arc::new(Execution { outcome, ..Execution::clone(record) }));
         }
@@ -144,8 +134,8 @@ impl State {
             return self.correct_step(turn, record, result);
         }
         let mut record = book(record, result, turn.stamp);
-        self.spend_output(&mut record, turn.stamp);
-        let Some(job) = self.jobs.get(&record.job).cloned() else { return };
+        self.capacity.spend_output(&mut record, turn.stamp);
+        let Some(job) = self.job(&record.job).cloned() else { return };
         let mut job = (*job).clone();
         if !is_planted(Fault::FoundAgainStaysAnError) {
             job.error_count = job.error_count.saturating_sub(1);
@@ -155,16 +145,16 @@ impl State {
             self.change_tally(&record.job, |it| it.correct(lost_at, record.outcome, turn.stamp));
         }
         if is_planted(Fault::TotalThatFalls) {
-            self.totals.lost = self.totals.lost.saturating_sub(1);
+            self.alerts.uncount_lost();
         }
         let first = record.first_lost();
         let later = self.open_of(&job).find(|other| other.first_lost() == first).map(|it| it.id);
         let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
         if is_success {
-            self.spare_others(&job, first);
+            self.runs.spare_others(&job, first);
         }
         if let Some(later) = later {
-            let later = self.open.get(&later).cloned();
+            let later = self.runs.open().get(&later).cloned();
             let waits = later.filter(|it| is_success && it.outcome == Outcome::Waiting);
             let ended = waits.and_then(|later| {
                 let reason = format!("attempt {} has succeeded after all", record.id);
@@ -174,9 +164,10 @@ impl State {
         }
         let last = job.last_group.as_mut().filter(|group| group.id == record.group);
         let over = last.is_some();
-        if is_success && let Some(group) = last.or_else(|| self.groups.get_mut(&record.group)) {
-            group.failed = group.failed.saturating_sub(1);
-            group.succeeded = group.succeeded.saturating_add(1);
+        match last {
+            _ if !is_success => {}
+            Some(group) => count_late_success(group),
+            None => self.runs.correct_group(record.group),
         }
         let before = job.status;
         if let (true, Some(group)) = (over, job.last_group) {
@@ -199,26 +190,6 @@ impl State {
             self.follow_late(turn, &record, group);
         }
     }
-
-    /// Notes that one of the attempts since `first` has succeeded, so the run does not depend on
-    /// the others any more.
-    pub(super) fn spare_others(&mut self, job: &Job, first: ExecutionId) {
-        let is_one = |record: &&Arc<Execution>| record.first_lost() == first;
-        let lost = self.lost_by_job.of(&job.spec.name).filter_map(|id| self.lost.get(&id));
-        let lost: Vec<ExecutionId> = lost.filter(is_one).map(|record| record.id).collect();
-        let open: Vec<ExecutionId> =
-            self.open_of(job).filter(is_one).map(|record| record.id).collect();
-        for id in lost {
-            if let Some(record) = self.lost.get_mut(&id) {
-                spare(Arc::make_mut(record), first);
-            }
-        }
-        for id in open {
-            if let Some(record) = self.open.get_mut(&id) {
-                spare(Arc::make_mut(record), first);
-            }
-        }
-    }
 }
 
 /// Returns a lost attempt as it is remembered after the history of its job was deleted. It still
@@ -231,9 +202,4 @@ fn without_history(lost: &Execution) -> Execution {
 /// Returns when the history has recorded an attempt as lost; `None` if it is [`without_history`].
 fn lost_in_history_at(lost: &Execution) -> Option<Wall> {
     lost.finished_at
-}
-
-fn spare(record: &mut Execution, first: ExecutionId) {
-    let recovery = Recovery { first, node: None, has_succeeded: true };
-    record.course.recovery = Some(Box::new(recovery));
 }

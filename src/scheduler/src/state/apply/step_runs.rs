@@ -8,55 +8,28 @@
 //! - The record of a run that has begun is open, has no node, and holds its [`WorkflowRun`].
 //! - The run of each open execution of a step is open, and in the same round.
 //! - Executions of steps change no counter, status or problem of their job. Only the run does.
-//! - `results_len` is the sum of those of all open runs.
 
 use std::sync::Arc;
 
-use super::execution_results::book;
+use super::execution_reports::book;
 use super::turn::Turn;
-use crate::id::{ExecutionId, LogIndex};
+use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::options::Expect;
 use crate::jobs::run_details::{RunRequest, RunTimes, StepExecution};
 use crate::jobs::run_status::{Group, JobStatus};
-use crate::jobs::run_values::{self, Precision, Values};
+use crate::jobs::run_values;
+use crate::jobs::run_values::{Precision, Values};
 use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::admission::{Admission, Hold};
+use crate::state::admission::Admission;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::level::Level;
+use crate::state::reasons::Hold;
 use crate::state::run_command::Repeat;
-
-/// Queries.
-impl State {
-    /// Returns the progress of the run with this id, if it is an open run of a workflow.
-    pub fn workflow_run(&self, run: ExecutionId) -> Option<&Arc<WorkflowRun>> {
-        self.open.get(&run)?.course.workflow.as_ref()
-    }
-
-    /// Returns the job of an execution; `None` if it was deleted. For a step that is a job with the
-    /// step's settings, as its run knows them.
-    pub fn job_of(&self, record: &Execution) -> Option<Arc<Job>> {
-        let job = self.jobs.get(&record.job).filter(|job| job.created == record.job_created)?;
-        let Some(step) = &record.course.step else { return Some(Arc::clone(job)) };
-        let run = self.workflow_run(step.run).filter(|run| run.round == step.round)?;
-        if is_planted(Fault::ActiveRunTakesNewSteps)
-            && let Some(new) = job.spec.rules().steps.all().get(step.position)
-        {
-            return Some(Arc::new(job.of_step(new, &run.inherited)));
-        }
-        Some(Arc::new(job.of_step(run.step(step.position)?.0, &run.inherited)))
-    }
-
-    /// Returns the runs of a workflow that have begun and not ended.
-    pub fn active_runs<'a>(&'a self, job: &Job) -> impl Iterator<Item = &'a Arc<Execution>> {
-        self.open_of(job)
-            .filter(|it| it.course.workflow.is_some() && it.outcome == Outcome::Running)
-    }
-}
 
 /// The run as a whole.
 impl State {
@@ -68,7 +41,7 @@ impl State {
         id: ExecutionId,
         times: &RunTimes,
     ) {
-        let Some(record) = self.remove_open(id) else { return };
+        let Some(record) = self.remove_open(turn, id) else { return };
         let mut record = Arc::unwrap_or_clone(record);
         if record.course.workflow.is_none() {
             let given = record.course.request.as_ref().map(|request| request.params.clone());
@@ -80,7 +53,7 @@ impl State {
         (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
         let before = record.course.marks;
         record.course.marks = before.and(record.course.expect.marks(&record, turn.stamp));
-        self.limits.take(&job.spec, id);
+        self.capacity.begin_run(&job.spec, id);
         self.store_open(Arc::new(record));
         self.notice_start(turn.stamp, before, id);
         turn.runs.insert(id);
@@ -93,10 +66,8 @@ impl State {
         id: ExecutionId,
         edit: impl FnOnce(&mut WorkflowRun) -> T,
     ) -> Option<T> {
-        let run = Arc::make_mut(Arc::make_mut(self.open.get_mut(&id)?).course.workflow.as_mut()?);
-        let others = self.results_len.saturating_sub(run.results_len);
-        let result = edit(run);
-        self.results_len = others.saturating_add(run.results_len);
+        let edit = |it: &mut Execution| it.course.workflow.as_mut().map(Arc::make_mut).map(edit);
+        let result = self.runs.edit(id, edit)??;
         turn.runs.insert(id);
         Some(result)
     }
@@ -114,7 +85,7 @@ impl State {
             turn.runs.remove(&id);
             if let Some(run) = self.workflow_run(id).filter(|run| run.has_ended()) {
                 let result = result_of(run);
-                if let Some(record) = self.remove_open(id) {
+                if let Some(record) = self.remove_open(turn, id) {
                     self.close(turn, record, &result);
                 }
             }
@@ -151,14 +122,14 @@ impl State {
         turn.check_claimed(id)?;
         let job = self.job_of(record).filter(|_| record.course.step.is_none());
         let job = job.ok_or(Reject::JobNotFound)?;
-        if self.open.contains_key(&id) || self.groups.contains_key(&id) {
+        if self.runs.open().contains_key(&id) || self.runs.groups().contains_key(&id) {
             return Err(Reject::RunIsActive);
         }
         if job.revision != *revision {
             return Err(Reject::StaleRevision(job.revision));
         }
         // The record may have been read before another round of this run ended.
-        if self.repeat_ended > *read_at {
+        if *self.flows.repeat_ended() > *read_at {
             return Err(Reject::Changed);
         }
         if let Admission::Skip(hold) = self.admit_run(turn, &job) {
@@ -177,15 +148,8 @@ impl State {
         next.course.request = Some(Arc::new(request));
         next.course.workflow = Some(Arc::clone(round));
         self.store_open(Arc::new(next));
-        self.groups.insert(id, Group { id, open: 1, succeeded: 0, failed: 0 });
+        self.runs.begin_group(id, 1);
         Ok(Applied::Claimed(vec![Ok(Rows { first: id, count: 1, fate: Fate::Waits })]))
-    }
-
-    /// Notes that the entry at `index` has stored this record in the history.
-    pub(super) fn note_round(&mut self, index: LogIndex, record: &Execution) {
-        if record.course.workflow.as_ref().is_some_and(|run| run.round > 1) {
-            self.repeat_ended = index;
-        }
     }
 }
 
@@ -236,14 +200,14 @@ impl State {
                 if question.is_empty() { String::new() } else { format!(": {question}") };
             // The headline of a notification already says that the job waits for an approval.
             record.reason = format!("step {name}{question}");
-            let job = Arc::clone(self.jobs.get(&record.job)?);
+            let job = Arc::clone(self.job(&record.job)?);
             self.notice(turn.stamp, &job.spec, &record, &[Occasion::Approval]);
             record.reason = format!("step {name} waits for an approval{question}");
         }
         drop(run);
         let first = record.id;
         self.store_open(Arc::new(record));
-        self.groups.insert(first, Group { id: first, open: 1, succeeded: 0, failed: 0 });
+        self.runs.begin_group(first, 1);
         self.edit_run(turn, id, |run| run.on_opened((position, part), first))
     }
 
@@ -254,8 +218,8 @@ impl State {
         id: ExecutionId,
         (position, part): (usize, Option<usize>),
     ) -> Option<Execution> {
-        let (of_run, run) = (self.open.get(&id)?, self.workflow_run(id)?);
-        let (job, (step, _)) = (self.jobs.get(&of_run.job)?, run.step(position)?);
+        let (of_run, run) = (self.runs.open().get(&id)?, self.workflow_run(id)?);
+        let (job, (step, _)) = (self.job(&of_run.job)?, run.step(position)?);
         let (own, now) = (turn.draw_id(), turn.stamp);
         let mut record = turn.new_row(job, own, Trigger::Parent, now);
         (record.claimed_at, record.revision) = (of_run.claimed_at, run.revision);
@@ -294,7 +258,7 @@ impl State {
 
     /// Returns whether the part of a step to which an execution belongs is still active.
     pub(super) fn awaits_part(&self, record: &Execution) -> bool {
-        self.groups.contains_key(&record.group)
+        self.runs.groups().contains_key(&record.group)
     }
 
     /// Saves the end of an execution of a step. `is_last` says that no retry follows, and `ended`
@@ -340,7 +304,7 @@ impl State {
         let job = self.job_of(&record).filter(|_| is_success && self.awaits_part(&record));
         let Some(job) = job else { return turn.put_row(record) };
         let first = record.first_lost();
-        self.spare_others(&job, first);
+        self.runs.spare_others(&job, first);
         let later = self.open_of(&job).find(|other| other.first_lost() == first).cloned();
         let ended = match later {
             Some(later) if later.outcome == Outcome::Waiting => {
@@ -349,10 +313,7 @@ impl State {
             }
             Some(_) => None,
             None => {
-                if let Some(group) = self.groups.get_mut(&record.group) {
-                    group.failed = group.failed.saturating_sub(1);
-                    group.succeeded = group.succeeded.saturating_add(1);
-                }
+                self.runs.correct_group(record.group);
                 None
             }
         };
@@ -367,7 +328,7 @@ impl State {
         outcome: Outcome,
         reason: &str,
     ) {
-        self.remove_open(record.id);
+        self.remove_open(turn, record.id);
         let mut record =
             book(Arc::new(record.clone()), &RunResult::new(outcome, reason.to_owned()), turn.stamp);
         if record.is_approval() {
@@ -386,7 +347,7 @@ impl State {
         comment: &str,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let record = self.open.get(&id).filter(|it| it.is_approval() && it.job == *job);
+        let record = self.open_execution(id).filter(|it| it.is_approval() && it.job == *job);
         let record = record.cloned().ok_or(Reject::Ended)?;
         let (outcome, verdict) = match is_approved {
             true => (Outcome::Succeeded, "approved"),

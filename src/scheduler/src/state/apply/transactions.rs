@@ -5,70 +5,25 @@
 //! condition and the permission of each edit against the state at that moment, and applies them
 //! all.
 
-use std::sync::Arc;
-
-use super::command::{Command, Timing};
-use super::command_result::{Applied, Reject};
-use super::parts::Part;
-use super::staged_parts::Uncommitted;
 use super::turn::{Cause, Turn};
-use crate::jobs::definitions::Edit;
+use crate::id::LogIndex;
+use crate::jobs::access::Role;
+use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::execution::Trigger;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-
-/// The most parts of one transaction, and the most staged parts of all together. At their greatest
-/// size they fill half of a snapshot.
-pub const PARTS_MAX: usize = 512;
+use crate::state::command::{Command, Timing};
+use crate::state::command_result::{Applied, Reject};
+use crate::state::parts::Part;
+use crate::time::Wall;
 
 impl State {
-    /// Returns the staged edits that come before `part`.
-    #[doc(hidden)]
-    pub fn staged_before<'a, T>(
-        &'a self,
-        part: &Part<T>,
-    ) -> impl Iterator<Item = &'a (Edit, Timing)> + Clone + use<'a, T> {
-        let parts = self.staged.open.get(&part.transaction).map_or(&[][..], |it| &it.parts);
-        parts.iter().take(part.number as usize).flat_map(|edits| edits.iter())
-    }
-
-    /// Returns all edits that `command` makes together if it is accepted; none for other commands.
-    pub fn edits_of<'a>(
-        &'a self,
-        command: &'a Command,
-    ) -> impl Iterator<Item = &'a (Edit, Timing)> + Clone {
-        let (staged, own) = if let Command::Batch(edits) = command {
-            (None, &edits[..])
-        } else if let Command::Transaction(part @ Part { is_last: true, .. }) = command {
-            (Some(self.staged_before(part)), &part.edits[..])
-        } else {
-            (None, &[][..])
-        };
-        staged.into_iter().flatten().chain(own)
-    }
-
-    /// Returns the number of staged parts of all transactions.
-    pub fn staged_parts(&self) -> usize {
-        self.staged.open.values().map(|it| it.parts.len()).sum()
-    }
-
     pub(super) fn stage_or_commit(
         &mut self,
         turn: &mut Turn,
         part: &Part<(Edit, Timing)>,
     ) -> Result<Applied, Reject> {
-        let mut parts = self.staged.open.remove(&part.transaction).unwrap_or_default().parts;
-        if parts.len() != part.number as usize && !is_planted(Fault::CommitWithoutDroppedParts) {
-            return Err(Reject::PartsDropped);
-        }
-        if !part.is_last {
-            if self.staged_parts() + parts.len() >= PARTS_MAX {
-                return Err(Reject::TooManyParts);
-            }
-            parts.push(Arc::clone(&part.edits));
-            self.staged.open.insert(part.transaction, Uncommitted { parts, touched: turn.stamp });
-            return Ok(Applied::Staged);
-        }
+        let Some(parts) = self.writes.stage(part, turn.stamp)? else { return Ok(Applied::Staged) };
         // A time that has passed since it was staged is not due. The leader calculates the next.
         let now = turn.stamp;
         let staged = parts.iter().flat_map(|edits| edits.iter()).map(|(edit, timing)| {
@@ -85,32 +40,20 @@ impl State {
         Ok(Applied::Saved(turn.index))
     }
 
-    /// Applies a batch of level 8, whose conditions are about the state before all of its edits.
-    pub(super) fn batch(
-        &mut self,
-        turn: &mut Turn,
-        edits: &[(Edit, Timing)],
-    ) -> Result<Applied, Reject> {
-        if !edits.iter().all(|(edit, _)| self.meets_condition(edit)) {
-            return Err(Reject::Changed);
-        }
-        self.all_or_none(turn, |state, turn| {
-            edits.iter().try_for_each(|(edit, timing)| state.edit(turn, edit, *timing))
-        })?;
-        Ok(Applied::Saved(turn.index))
-    }
-
-    fn all_or_none(
+    pub(super) fn all_or_none(
         &mut self,
         turn: &mut Turn,
         edit: impl FnOnce(&mut Self, &mut Turn) -> Result<(), Reject>,
     ) -> Result<(), Reject> {
+        debug_assert!(turn.changes.is_empty(), "a rollback would drop earlier changes");
         let before = self.clone();
         let result = edit(self, turn);
         if result.is_err() && !is_planted(Fault::BatchSavedInPart) {
             *self = before;
             turn.changes.clear();
             turn.edits.clear();
+            turn.rewired.clear();
+            turn.stirred.clear();
         }
         result
     }
@@ -120,9 +63,77 @@ impl State {
         let asks = |edit: &&Edit| edit.progress.as_ref().is_some_and(|it| it.catches_up);
         let jobs = turn.edits.iter().filter(asks).filter_map(|it| self.job(&it.after.job()?.name));
         let jobs: Vec<_> =
-            jobs.filter(|job| self.pauses.of(&job.spec).is_none()).cloned().collect();
+            jobs.filter(|job| self.pauses().of(&job.spec).is_none()).cloned().collect();
         for job in jobs {
             self.open_waiting(turn, &job, Trigger::Manual, turn.stamp, Cause::default());
+        }
+    }
+
+    /// Carries out edits at `stamp` outside of the log, also those after a rejected one, so that a
+    /// plan can name every error at once. Returns the edits that were made, with those that follow
+    /// from renames, and the positions of the rejected ones.
+    pub(crate) fn try_edits(
+        &mut self,
+        (stamp, role): (Wall, &Role),
+        edits: &[(Edit, Timing)],
+    ) -> (Vec<Edit>, Vec<(usize, Reject)>) {
+        let index = LogIndex(self.applied.map_or(0, |index| index.0).saturating_add(1));
+        let mut turn = Turn::new(index, stamp, self.level);
+        turn.role = Some(role.clone()).filter(Role::is_narrow);
+        let results = edits.iter().map(|(edit, timing)| self.make_edit(&mut turn, edit, *timing));
+        let rejected = results.enumerate().filter_map(|(at, result)| Some((at, result.err()?)));
+        let rejected = rejected.collect();
+        self.update_firsts(&mut turn);
+        self.catalog.finish_pass(self.capacity.pauses());
+        (turn.edits, rejected)
+    }
+
+    /// Returns whether the job or setting of an edit is as its client saw it.
+    pub(super) fn meets_condition(&self, edit: &Edit) -> bool {
+        let is_secret = matches!(edit.before.definition, Definition::Secret(..));
+        self.item(&edit.before.definition) == edit.before
+            || (is_secret && is_planted(Fault::RekeyOverwritesASecret))
+    }
+
+    /// Carries out one edit, if the role of the client allows it.
+    pub(super) fn edit(
+        &mut self,
+        turn: &mut Turn,
+        edit: &Edit,
+        timing: Timing,
+    ) -> Result<(), Reject> {
+        if let Some(role) = &turn.role {
+            self.check_edit(role, edit).map_err(Reject::Denied)?;
+        }
+        self.make_edit(turn, edit, timing)
+    }
+
+    fn make_edit(&mut self, turn: &mut Turn, edit: &Edit, timing: Timing) -> Result<(), Reject> {
+        if let Some((from, to)) = edit.renames() {
+            return self.rename_job(turn, from, to);
+        }
+        let Edit { before, after, progress } = edit;
+        if before.definition != after.definition {
+            let command = Command::defining(&after.definition, timing);
+            if let Applied::Rejected(reject) = self.carry_out(turn, &command) {
+                return Err(reject);
+            }
+        }
+        if let Some(spec) = after.job() {
+            progress.as_ref().map(|it| self.count_more(turn, &spec.name, it.counts)).transpose()?;
+        } else {
+            self.writes.set_owner(after.key(), after.owner());
+            self.forget_owner(&after.definition);
+        }
+        turn.edits.push(edit.clone());
+        Ok(())
+    }
+
+    /// Removes the owner of a setting that does not exist any more, so that a later one of the same
+    /// name does not inherit it.
+    pub(super) fn forget_owner(&mut self, setting: &Definition) {
+        if !self.writes.owners().is_empty() && !self.item(setting).definition.exists() {
+            self.writes.set_owner(setting.key(), "");
         }
     }
 }

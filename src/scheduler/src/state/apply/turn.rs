@@ -15,17 +15,15 @@ use crate::jobs::lineage::{Lineage, Origins};
 use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_values::Values;
 use crate::jobs::text_ends::head;
-use crate::state::command_result::{Fate, Reject, Rows};
-use crate::state::joins::End;
+use crate::state::command_result::{Fate, REASON_LEN_MAX, Reject, Rows};
+use crate::state::flows::joins::End;
 use crate::state::level::Level;
 use crate::time::Wall;
 
-/// The most bytes that are kept of a reason.
-pub(super) const REASON_LEN_MAX: usize = 4_096;
-
 /// The context in which one entry is applied: its index and time stamp, the source of new ids, and
 /// the changes of the history that it makes.
-pub(super) struct Turn {
+#[derive(Default)]
+pub(crate) struct Turn {
     pub(super) index: LogIndex,
     pub(super) stamp: Wall,
     level: Level,
@@ -43,6 +41,10 @@ pub(super) struct Turn {
     pub(super) by: Option<Arc<Author>>,
     /// The runs of workflows that have to advance.
     pub(super) runs: BTreeSet<ExecutionId>,
+    /// The jobs whose parents have changed, until their first jobs are updated.
+    pub(super) rewired: BTreeSet<JobName>,
+    /// The jobs whose backfills have to look whether they can go on.
+    pub(super) stirred: BTreeSet<JobName>,
     /// The results of the runs that have ended, for their child jobs.
     pub(super) results: BTreeMap<ExecutionId, Arc<Values>>,
 }
@@ -64,27 +66,11 @@ impl Turn {
     }
 
     /// Begins the entry at `index`, at which the cluster's clock shows `stamp`.
-    pub(super) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
-        let (ends, unstarted) = (VecDeque::new(), BTreeSet::new());
-        let (changes, edits) = (Vec::new(), Vec::new());
-        let (role, by, runs, results) = (None, None, BTreeSet::new(), BTreeMap::new());
-        Self {
-            index,
-            stamp,
-            level,
-            slot: 0,
-            changes,
-            ends,
-            unstarted,
-            role,
-            edits,
-            by,
-            runs,
-            results,
-        }
+    pub(crate) fn new(index: LogIndex, stamp: Wall, level: Level) -> Self {
+        Self { index, stamp, level, ..Self::default() }
     }
 
-    pub(super) fn next_id(&self) -> ExecutionId {
+    pub(crate) fn next_id(&self) -> ExecutionId {
         ExecutionId { claim: self.index, slot: self.slot }
     }
 
@@ -141,7 +127,7 @@ impl Turn {
 
     /// Returns the record of a scheduled time at which the job does not run. Callers that create an
     /// execution change the rest of the fields.
-    pub(super) fn new_row(
+    pub(crate) fn new_row(
         &self,
         job: &Job,
         id: ExecutionId,

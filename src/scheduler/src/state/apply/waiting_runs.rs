@@ -1,35 +1,30 @@
 //! Executions that wait for a node, and cancelled executions.
 //!
 //! A run that may not start yet gets an execution without a node: because an earlier run of its job
-//! goes on, because a [limit](super::limits) is reached, or because it follows a parent job. A
+//! goes on, because a limit is reached, or because it follows a parent job. A
 //! retry that may run on another node than the attempt before waits in the same way. The leader
 //! looks for nodes and proposes a [`Placement`]; whether the run may start is decided by
-//! [`admission`](super::admission), from the state alone.
-//!
-//! **Invariants**
-//! - `waiting` holds the open executions with [`Outcome::Waiting`], which are exactly those without
-//!   a node.
-//! - `expecting` holds the open executions whose job sets times by which they should start or end.
+//! [`admission`](crate::state::admission), from the state alone.
 
 use std::sync::Arc;
 
-use crate::id::{ExecutionId, JobName};
+use super::execution_reports::count;
+use super::turn::{Cause, Turn};
+use crate::id::ExecutionId;
 use crate::jobs::execution::{
     Execution, ExecutionKind, Marks, Outcome, Phase, RunResult, Target, Trigger,
 };
-use crate::jobs::job::Job;
+use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::run_details::InTurn;
 use crate::jobs::run_status::Group;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::admission::{Admission, AdmissionView, begins_workflow, needs_room_at_once};
+use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
 use crate::state::command::Placement;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
-use crate::state::execution_results::count;
-use crate::state::joins::Ending;
+use crate::state::flows::joins::Ending;
 use crate::state::level::Level;
-use crate::state::limits::OPEN_PER_JOB_MAX;
-use crate::state::turn::{Cause, Turn};
 use crate::time::Wall;
 
 /// Returns the turn of the execution on the node at `place`, if not all `targets` run at once.
@@ -39,27 +34,6 @@ pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTur
 }
 
 impl State {
-    /// Returns the executions that wait for a node, oldest first.
-    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Execution>> {
-        self.waiting.iter().filter_map(|id| self.open.get(id))
-    }
-
-    /// Returns the open executions that should start or end by a certain time.
-    pub fn expecting(&self) -> impl Iterator<Item = &Arc<Execution>> {
-        self.expecting.iter().filter_map(|id| self.open.get(id))
-    }
-
-    /// Returns the oldest run of a job, if all its open executions wait in the job's queue.
-    pub(super) fn oldest_run_if_all_wait(&self, job: &JobName) -> Option<ExecutionId> {
-        let (count, oldest) = self.queues.of(job)?;
-        (count == self.open_by_job.len_of(job)).then_some(oldest)
-    }
-
-    /// Returns the number of bytes of the results in all open runs of workflows.
-    pub(super) fn results_len(&self) -> usize {
-        self.results_len
-    }
-
     /// Returns whether a new run starts, waits or is skipped, after it has cancelled the earlier
     /// runs that it replaces.
     pub(super) fn admit_run(&mut self, turn: &mut Turn, job: &Job) -> Admission {
@@ -85,7 +59,7 @@ impl State {
         let mut record = turn.new_row(job, id, trigger, due);
         (record.course.after, record.course.lineage) = (cause.after, cause.lineage);
         record.course.request = cause.request.or(record.course.request);
-        let open = self.open_by_job.len_of(&job.spec.name);
+        let open = self.runs.open_by_job().len_of(&job.spec.name);
         let is_full = open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
         let too_many = is_full.then(|| format!("{open} executions of the job are still open"));
         if let Some(reason) = too_many.or_else(|| self.too_many_wait(&job.spec.name)) {
@@ -96,7 +70,7 @@ impl State {
         record.outcome = Outcome::Waiting;
         record.finished_at = None;
         self.store_open(Arc::new(record));
-        self.groups.insert(id, Group { id, open: 1, succeeded: 0, failed: 0 });
+        self.runs.begin_group(id, 1);
         Rows { first: id, count: 1, fate: Fate::Waits }
     }
 
@@ -111,7 +85,7 @@ impl State {
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
     /// changes. `at` is the number of the placement in its entry.
     fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
-        let Some(record) = self.open.get(&placement.execution).cloned() else { return };
+        let Some(record) = self.runs.open().get(&placement.execution).cloned() else { return };
         let position = ExecutionId { claim: turn.index, slot: at };
         if record.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
             return self.give_slots(turn, record, position);
@@ -133,13 +107,13 @@ impl State {
             return;
         }
         if !record.is_retry() {
-            self.spend_start(&job.spec, turn.stamp, position);
+            self.capacity.spend_start(&job.spec, turn.stamp, position);
         }
         if let Some(times) = &placement.begins {
             return self.begin_run(turn, &job, record.id, times);
         }
         let Some((first, others)) = placement.targets.split_first() else { return };
-        self.limits.take(&job.spec, record.group);
+        self.capacity.begin_run(&job.spec, record.group);
         let mut record = Arc::unwrap_or_clone(record);
         record.not_before = record.not_before.max(turn.stamp);
         for (place, target) in (1..).zip(others) {
@@ -152,10 +126,7 @@ impl State {
         record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &placement.targets));
         self.assign(&mut record, &job.spec, first, starts);
         self.spend_slots(&record, position);
-        if let Some(group) = self.groups.get_mut(&record.group) {
-            let added = u32::try_from(others.len()).unwrap_or(u32::MAX);
-            group.open = group.open.saturating_add(added);
-        }
+        self.runs.grow_group(record.group, others.len());
         self.store_open(Arc::new(record));
     }
 
@@ -164,7 +135,7 @@ impl State {
         debug_assert_eq!(record.phase(), Phase::Waiting);
         if record.is_retry() {
             let result = RunResult::new(Outcome::Failed, reason.to_owned());
-            self.remove_open(record.id);
+            self.remove_open(turn, record.id);
             self.close(turn, record, &result);
             return;
         }
@@ -188,7 +159,7 @@ impl State {
         outcome: Outcome,
         reason: &str,
     ) -> Option<Group> {
-        self.remove_open(record.id);
+        self.remove_open(turn, record.id);
         let mut record = record.clone();
         record.outcome = outcome;
         record.finished_at = Some(turn.stamp);
@@ -208,7 +179,7 @@ impl State {
         reason: &str,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let record = self.open.get(&id).cloned().ok_or(Reject::Ended)?;
+        let record = self.open_execution(id).cloned().ok_or(Reject::Ended)?;
         self.cancel_row(turn, &record, reason);
         Ok(Applied::Cancelled)
     }
@@ -227,18 +198,14 @@ impl State {
             }
             self.end_waiting(turn, record, Outcome::Cancelled, reason);
             self.follow_unstarted(turn, record, Ending::Cancelled);
-            if self.level >= Level::EACH_RUN
-                && let Some(job) = self.jobs.get_mut(&record.job)
-            {
-                count(Arc::make_mut(job), Outcome::Cancelled, turn.stamp);
+            if self.level >= Level::EACH_RUN && self.job(&record.job).is_some() {
+                self.catalog.edit(&record.job, |job| count(job, Outcome::Cancelled, turn.stamp));
                 self.change_tally(&record.job, |it| it.count(Outcome::Cancelled, turn.stamp));
             }
             return;
         }
-        if record.course.cancelled.is_none()
-            && let Some(record) = self.open.get_mut(&record.id)
-        {
-            Arc::make_mut(record).course.cancelled = Some(reason.to_owned());
+        if record.course.cancelled.is_none() {
+            self.runs.edit(record.id, |it| it.course.cancelled = Some(reason.to_owned()));
         }
         if record.kind() == ExecutionKind::Workflow {
             self.cancel_run(turn, record, reason);
@@ -263,12 +230,12 @@ impl State {
     pub(super) fn mark_all(&mut self, turn: &Turn, marked: &[(ExecutionId, Marks)]) -> Applied {
         let mut changed = Vec::new();
         for (id, _) in marked {
-            let Some(record) = self.open.get_mut(id) else { continue };
+            let Some(record) = self.open_execution(*id) else { continue };
             let before = record.course.marks;
             let after = before.and(record.course.expect.marks(record, turn.stamp));
             if after != before {
-                Arc::make_mut(record).course.marks = after;
-                changed.push((before, Arc::clone(record)));
+                self.runs.edit(*id, |record| record.course.marks = after);
+                changed.extend(self.open_execution(*id).map(|it| (before, Arc::clone(it))));
             }
         }
         for (before, record) in &changed {
@@ -276,5 +243,43 @@ impl State {
         }
         let changed = changed.into_iter().map(|(_, record)| record).collect();
         Applied::Marked(changed)
+    }
+
+    /// Gives an execution its node. Unless it `starts`, it waits there if the node has a limit.
+    pub(super) fn assign(
+        &self,
+        record: &mut Execution,
+        spec: &JobSpec,
+        target: &Target,
+        starts: bool,
+    ) {
+        (record.node, record.outcome) = (Some(target.clone()), Outcome::Claimed);
+        record.course.slots = spec.rules().slots;
+        record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
+    }
+
+    /// Lets an execution that waits on its node take its slots, if they are free.
+    fn give_slots(&mut self, turn: &Turn, record: Arc<Execution>, place: ExecutionId) {
+        if AdmissionView::new(self, turn.stamp).slots_hold(&record).is_none() {
+            let mut record = Arc::unwrap_or_clone(record);
+            record.course.awaits_slots = false;
+            record.not_before = record.not_before.max(turn.stamp);
+            self.spend_slots(&record, place);
+            self.store_open(Arc::new(record));
+        }
+    }
+
+    /// Notes that the team of an execution has had its turn at the slots of a shared node.
+    pub(super) fn spend_slots(&mut self, record: &Execution, place: ExecutionId) {
+        let is_contested = |node: &Target| {
+            self.limits_of_target(node).max_runs.is_some()
+                && self.team_of_node(&node.name).is_none()
+        };
+        if !self.teams().is_empty()
+            && !record.course.awaits_slots
+            && record.node.as_ref().is_some_and(is_contested)
+        {
+            self.capacity.spend_slot_turn(&record.job, place);
+        }
     }
 }

@@ -16,6 +16,7 @@ use crate::id::ExecutionId;
 use crate::jobs::job::JobSpec;
 use crate::jobs::teams::Teams;
 use crate::planted::{Fault, is_planted};
+use crate::state::collections::Counters;
 
 /// The most open executions of one job. When it is reached, scheduled times are skipped until some
 /// have ended.
@@ -37,7 +38,7 @@ pub struct Limits {
     max: OrdMap<String, u32>,
     /// The limited labels of each run. The key is the first execution of the run.
     held: OrdMap<ExecutionId, Arc<[String]>>,
-    count: OrdMap<String, u32>,
+    count: Counters<String>,
     /// The teams of the cluster. A limit that belongs to one counts only its jobs.
     pub(super) teams: Teams,
 }
@@ -79,10 +80,11 @@ pub struct Reached<'a> {
 impl Limits {
     /// Returns each limited label with the greatest number of runs and the current number.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u32, u32)> {
-        self.max.iter().map(|(label, max)| {
-            let count = self.count.get(label).copied().unwrap_or(0);
-            (label.as_str(), *max, count)
-        })
+        self.max.iter().map(|(label, max)| (label.as_str(), *max, self.count(label)))
+    }
+
+    fn count(&self, label: &str) -> u32 {
+        u32::try_from(self.count.get(label)).unwrap_or(u32::MAX)
     }
 
     /// Returns the limit of a label.
@@ -106,16 +108,15 @@ impl Limits {
         if self.max.is_empty() || self.held.contains_key(&run) {
             return None;
         }
-        let count = |label: &str| self.count.get(label).copied().unwrap_or(0);
         let more = u32::from(is_planted(Fault::LimitOffByOne));
         let mut limits = self.of(spec).into_iter();
         limits
-            .find(|(label, max)| count(label) >= max.saturating_add(more))
+            .find(|(label, max)| self.count(label) >= max.saturating_add(more))
             .map(|(label, max)| Reached { label, max })
     }
 
     /// Returns the limited labels of a job, each with the greatest number of runs.
-    pub(super) fn of(&self, spec: &JobSpec) -> BTreeMap<&str, u32> {
+    pub(crate) fn of(&self, spec: &JobSpec) -> BTreeMap<&str, u32> {
         if self.max.is_empty() {
             return BTreeMap::new();
         }
@@ -125,7 +126,7 @@ impl Limits {
     }
 
     /// Returns the limits whose labels `shows` accepts, in which only some runs count.
-    pub(super) fn only(
+    pub(crate) fn only(
         &self,
         shows: impl Fn(&str) -> bool,
         counts: impl Fn(ExecutionId) -> bool,
@@ -137,11 +138,16 @@ impl Limits {
         Self { teams: self.teams.clone(), ..Image { max, held }.into() }
     }
 
+    /// Returns these limits in a cluster with `teams`.
+    pub(crate) fn for_teams(self, teams: &Teams) -> Self {
+        Self { teams: teams.clone(), ..self }
+    }
+
     /// Returns how many more runs with this label may start now.
-    pub(super) fn room(&self, label: &str) -> u32 {
+    pub(crate) fn room(&self, label: &str) -> u32 {
         let max = self.max.get(label).copied().unwrap_or(u32::MAX);
         let max = max.saturating_add(u32::from(is_planted(Fault::LimitOffByOne)));
-        max.saturating_sub(self.count.get(label).copied().unwrap_or(0))
+        max.saturating_sub(self.count(label))
     }
 
     /// Returns whether the job has a label that is limited.
@@ -159,7 +165,7 @@ impl Limits {
 
     fn hold(&mut self, run: ExecutionId, labels: Vec<String>) {
         for label in &labels {
-            *self.count.entry(label.clone()).or_insert(0) += 1;
+            self.count.add(label.clone(), 1);
         }
         self.held.insert(run, labels.into());
     }
@@ -168,15 +174,7 @@ impl Limits {
     pub(super) fn free(&mut self, run: ExecutionId) {
         let Some(labels) = self.held.remove(&run) else { return };
         for label in labels.iter() {
-            self.uncount(label);
-        }
-    }
-
-    fn uncount(&mut self, label: &str) {
-        let Some(count) = self.count.get_mut(label) else { return };
-        *count = count.saturating_sub(1);
-        if *count == 0 {
-            self.count.remove(label);
+            self.count.add(label.clone(), -1);
         }
     }
 

@@ -4,18 +4,29 @@
 //! - `limited` is the number of them that have `max-runs`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use imbl::OrdMap;
 
+use super::Capacity;
 use crate::id::NodeName;
-use crate::jobs::nodes::KnownNode;
+use crate::jobs::nodes::{Avoidance, KnownNode, NodeChange, NodeNews};
+use crate::jobs::text_ends::head;
+use crate::state::command_result::{Applied, REASON_LEN_MAX, Reject};
 use crate::time::Wall;
+
+/// The most nodes that the cluster admits: ten times the number of agents that one cluster is
+/// designed for.
+pub const NODE_COUNT_MAX: usize = 65_536;
+
+/// How long a node is avoided after jobs have failed to start on it.
+const AVOIDED_FOR: Duration = Duration::from_secs(300);
 
 /// The known nodes. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct KnownNodes {
-    pub(super) by_name: OrdMap<NodeName, Arc<KnownNode>>,
-    pub(super) limited: usize,
+    pub(crate) by_name: OrdMap<NodeName, Arc<KnownNode>>,
+    pub(crate) limited: usize,
 }
 
 impl KnownNodes {
@@ -25,18 +36,22 @@ impl KnownNodes {
         self.by_name.ptr_eq(&other.by_name) || (self.by_name.is_empty() && other.by_name.is_empty())
     }
 
+    pub(crate) fn has_place_for(&self, name: &NodeName) -> bool {
+        self.by_name.len() < NODE_COUNT_MAX || self.by_name.contains_key(name)
+    }
+
     pub(super) fn store(&mut self, node: KnownNode) {
         self.remove(&node.profile.name);
         self.limited += usize::from(node.profile.max_runs.is_some());
         self.by_name.insert(node.profile.name.clone(), Arc::new(node));
     }
 
-    pub(super) fn remove(&mut self, name: &NodeName) {
+    fn remove(&mut self, name: &NodeName) {
         let gone = self.by_name.remove(name);
         self.limited -= usize::from(gone.is_some_and(|it| it.profile.max_runs.is_some()));
     }
 
-    pub(super) fn edit(&mut self, name: &NodeName, change: impl FnOnce(&mut KnownNode)) {
+    fn edit(&mut self, name: &NodeName, change: impl FnOnce(&mut KnownNode)) {
         if let Some(node) = self.by_name.get_mut(name) {
             change(Arc::make_mut(node));
         }
@@ -55,5 +70,58 @@ impl KnownNodes {
                 }
             });
         }
+    }
+}
+
+impl Capacity {
+    pub(crate) fn change_node(
+        &mut self,
+        now: Wall,
+        name: &NodeName,
+        change: &NodeChange,
+    ) -> Result<Applied, Reject> {
+        self.known_nodes.by_name.get(name).ok_or(Reject::NodeNotFound)?;
+        if *change == NodeChange::Forget {
+            self.known_nodes.remove(name);
+        } else {
+            self.known_nodes.edit(name, |node| node.change(now, change, REASON_LEN_MAX));
+        }
+        Ok(Applied::SettingsChanged)
+    }
+
+    pub(crate) fn learn_of_nodes(&mut self, now: Wall, news: &NodeNews) -> Applied {
+        let over = self.known_nodes.by_name.values().filter(|node| node.has_outlived(now));
+        for name in over.map(|node| node.profile.name.clone()).collect::<Vec<_>>() {
+            self.known_nodes.edit(&name, |node| {
+                if node.is_drain_over(now) {
+                    node.drain = None;
+                }
+                node.avoided.take_if(|it| it.until <= now);
+            });
+        }
+        for (name, since) in &news.gone {
+            self.known_nodes.edit(name, |node| node.gone_since = Some(*since));
+        }
+        for name in &news.forgotten {
+            // A client may have drained it since the leader has looked.
+            if self.known_nodes.by_name.get(name).is_some_and(|node| node.drain.is_none()) {
+                self.known_nodes.remove(name);
+            }
+        }
+        for profile in &news.described {
+            if self.known_nodes.has_place_for(&profile.name) {
+                let before = self.known_nodes.by_name.get(&profile.name);
+                let drain = before.and_then(|it| it.drain.clone());
+                let before = before.filter(|it| it.profile.id == profile.id);
+                let (avoided, profile) =
+                    (before.and_then(|it| it.avoided.clone()), profile.clone());
+                self.known_nodes.store(KnownNode::new(profile, drain, avoided));
+            }
+        }
+        for (name, reason) in &news.avoided {
+            let (until, reason) = (now + AVOIDED_FOR, head(reason, REASON_LEN_MAX).to_owned());
+            self.known_nodes.edit(name, |node| node.avoided = Some(Avoidance::new(until, reason)));
+        }
+        Applied::SettingsChanged
     }
 }

@@ -12,6 +12,8 @@
 //! - `past` holds the newest [`PAST_MAX`] pauses that have ended, in the order in which they ended.
 //!   `older` holds at least those earlier ones in which a job has undecided scheduled times.
 
+use std::collections::BTreeSet;
+
 use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,10 @@ pub const OPEN_MAX: usize = 65_536;
 
 /// The number of ended pauses that are remembered even if all scheduled times in them are decided.
 const PAST_MAX: usize = 256;
+
+/// The least number of pauses that are added between two searches for obsolete ones. A search reads
+/// all jobs that are paused or late.
+const SWEEP_EVERY: u64 = 256;
 
 /// A pause that is in force or has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +73,7 @@ pub struct Pauses {
     open: OrdMap<Scope, Pause>,
     past: Vector<Pause>,
     ends: OrdSet<(Wall, Scope)>,
-    pub(super) older: OlderPauses,
+    older: OlderPauses,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -195,9 +201,17 @@ impl Pauses {
         all.filter(|pause| pause.scope.covers(spec)).chain(self.older.of(spec))
     }
 
-    /// Returns the pauses whose scopes `keeps` accepts.
-    pub(super) fn only(&self, keeps: impl Fn(&Scope) -> bool) -> Self {
-        let keeps = |pause: &Pause| keeps(&pause.scope);
+    /// Returns the pauses of the cluster, and of some labels and jobs.
+    pub(crate) fn only(
+        &self,
+        labels: impl Fn(&str) -> bool,
+        jobs: impl Fn(&JobName) -> bool,
+    ) -> Self {
+        let keeps = |pause: &Pause| match &pause.scope {
+            Scope::Cluster => true,
+            Scope::Label(label) => labels(label),
+            Scope::Job(job) => jobs(job),
+        };
         let open = self.open().filter(|it| keeps(it)).cloned().collect();
         let past = self.past.iter().filter(|it| keeps(it)).cloned().collect();
         Image { open, past, older: self.older.filtered(keeps) }.into()
@@ -225,21 +239,21 @@ impl Pauses {
 
     /// Begins a pause. If one is in force for the same jobs, it goes on with the new reason and
     /// end.
-    pub(super) fn begin(&mut self, pause: Pause) {
+    pub(crate) fn begin(&mut self, pause: Pause) {
         self.end_if_over(&pause.scope, pause.from);
         let from = self.remove(&pause.scope).map_or(pause.from, |open| open.from);
         self.insert(Pause { from, ..pause });
     }
 
     /// Ends a pause if its time is over.
-    pub(super) fn end_if_over(&mut self, scope: &Scope, now: Wall) {
+    pub(crate) fn end_if_over(&mut self, scope: &Scope, now: Wall) {
         if self.open.get(scope).and_then(|pause| pause.until).is_some_and(|end| end <= now) {
             self.end(scope, now);
         }
     }
 
     /// Ends a pause, now or at its own end if that has passed. Returns false if there was none.
-    pub(super) fn end(&mut self, scope: &Scope, now: Wall) -> bool {
+    pub(crate) fn end(&mut self, scope: &Scope, now: Wall) -> bool {
         let Some(pause) = self.remove(scope) else { return false };
         let end = pause.until.filter(|_| !is_planted(Fault::PauseEndsWithItsEntry));
         let until = end.map_or(now, |end| end.min(now));
@@ -248,12 +262,28 @@ impl Pauses {
     }
 
     /// Removes the oldest pause from `past` and returns it, if there are too many.
-    pub(super) fn take_surplus(&mut self) -> Option<Pause> {
+    pub(crate) fn take_surplus(&mut self) -> Option<Pause> {
         if self.past.len() > limit(Limit::EndedPauses, PAST_MAX) {
             self.past.pop_front()
         } else {
             None
         }
+    }
+
+    /// Keeps a surplus pause. Returns whether there are enough of them for a [`Self::sweep`].
+    pub(crate) fn keep(&mut self, pause: Pause) -> bool {
+        self.older.push(pause);
+        self.older.len > self.older.sweep_above
+    }
+
+    pub(crate) fn older(&self) -> &OrdMap<Scope, Vec<Pause>> {
+        &self.older.by_scope
+    }
+
+    /// Drops the older pauses except those with these scopes and ends.
+    pub(crate) fn sweep(&mut self, needed: &BTreeSet<(&Scope, Option<Wall>)>) {
+        self.older = self.older.filtered(|it| needed.contains(&(&it.scope, it.until)));
+        self.older.sweep_above = self.older.len * 2 + limit(Limit::EndedPauses, SWEEP_EVERY);
     }
 
     /// Removes the pauses of a deleted job, so that they do not apply to a later job of the same
@@ -266,7 +296,7 @@ impl Pauses {
     }
 
     /// Moves the pauses of a job, in force and ended, to its new name.
-    pub(super) fn rename(&mut self, Rename { from, to }: Rename<'_>) {
+    pub(crate) fn rename(&mut self, Rename { from, to }: Rename<'_>) {
         let (from, to) = (Scope::Job(from.clone()), Scope::Job(to.clone()));
         let moved = |pause: Pause| Pause { scope: to.clone(), ..pause };
         if let Some(pause) = self.remove(&from) {
@@ -298,12 +328,12 @@ impl Pauses {
 /// not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "OlderImage", into = "OlderImage")]
-pub(super) struct OlderPauses {
-    pub(super) by_scope: OrdMap<Scope, Vec<Pause>>,
+struct OlderPauses {
+    by_scope: OrdMap<Scope, Vec<Pause>>,
     /// The number of pauses.
-    pub(super) len: u64,
+    len: u64,
     /// The number of pauses above which obsolete ones are removed.
-    pub(super) sweep_above: u64,
+    sweep_above: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -335,7 +365,7 @@ impl OlderPauses {
     }
 
     /// Adds a pause that ended after the others of its scope.
-    pub(super) fn push(&mut self, pause: Pause) {
+    fn push(&mut self, pause: Pause) {
         self.by_scope.entry(pause.scope.clone()).or_default().push(pause);
         self.len += 1;
     }
@@ -346,14 +376,14 @@ impl OlderPauses {
     }
 
     /// Returns the pauses for which `keeps` is true.
-    pub(super) fn filtered(&self, keeps: impl Fn(&Pause) -> bool) -> Self {
+    fn filtered(&self, keeps: impl Fn(&Pause) -> bool) -> Self {
         let pauses = self.by_scope.values().flatten().filter(|pause| keeps(pause));
         OlderImage { pauses: pauses.cloned().collect(), sweep_above: self.sweep_above }.into()
     }
 }
 
 /// Returns the scopes of all pauses that can apply to a job.
-pub(super) fn scopes_of(spec: &JobSpec) -> impl Iterator<Item = Scope> {
+pub(crate) fn scopes_of(spec: &JobSpec) -> impl Iterator<Item = Scope> {
     let labels = spec.labels().map(Scope::Label);
     [Scope::Cluster, Scope::Job(spec.name.clone())].into_iter().chain(labels)
 }

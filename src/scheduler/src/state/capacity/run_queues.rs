@@ -17,34 +17,34 @@ use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
 
+use super::limits::Limits;
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::{Concurrency, Job};
-use crate::state::limits::Limits;
 
 /// Sorted labels.
 type Labels = Arc<[String]>;
 
 /// What the executions of one queue have in common.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Lane {
+pub(crate) struct Lane {
     /// The team of their jobs; empty for none.
-    pub(super) team: String,
+    pub(crate) team: String,
     /// The limited labels of their jobs.
-    pub(super) labels: Labels,
+    pub(crate) labels: Labels,
     /// Whether they count for the quotas of their team when they start.
-    pub(super) uses_quota: bool,
-    pub(super) priority: i32,
+    pub(crate) uses_quota: bool,
+    pub(crate) priority: i32,
     /// The misfire grace that their jobs set. So the oldest one is the first to be too late.
-    pub(super) grace: Option<Duration>,
-    pub(super) need: Need,
-    pub(super) are_retries: bool,
+    pub(crate) grace: Option<Duration>,
+    pub(crate) need: Need,
+    pub(crate) are_retries: bool,
 }
 
 /// The nodes for which an execution waits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Need {
+pub(crate) enum Need {
     /// None: it is a workflow, or an approval.
     #[default]
     Nothing,
@@ -56,22 +56,22 @@ pub(super) enum Need {
 
 /// The waiting executions, by job and by set of limited labels.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Queues {
-    pub(super) queues: OrdMap<Lane, OrdSet<ExecutionId>>,
-    pub(super) jobs: OrdMap<JobName, Waiting>,
-    pub(super) apart: OrdMap<ExecutionId, Rule>,
+pub(crate) struct Queues {
+    pub(crate) queues: OrdMap<Lane, OrdSet<ExecutionId>>,
+    pub(crate) jobs: OrdMap<JobName, Waiting>,
+    pub(crate) apart: OrdMap<ExecutionId, Rule>,
 }
 
 /// The waiting executions of one job.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Waiting {
+pub(crate) struct Waiting {
     rule: Rule,
     runs: OrdSet<Place>,
 }
 
 /// Properties of a job that decide in which queue its runs wait.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     /// The queue of the job's first attempts.
     pub(super) lane: Lane,
     /// Whether only one run of the job can be in progress.
@@ -143,11 +143,6 @@ impl Queues {
         self.apart.insert(record.id, rule);
     }
 
-    /// Returns whether an execution was added by [`Self::insert_apart`].
-    pub(super) fn is_apart(&self, id: ExecutionId) -> bool {
-        self.apart.contains_key(&id)
-    }
-
     /// Removes an execution that does not wait any more.
     pub(super) fn remove(&mut self, record: &Execution) {
         if let Some(rule) = self.apart.remove(&record.id) {
@@ -193,7 +188,7 @@ impl Queues {
     }
 
     /// Returns the number of waiting executions of a job, and the oldest run among them.
-    pub(super) fn of(&self, job: &JobName) -> Option<(usize, ExecutionId)> {
+    pub(crate) fn of(&self, job: &JobName) -> Option<(usize, ExecutionId)> {
         let runs = &self.jobs.get(job)?.runs;
         Some((runs.len(), runs.get_min()?.run))
     }

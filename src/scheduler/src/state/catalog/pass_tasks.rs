@@ -1,4 +1,4 @@
-//! The tasks of a [pass](super::job_pass), and how far it has come: [`Pass`].
+//! The tasks of a [pass](super::passes), and how far it has come: [`Pass`].
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::time::Wall;
 
 /// The changes that have not reached all jobs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pass {
+pub(crate) struct Pass {
     /// The last job that was looked at; `None` at the beginning of a round.
     pub(super) after: Option<JobName>,
     /// Oldest first.
@@ -35,7 +35,7 @@ pub(super) enum Work {
 
 /// The setting by which scheduled times have changed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Times {
+pub(crate) enum Times {
     DefaultZone,
     Calendar(String),
     Zones(ChangedZones),
@@ -43,9 +43,13 @@ pub(super) enum Times {
 
 /// The time zones whose rules have changed, as jobs name them, each with the first moment at which
 /// it differs.
-pub(super) type ChangedZones = BTreeMap<String, Wall>;
+pub(crate) type ChangedZones = BTreeMap<String, Wall>;
 
 impl Pass {
+    pub(crate) fn is_done(&self) -> bool {
+        self.tasks.is_empty()
+    }
+
     /// Returns the labels whose pauses have not reached all jobs.
     pub(super) fn labels(&self) -> impl Iterator<Item = &str> {
         self.tasks.iter().filter_map(|task| match &task.work {
@@ -55,12 +59,12 @@ impl Pass {
     }
 
     /// Returns whether jobs may have former times.
-    pub(super) fn retimes(&self) -> bool {
+    pub(crate) fn retimes(&self) -> bool {
         self.tasks.iter().any(|task| matches!(task.work, Work::Retime(..)))
     }
 
     /// Returns a new pass with the changes of times, for a view that has some of the calendars.
-    pub(super) fn of_view(&self, has_calendar: impl Fn(&str) -> bool) -> Self {
+    pub(crate) fn of_view(&self, has_calendar: impl Fn(&str) -> bool) -> Self {
         let mut pass = Self::default();
         for Task { work, .. } in &self.tasks {
             match work {

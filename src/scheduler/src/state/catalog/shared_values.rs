@@ -23,7 +23,7 @@ const RULES_MAX: usize = 16;
 /// Values of recently saved jobs. They have no effect on anything but memory, so they are in no
 /// snapshot, and any two of this type are equal.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SharedValues {
+pub(crate) struct SharedValues {
     maps: OrdSet<StringMap>,
     rules: Arc<VecDeque<Arc<Rules>>>,
 }
@@ -36,7 +36,7 @@ impl PartialEq for SharedValues {
 
 impl SharedValues {
     /// Replaces the values of a job by equal ones that other jobs have.
-    pub(super) fn share(&mut self, spec: &mut JobSpec) {
+    pub(crate) fn share(&mut self, spec: &mut JobSpec) {
         for map in [&mut spec.tags, &mut spec.metadata, &mut spec.executor_config] {
             self.share_map(map);
         }

@@ -2,7 +2,7 @@
 //!
 //! **Invariants**
 //! - Each enabled job that has a `next` is either `listed` or `paused`, and no other job is.
-//! - A job in `paused` is paused by name or by label, unless a [pass](super::job_pass) has still to
+//! - A job in `paused` is paused by name or by label, unless a [pass](super::passes) has still to
 //!   reach it. The same holds the other way round for `listed`, but no query returns a paused job.
 
 use std::collections::BTreeSet;
@@ -14,12 +14,12 @@ use crate::jobs::job::Job;
 use crate::time::Wall;
 
 /// A job with its `next`.
-pub(super) type Entry = (Wall, JobName);
+pub(crate) type Entry = (Wall, JobName);
 
 /// The index of scheduled times. See the [module](self).
 #[derive(Clone, Debug, Default)]
-pub(super) struct Timetable {
-    pub(super) listed: OrdSet<Entry>,
+pub(crate) struct Timetable {
+    pub(crate) listed: OrdSet<Entry>,
     paused: OrdSet<Entry>,
     pub(super) division: Division,
 }
@@ -62,7 +62,8 @@ impl Timetable {
 
     pub(super) fn remove(&mut self, entry: &Entry) {
         if self.listed.remove(entry).is_none() {
-            self.paused.remove(entry);
+            let paused = self.paused.remove(entry);
+            debug_assert!(paused.is_some(), "{entry:?} is not in the timetable");
         }
     }
 
@@ -74,7 +75,7 @@ impl Timetable {
     }
 
     /// Returns the jobs whose `next` is before `end`, whether they are paused or not.
-    pub(super) fn all_before(&self, end: Wall) -> impl Iterator<Item = &JobName> {
+    pub(crate) fn all_before(&self, end: Wall) -> impl Iterator<Item = &JobName> {
         let parts = [&self.listed, &self.paused].into_iter();
         parts.flat_map(move |it| it.iter().take_while(move |it| it.0 < end)).map(|it| &it.1)
     }

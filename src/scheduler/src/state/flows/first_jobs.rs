@@ -1,82 +1,45 @@
 //! The first jobs of each job: its ancestors without parents, with which its workflows begin.
 //!
 //! **Invariants**
-//! - Between log entries `rewired` is empty, and `firsts` holds the first jobs of exactly the jobs
+//! - Between log entries `firsts` holds the first jobs of exactly the jobs
 //!   with parents, sorted by name. It is derived from the jobs.
 //! - A job that would have more than [`FIRST_JOBS_MAX`] is its own first job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::job::JobSpec;
-use crate::jobs::lineage::Lineage;
-use crate::state::State;
-use crate::state::joins::Parents;
-use crate::time::Wall;
+use super::Flows;
+use crate::id::JobName;
+use crate::state::catalog::Catalog;
 
 /// The most first jobs of one job. Each of its runs names a run of each of them, so this keeps the
 /// cost of a workflow linear.
-const FIRST_JOBS_MAX: usize = 256;
+pub(crate) const FIRST_JOBS_MAX: usize = 256;
 
-impl State {
+impl Flows {
     /// Returns the first jobs of a job. A job without parents is its own.
     pub(crate) fn firsts_of(&self, job: &JobName) -> Arc<[JobName]> {
         self.firsts.get(job).cloned().unwrap_or_else(|| Arc::from([job.clone()]))
     }
 
     /// Returns whether each run of this job begins a run of a workflow.
-    pub(super) fn is_first(&self, job: &JobName) -> bool {
+    pub(crate) fn is_first(&self, job: &JobName) -> bool {
         self.firsts.get(job).is_none_or(|firsts| firsts.first() == Some(job))
-    }
-
-    /// Returns a warning if a job has too many first jobs to keep their runs apart.
-    pub fn too_many_first_jobs(&self, spec: &JobSpec) -> Option<String> {
-        (self.firsts.contains_key(&spec.name) && self.is_first(&spec.name)).then(|| {
-            format!(
-                "the job runs after more than {FIRST_JOBS_MAX} jobs without parents: a later job \
-                 with several parents treats it as independent of them"
-            )
-        })
-    }
-
-    /// Returns the parents of a job, each with its first jobs.
-    pub(crate) fn parents(&self, job: &JobName) -> Parents {
-        let parents = self.parents_of(job).iter();
-        Parents::new(parents.map(|parent| (parent.clone(), self.firsts_of(parent))).collect())
-    }
-
-    /// Returns the newest run of a first job that has ended, with its time if that is known.
-    pub(super) fn newest_run(&self, first: &JobName) -> (ExecutionId, Option<Wall>) {
-        if let Some((run, time)) = self.newest_runs.get(first) {
-            return (*run, Some(*time));
-        }
-        let last = self.jobs.get(first).and_then(|job| job.last_group);
-        (last.map(|group| group.id).unwrap_or_default(), None)
-    }
-
-    /// Returns the lineage of a run of `job` that counts for the newest runs of its first jobs.
-    pub(super) fn newest_lineage(&self, job: &JobName, now: Wall) -> Lineage {
-        let firsts = self.firsts_of(job);
-        let runs = || firsts.iter().map(|first| (first, self.newest_run(first)));
-        Lineage::new(
-            runs().filter_map(|(_, (_, time))| time).max().unwrap_or(now),
-            runs().map(|(first, (run, _))| (first.clone(), run)).collect(),
-        )
     }
 
     /// Updates `firsts` after parents have changed. Returns the jobs that now have other parents
     /// (`true`), or a parent with other first jobs (`false`).
-    pub(super) fn update_firsts(&mut self) -> BTreeMap<JobName, bool> {
-        if self.rewired.is_empty() {
-            return BTreeMap::new();
-        }
-        let rewired = std::mem::take(&mut self.rewired);
+    pub(crate) fn update_firsts(
+        &mut self,
+        rewired: &BTreeSet<JobName>,
+        catalog: &Catalog,
+    ) -> BTreeMap<JobName, bool> {
         let mut changed: BTreeMap<_, _> = rewired.iter().map(|job| (job.clone(), true)).collect();
-        let differs = |job: &&JobName| self.derive_firsts(job).as_ref() != self.firsts.get(*job);
+        let differs =
+            |job: &&JobName| self.derive_firsts(job, catalog).as_ref() != self.firsts.get(*job);
         for job in self.parents_first(rewired.iter().filter(differs)) {
             let before = self.firsts_of(&job);
-            match self.derive_firsts(&job) {
+            match self.derive_firsts(&job, catalog) {
                 Some(firsts) => self.firsts.insert(job.clone(), firsts),
                 None => self.firsts.remove(&job),
             };
@@ -90,8 +53,8 @@ impl State {
     }
 
     /// Returns the first jobs that follow from those of the parents; `None` without parents.
-    fn derive_firsts(&self, job: &JobName) -> Option<Arc<[JobName]>> {
-        let each: Vec<_> = self.parents_of(job).iter().map(|it| self.firsts_of(it)).collect();
+    fn derive_firsts(&self, job: &JobName, catalog: &Catalog) -> Option<Arc<[JobName]>> {
+        let each: Vec<_> = catalog.parents_of(job).iter().map(|it| self.firsts_of(it)).collect();
         let widest = each.iter().max_by_key(|firsts| firsts.len())?;
         let all: BTreeSet<&JobName> = each.iter().flat_map(|firsts| firsts.iter()).collect();
         Some(match all.len() {
@@ -102,7 +65,7 @@ impl State {
     }
 
     /// Returns these jobs and all jobs after them, each after those of its parents that are listed.
-    pub(super) fn parents_first<'a>(
+    pub(crate) fn parents_first<'a>(
         &'a self,
         jobs: impl Iterator<Item = &'a JobName>,
     ) -> Vec<JobName> {

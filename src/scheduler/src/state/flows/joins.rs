@@ -25,11 +25,11 @@ use crate::time::Wall;
 
 /// The most runs of one parent that wait for the other parents of a job: more than four hours of a
 /// workflow that begins every minute.
-pub(super) const OPEN_RUNS_MAX: usize = 256;
+pub(crate) const OPEN_RUNS_MAX: usize = 256;
 
 /// The most runs of first jobs of which a job remembers that it has a record for them. A late end
 /// for a run that it has forgotten adds a further record of a skip.
-pub(super) const RECORDED_RUNS_MAX: usize = 64;
+pub(crate) const RECORDED_RUNS_MAX: usize = 64;
 
 /// How a job has ended in one run of its workflow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,7 +139,7 @@ pub(crate) struct Parents {
 }
 
 impl Parents {
-    pub(super) fn new(all: Vec<(JobName, Arc<[JobName]>)>) -> Self {
+    pub(crate) fn new(all: Vec<(JobName, Arc<[JobName]>)>) -> Self {
         let mut seen = BTreeSet::new();
         let firsts = all.iter().flat_map(|(_, firsts)| firsts.iter());
         let shared = firsts.filter(|first| !seen.insert(*first)).cloned().collect();
@@ -211,7 +211,7 @@ pub(crate) struct Join {
 
 impl Join {
     /// Returns a join for which these runs need no record, nor older ones that have no known id.
-    pub(super) fn after(decided: Origins) -> Self {
+    pub(crate) fn after(decided: Origins) -> Self {
         let mut join = Self::default();
         join.record(decided.values().flat_map(|run| [*run, ExecutionId::default()]));
         Self { decided, ..join }
@@ -350,7 +350,7 @@ impl Join {
 impl Join {
     /// Returns the run for `time` that waits for parents, or else the oldest one: its time, and the
     /// parents whose ends it lacks.
-    pub(super) fn awaited(
+    pub(crate) fn awaited(
         &self,
         parents: &Parents,
         time: Option<Wall>,
@@ -392,7 +392,7 @@ impl Join {
     }
 
     /// Notes that a run of a parent that had counted as failed has succeeded.
-    pub(super) fn amend(&mut self, run: ExecutionId) {
+    pub(crate) fn amend(&mut self, run: ExecutionId) {
         for held in self.ends.iter_mut().filter(|it| it.end.run == run && it.stage != Stage::Ready)
         {
             held.end.ending = Ending::Succeeded;
@@ -407,14 +407,14 @@ impl Join {
     }
 
     /// Returns the runs of first jobs for which the child may still be decided.
-    pub(super) fn pending(&self) -> impl Iterator<Item = ExecutionId> {
+    pub(crate) fn pending(&self) -> impl Iterator<Item = ExecutionId> {
         let pending = self.ends.iter().filter(|held| held.stage != Stage::Used);
         pending.flat_map(|held| held.end.lineage.origins.values().copied())
     }
 
     /// Returns the runs that wait for a parent although a newer one has arrived; with `all`, the
     /// newest one too.
-    pub(super) fn overtaken(&self, all: bool) -> Vec<Origins> {
+    pub(crate) fn overtaken(&self, all: bool) -> Vec<Origins> {
         let mut newest = self.decided.clone();
         self.open().for_each(|held| add_newer(&mut newest, &held.key));
         let keys = self.open().map(|held| &held.key).filter(|key| !key.is_empty());
@@ -461,7 +461,7 @@ impl Join {
 
     /// Adapts to changed parents, or to parents with other first jobs. Returns the ends of runs
     /// that are not decided, which have to be added again.
-    pub(super) fn rewire(&mut self, parents: &Parents, has_other_parents: bool) -> Vec<End> {
+    pub(crate) fn rewire(&mut self, parents: &Parents, has_other_parents: bool) -> Vec<End> {
         self.decided.retain(|first, _| parents.shared.contains(first));
         if self.decided.is_empty() {
             self.recorded.clear();

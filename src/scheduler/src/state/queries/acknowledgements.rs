@@ -1,16 +1,15 @@
-//! Notes of people who have seen a problem: [`Acknowledge`].
+//! Problems of jobs, and notes of people who have seen one: [`Acknowledge`].
 //!
 //! A note changes nothing about runs, notifications or metrics. It holds for a day, or until its
 //! job recovers.
 
 use std::sync::Arc;
 
-use super::State;
-use super::command_result::{Applied, Reject};
-use super::turn::Turn;
 use crate::id::JobName;
 pub use crate::jobs::recent::Acknowledge;
 use crate::jobs::recent::{ACKNOWLEDGED_FOR, Acknowledgement};
+use crate::state::State;
+use crate::state::alerts::run_problems::JobProblem;
 use crate::time::Wall;
 
 /// The most characters of a note.
@@ -29,39 +28,19 @@ impl State {
     ) -> Option<&Arc<Acknowledgement>> {
         let all = match job {
             Some(job) => &self.job(job)?.recent.acknowledged,
-            None => &self.acknowledged,
+            None => self.alerts.acknowledged(),
         };
         all.iter().find(|it| it.problem == problem && now < it.at + ACKNOWLEDGED_FOR)
     }
 
-    pub(super) fn acknowledge(&mut self, turn: &Turn, it: &Acknowledge) -> Result<Applied, Reject> {
-        if !it.jobs.iter().all(|job| self.jobs.contains_key(job)) {
-            return Err(Reject::JobNotFound);
-        }
-        let by = turn.by.as_ref().map(|by| if by.name.is_empty() { &by.from } else { &by.name });
-        let (problem, by, at) = (it.problem.clone(), by.cloned().unwrap_or_default(), turn.stamp);
-        let new = it.note.clone().map(|note| Arc::new(Acknowledgement::new(problem, by, at, note)));
-        let change = |all: &mut Vec<Arc<Acknowledgement>>| {
-            all.retain(|old| old.problem != it.problem && at < old.at + ACKNOWLEDGED_FOR);
-            all.extend(new.clone());
-        };
-        if it.jobs.is_empty() {
-            change(&mut self.acknowledged);
-        }
-        for job in &it.jobs {
-            if let Some(job) = self.jobs.get_mut(job) {
-                Arc::make_mut(job).recent.edit(|recent| change(&mut recent.acknowledged));
-            }
-        }
-        Ok(Applied::SettingsChanged)
+    /// Returns the recorded problems of a job.
+    pub fn problems_of(&self, job: &JobName) -> &[JobProblem] {
+        self.alerts.problems().get(job).map_or(&[], |problems| problems.as_slice())
     }
 
-    /// Removes the notes about problems from which a job has recovered.
-    pub(super) fn drop_acknowledgements(&mut self, job: &JobName, is_over: impl Fn(&str) -> bool) {
-        let has_any = self.job(job).is_some_and(|job| !job.recent.acknowledged.is_empty());
-        if has_any && let Some(job) = self.jobs.get_mut(job) {
-            let recent = &mut Arc::make_mut(job).recent;
-            recent.edit(|recent| recent.acknowledged.retain(|it| !is_over(&it.problem)));
-        }
+    /// Returns the names of the jobs with recorded problems.
+    #[doc(hidden)]
+    pub fn jobs_with_problems(&self) -> impl Iterator<Item = &JobName> {
+        self.alerts.problems().keys()
     }
 }

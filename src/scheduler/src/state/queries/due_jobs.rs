@@ -1,12 +1,18 @@
-//! Which jobs are due next, by the [timetable](super::timetable).
+//! Which jobs are due next, and the calendars, time zones and defaults that decide it.
 
 use std::ops::Bound;
+use std::sync::Arc;
 
-use super::timetable::{Division, Entry, time_of};
 use crate::id::JobName;
-use crate::jobs::job::Job;
-use crate::planted::{Fault, is_planted};
+use crate::jobs::calendars::Calendar;
+use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::options::Misfire;
+use crate::schedule::{Zone, ZoneUpdate, Zones};
 use crate::state::State;
+use crate::state::catalog::job_times::{first_change_of, uses_default_zone, zone_names};
+use crate::state::catalog::pass_tasks::ChangedZones;
+use crate::state::catalog::timetable::Entry;
+use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
 impl State {
@@ -19,32 +25,87 @@ impl State {
     /// `after`.
     pub(crate) fn due_after(&self, after: Option<Entry>, at: Wall) -> impl Iterator<Item = &Entry> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let listed = self.timetable.listed.range::<_, Entry>((from, Bound::Unbounded));
-        listed.take_while(move |it| it.0 <= at).filter(|it| !self.is_listed_in_pause(&it.1))
+        let listed = self.catalog.timetable().listed.range::<_, Entry>((from, Bound::Unbounded));
+        listed
+            .take_while(move |it| it.0 <= at)
+            .filter(|it| !self.catalog.is_listed_in_pause(&it.1, self.pauses()))
     }
 
     /// Returns the earliest time at which a job is due. For a moment after a pause of many jobs has
     /// begun, it may be that of a paused one.
     pub fn next_due(&self) -> Option<Wall> {
-        self.timetable.listed.get_min().map(|(due, _)| *due)
+        self.catalog.timetable().listed.get_min().map(|(due, _)| *due)
     }
 
     /// Like [`State::next_due`], for the times after `at`.
     pub fn next_due_after(&self, at: Wall) -> Option<Wall> {
-        self.timetable.listed.range((at + TICK, JobName::least())..).next().map(|(due, _)| *due)
+        let listed = &self.catalog.timetable().listed;
+        listed.range((at + TICK, JobName::least())..).next().map(|(due, _)| *due)
     }
 
-    /// Returns whether a job that is listed is paused.
-    pub(super) fn is_listed_in_pause(&self, name: &JobName) -> bool {
-        self.timetable.division != Division::Exact
-            && !self.pauses.is_empty()
-            && self.job(name).is_some_and(|job| self.pauses.of_job(&job.spec).is_some())
-            && !is_planted(Fault::PauseWaitsForItsPass)
+    /// Returns the calendars, sorted by name.
+    pub fn calendars(&self) -> impl Iterator<Item = (&String, &Arc<Calendar>)> {
+        self.catalog.calendars().iter()
     }
 
-    /// Lists a job or takes it off the list, after its pauses have changed.
-    pub(super) fn relist(&mut self, job: &Job) {
-        let Some(entry) = time_of(job).map(|next| (next, job.spec.name.clone())) else { return };
-        self.timetable.relist(&entry, self.pauses.of_job(&job.spec).is_some());
+    /// Returns the calendar with this name.
+    pub fn calendar(&self, name: &str) -> Option<&Arc<Calendar>> {
+        self.catalog.calendars().get(name)
+    }
+
+    /// Returns the cluster's default for late scheduled times.
+    pub fn misfire(&self) -> Misfire {
+        *self.catalog.misfire()
+    }
+
+    /// Returns what happens with late scheduled times of this job, by its own options and the
+    /// cluster's defaults.
+    pub fn misfire_of(&self, spec: &JobSpec) -> Misfire {
+        spec.rules().misfire.or(self.misfire())
+    }
+
+    /// Returns whether a pause by label, a calendar or a time zone has changed, and has not reached
+    /// all jobs yet.
+    pub fn has_pass(&self) -> bool {
+        !self.catalog.pass().is_done()
+    }
+
+    /// Returns the time zones, by the rules that are in effect.
+    pub fn zones(&self) -> &Arc<Zones> {
+        self.catalog.zones()
+    }
+
+    /// Returns the time zone of jobs without one of their own.
+    pub fn default_zone(&self) -> Zone {
+        self.zones().get_or_utc(self.catalog.timezone())
+    }
+
+    /// Returns whether the cluster can take this update now, and would.
+    pub fn wants_zone_rules(&self, update: &ZoneUpdate) -> bool {
+        self.level >= Level::ZONE_RULES && self.zones().accepts(update)
+    }
+
+    /// Returns whether the default time zone can affect the scheduled times of a job.
+    pub(crate) fn uses_default_zone(spec: &JobSpec) -> bool {
+        uses_default_zone(spec)
+    }
+
+    /// Returns the first moment from which on the scheduled times of a job may differ, if they
+    /// depend on one of the zones.
+    pub(crate) fn first_change_of(&self, spec: &JobSpec, zones: &ChangedZones) -> Option<Wall> {
+        first_change_of(spec, zones, self.level)
+    }
+
+    /// Returns how often jobs name one of the zones: all jobs, or only `spec`.
+    pub(crate) fn uses_of(&self, spec: Option<&JobSpec>, zones: &ChangedZones) -> u64 {
+        match spec {
+            Some(spec) => zone_names(spec).filter(|name| zones.contains_key(name)).count() as u64,
+            None => zones.keys().map(|name| self.catalog.zone_users().get(name)).sum(),
+        }
+    }
+
+    /// Returns the next scheduled time of a job, with the changes that a pass has still to bring.
+    pub(crate) fn next_of(&self, job: &Job) -> Option<Wall> {
+        self.catalog.retimed(job).map_or(job.next, |job| job.next)
     }
 }

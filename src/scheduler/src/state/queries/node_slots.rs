@@ -4,30 +4,28 @@
 //! until then. A run for all matching nodes gets them at once, and each of its executions
 //! [waits for slots](crate::jobs::execution::ExecutionDetails::awaits_slots) on its own node. So do
 //! retries that are tied to a node, and runs that go through their nodes in turns. Both kinds wait
-//! in the same [queues](super::run_queues).
+//! in the same [queues](crate::state::capacity::run_queues).
 //!
 //! **Invariants**
-//! - `slots_in_use` counts the open executions that have a node and do not wait for slots, and the
-//!   lost ones that are known to run still. It has no zeros.
 //! - No entry gives slots to an execution beyond the `max-runs` of its node.
 
 use std::sync::Arc;
 
-use super::State;
-use super::admission::{AdmissionView, Hold, lack_among};
-use super::run_queues::Need;
-use super::turn::Turn;
-use crate::id::{ExecutionId, NodeId};
-use crate::jobs::execution::{Execution, Outcome, Target};
+use crate::id::NodeId;
+use crate::jobs::execution::Target;
 use crate::jobs::job::JobSpec;
 use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::nodes::{KnownNode, NodeLimits};
 use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::admission::lack_among;
+use crate::state::capacity::run_queues::Need;
+use crate::state::reasons::Hold;
 
 impl State {
     /// Returns the number of a node's slots that executions take, also if it has no limit.
     pub fn slots_in_use(&self, node: NodeId) -> u32 {
-        self.slots_in_use.get(&node).map_or(0, |used| u32::try_from(*used).unwrap_or(u32::MAX))
+        u32::try_from(self.capacity.slots_in_use().get(&node)).unwrap_or(u32::MAX)
     }
 
     /// Returns the known nodes that match a job and are not gone, also drained ones.
@@ -39,7 +37,7 @@ impl State {
     }
 
     /// Returns whether a node matches a job and is not gone. It may be drained or full.
-    pub(super) fn can_run(&self, node: &KnownNode, spec: &JobSpec) -> bool {
+    pub(crate) fn can_run(&self, node: &KnownNode, spec: &JobSpec) -> bool {
         node.gone_since.is_none()
             && !node.profile.has_left
             && fits(&spec.tags, &node.profile.tags)
@@ -80,19 +78,19 @@ impl State {
         warnings
     }
 
-    pub(super) fn limits_of_target(&self, target: &Target) -> NodeLimits {
+    pub(crate) fn limits_of_target(&self, target: &Target) -> NodeLimits {
         self.limits_of(&target.name, target.id)
     }
 
     /// Returns whether a node has this many free slots.
-    pub(super) fn has_room(&self, target: &Target, slots: u32) -> bool {
+    pub(crate) fn has_room(&self, target: &Target, slots: u32) -> bool {
         let more = u32::from(is_planted(Fault::SlotTooMany));
         let after = self.slots_in_use(target.id).saturating_add(slots).saturating_sub(more);
         self.limits_of_target(target).can_hold(after)
     }
 
     /// Returns whether a new run can take slots on a node without overtaking one that waits.
-    pub(super) fn has_room_for_new(&self, target: &Target, slots: u32) -> bool {
+    pub(crate) fn has_room_for_new(&self, target: &Target, slots: u32) -> bool {
         let node = self.known_node(&target.name).filter(|it| it.profile.max_runs.is_some());
         let Some(node) = node else { return true };
         let wants_it = |need: &Need| match need {
@@ -100,61 +98,8 @@ impl State {
             Need::Tags(tags, _) => fits(tags, &node.profile.tags),
             Need::Node(id) => *id == target.id,
         };
-        let mut lanes = self.queues.queues.keys();
+        let mut lanes = self.capacity.queues().queues.keys();
         self.has_room(target, slots)
             && (!lanes.any(|lane| wants_it(&lane.need)) || is_planted(Fault::NewRunJumpsTheQueue))
-    }
-
-    /// Gives an execution its node. Unless it `starts`, it waits there if the node has a limit.
-    pub(super) fn assign(
-        &self,
-        record: &mut Execution,
-        spec: &JobSpec,
-        target: &Target,
-        starts: bool,
-    ) {
-        (record.node, record.outcome) = (Some(target.clone()), Outcome::Claimed);
-        record.course.slots = spec.rules().slots;
-        record.course.awaits_slots = !starts && self.limits_of_target(target).max_runs.is_some();
-    }
-
-    /// Lets an execution that waits on its node take its slots, if they are free.
-    pub(super) fn give_slots(&mut self, turn: &Turn, record: Arc<Execution>, place: ExecutionId) {
-        if AdmissionView::new(self, turn.stamp).slots_hold(&record).is_none() {
-            let mut record = Arc::unwrap_or_clone(record);
-            record.course.awaits_slots = false;
-            record.not_before = record.not_before.max(turn.stamp);
-            self.spend_slots(&record, place);
-            self.store_open(Arc::new(record));
-        }
-    }
-
-    /// Notes that the team of an execution has had its turn at the slots of a shared node.
-    pub(super) fn spend_slots(&mut self, record: &Execution, place: ExecutionId) {
-        let is_contested = |node: &Target| {
-            self.limits_of_target(node).max_runs.is_some()
-                && self.team_of_node(&node.name).is_none()
-        };
-        if !self.teams().is_empty()
-            && !record.course.awaits_slots
-            && record.node.as_ref().is_some_and(is_contested)
-        {
-            let team = self.teams().owner_of(record.job.as_str()).unwrap_or_default().to_owned();
-            self.accounts.spent.entry(team).or_default().slot_turn = place;
-        }
-    }
-
-    /// Counts the slots of an open or a lost execution, or stops counting them.
-    pub(super) fn count_slots(&mut self, record: &Execution, is_added: bool) {
-        let runs = matches!(record.outcome, Outcome::Claimed | Outcome::Running);
-        let Some(node) = record.node.as_ref().filter(|_| runs && !record.course.awaits_slots)
-        else {
-            return;
-        };
-        let (used, slots) = (self.slots_in_use.entry(node.id).or_default(), record.slots().into());
-        *used = if is_added { used.saturating_add(slots) } else { used.saturating_sub(slots) };
-        if *used == 0 {
-            self.slots_in_use.remove(&node.id);
-        }
     }
 }

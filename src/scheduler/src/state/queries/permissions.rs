@@ -6,9 +6,6 @@
 //! it proposes, so that its errors show nothing of a hidden job. Below level 9 only the server that
 //! receives the write checks it, against the state that it has.
 
-use super::claim::{Claim, Plan};
-use super::command::{ClusterRule, Command};
-use super::run_command::RunCommand;
 use crate::collections::string_map::StringMap;
 use crate::executors::secret_refs::names;
 use crate::history::audit_entry::Author;
@@ -21,6 +18,9 @@ use crate::jobs::notifications::Notify;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::recent::Acknowledge;
 use crate::state::State;
+use crate::state::claim::{Claim, Plan};
+use crate::state::command::{ClusterRule, Command};
+use crate::state::run_command::RunCommand;
 use crate::time::Wall;
 
 /// What a write does, as far as permissions depend on it.
@@ -54,7 +54,7 @@ pub enum Action<'a> {
 
 impl Command {
     /// Returns the permission that a client needs for this command.
-    pub(super) fn action(&self) -> Action<'_> {
+    pub(crate) fn action(&self) -> Action<'_> {
         match self {
             Self::PutJob { spec, .. } => Action::Save(spec),
             Self::DeleteJob { name } | Self::ForgetRuns { name } | Self::Count { name, .. } => {
@@ -202,7 +202,7 @@ impl State {
     /// Returns the role that a client has at `now`.
     #[doc(hidden)]
     pub fn role_of(&self, by: &Author, now: Wall) -> Result<Role, Denial> {
-        let access = &*self.access;
+        let access = self.access();
         let role = match by.credential {
             None => Some(Role::whole(Rank::Admin)),
             Some(Credential::NoToken) => access.tokens.is_empty().then(|| Role::whole(Rank::Admin)),
@@ -219,9 +219,9 @@ impl State {
     #[doc(hidden)]
     pub fn authorize(&self, by: &Author, action: Action<'_>, now: Wall) -> Result<Role, Denial> {
         let role = self.role_of(by, now)?;
-        self.check(&role, action)?;
+        self.check_action(&role, action)?;
         if let Action::Approve(_, execution) = action {
-            let token = self.access.tokens.get(&by.name).map(|token| token.role.as_str());
+            let token = self.access().tokens.get(&by.name).map(|token| token.role.as_str());
             self.check_approver(&role, token.as_slice(), execution)?;
         }
         Ok(role)
@@ -238,11 +238,11 @@ impl State {
         names: &[&str],
         id: ExecutionId,
     ) -> Result<(), Denial> {
-        let step = self.open.get(&id).and_then(|record| record.course.step.as_deref());
+        let step = self.open_execution(id).and_then(|record| record.course.step.as_deref());
         let step = step.and_then(|step| self.workflow_run(step.run)?.step(step.position));
         // The command is rejected if there is no such approval.
         let Some(approval) = step.and_then(|(step, _)| step.approval()) else { return Ok(()) };
-        let job = self.open.get(&id).map_or("", |record| record.job.as_str());
+        let job = self.open_execution(id).map_or("", |record| record.job.as_str());
         let own = role.rank_for_name(job).unwrap_or(role.rank);
         let in_team =
             |(team, rank)| Rank::of(rank).is_some_and(|it| role.rank_in(team) >= Some(it));
@@ -257,7 +257,7 @@ impl State {
         }
     }
 
-    fn check(&self, role: &Role, action: Action<'_>) -> Result<(), Denial> {
+    fn check_action(&self, role: &Role, action: Action<'_>) -> Result<(), Denial> {
         if role.rank < action.rank() {
             return Err(Denial::Rank(action.rank()));
         }
@@ -271,7 +271,7 @@ impl State {
             Action::OnJob(_, job) | Action::Approve(job, _) | Action::DeleteTree(job) => {
                 self.check_on_job(role, action.rank(), job)
             }
-            Action::Cancel(id) => (self.open.get(&id))
+            Action::Cancel(id) => (self.runs.open().get(&id))
                 .map_or(Ok(()), |it| self.check_on_job(role, action.rank(), &it.job)),
             Action::OnSetting(kind, name, rule) => self.check_setting(role, (kind, name), rule),
             Action::OnToken(name, token) => self.check_token(role, name, token),
@@ -296,6 +296,6 @@ impl State {
         if let Some((from, _)) = edit.renames() {
             self.check_on_job(role, Rank::Editor, from)?;
         }
-        self.check(role, Action::of_edit(edit))
+        self.check_action(role, Action::of_edit(edit))
     }
 }

@@ -16,7 +16,7 @@ use crate::jobs::options::Misfire;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{WaitKind, deadline};
-use crate::state::run_queues::{Lane, Need, Rule};
+use crate::state::capacity::run_queues::Lane;
 use crate::time::{TICK, Wall};
 
 /// The most due jobs that are looked at to choose those of one entry.
@@ -106,11 +106,14 @@ impl State {
         (now, grace): (Wall, Duration),
         looks: usize,
     ) -> NextToPlace<'_> {
-        let highest = self.queues.queues.keys().map(|lane| lane.priority).max().unwrap_or(0);
+        let highest =
+            self.capacity.queues().queues.keys().map(|lane| lane.priority).max().unwrap_or(0);
         let ranking = Ranking { state: self, now, grace, highest };
         let (mut teams, mut room) = (BTreeMap::new(), BTreeMap::new());
-        for (lane, queue) in &self.queues.queues {
-            room.extend(lane.labels.iter().map(|label| (label.as_str(), self.limits.room(label))));
+        for (lane, queue) in &self.capacity.queues().queues {
+            room.extend(
+                lane.labels.iter().map(|label| (label.as_str(), self.limits().room(label))),
+            );
             let mut queue: Queue<'_> = Box::new(queue.range(from..).copied());
             let Some(first) = queue.next() else { continue };
             let room = self.room_of(&lane.team, now);
@@ -124,10 +127,10 @@ impl State {
         }
         // First the team that has gone longest without a place in a shared limit that has room.
         let last_turn = |(name, team): &(&String, TeamQueues<'_>)| {
-            let spent = self.accounts.spent.get(*name);
+            let spent = self.capacity.accounts().spent.get(*name);
             let spent = spent.filter(|_| !is_planted(Fault::TeamsTakeNoTurns));
             let labels = team.firsts.values().flat_map(|(lane, _)| lane.labels.iter());
-            let open = labels.filter(|it| self.is_shared(it) && self.limits.room(it) > 0);
+            let open = labels.filter(|it| self.is_shared(it) && self.limits().room(it) > 0);
             let turn = open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min();
             // Among those, the one that has gone longest without slots. Neither may starve a team.
             let is_starved = self.has_limited_nodes()
@@ -160,12 +163,12 @@ impl State {
 
     /// Returns whether a new run of a job has to get in line behind runs that wait. What other
     /// teams wait for holds a team up only if they have a limit in common.
-    pub(super) fn others_wait_for_limits(&self, spec: &JobSpec) -> bool {
+    pub(crate) fn others_wait_for_limits(&self, spec: &JobSpec) -> bool {
         if self.teams().of_job(&spec.name).is_none() {
-            return !self.waiting.is_empty();
+            return !self.runs.waiting().is_empty();
         }
-        let own = self.limits.of(spec);
-        let mut labels = self.queues.queues.keys().flat_map(|lane| lane.labels.iter());
+        let own = self.limits().of(spec);
+        let mut labels = self.capacity.queues().queues.keys().flat_map(|lane| lane.labels.iter());
         labels.any(|label| own.contains_key(label.as_str()))
     }
 
@@ -179,11 +182,11 @@ impl State {
             return due;
         }
         let mut teams: BTreeMap<Option<&str>, usize> = BTreeMap::new();
-        let listed = &self.timetable.listed;
+        let listed = &self.catalog.timetable().listed;
         let (mut due, mut found) = (listed.range::<_, (Wall, JobName)>(..), Vec::new());
         for _ in 0..DUE_LOOKS_MAX {
             let Some((time, name)) = due.next().filter(|(time, _)| *time <= at) else { break };
-            if self.is_listed_in_pause(name) {
+            if self.catalog.is_listed_in_pause(name, self.pauses()) {
                 continue;
             }
             let owner = self.teams().prefix_of(name.as_str());
@@ -208,52 +211,6 @@ impl State {
         }
         found.sort_by_key(|(turn, _)| *turn);
         found.into_iter().map(|(_, name)| name).collect()
-    }
-
-    /// Sorts the waiting executions into new queues after the limited labels have changed.
-    pub(super) fn sort_queues(&mut self) {
-        let names: Vec<JobName> = self.queues.jobs.keys().cloned().collect();
-        for name in names {
-            let rule = Rule::new(self.jobs.get(&name), &self.limits);
-            self.queues.set_rule(&name, || rule);
-        }
-        let apart = self.queues.apart.keys().filter_map(|id| self.open.get(id));
-        for record in apart.cloned().collect::<Vec<_>>() {
-            self.enqueue(&record);
-        }
-    }
-
-    /// Sorts the executions of a changed job anew that do not wait for other runs of it.
-    pub(super) fn sort_apart_of(&mut self, job: &JobName) {
-        if self.queues.apart.is_empty() {
-            return;
-        }
-        let apart = self.open_by_job.of(job).filter(|id| self.queues.is_apart(*id));
-        for record in apart.filter_map(|id| self.open.get(&id)).cloned().collect::<Vec<_>>() {
-            self.enqueue(&record);
-        }
-    }
-
-    /// Puts a waiting execution into its queue.
-    pub(super) fn enqueue(&mut self, record: &Execution) {
-        let rule = || Rule::new(self.job_of(record).as_ref(), &self.limits);
-        if let Some(node) = record.node.as_ref().filter(|_| record.course.awaits_slots) {
-            let mut rule = rule().without_limits();
-            rule.lane.need = Need::Node(node.id);
-            self.queues.insert_apart(record, rule);
-        } else if record.course.step.is_some() {
-            let mut rule = rule();
-            if record.is_approval() {
-                (rule.lane.uses_quota, rule.lane.need) = (false, Need::Nothing);
-            }
-            self.queues.insert_apart(record, rule);
-        } else if record.course.is_forced || record.course.in_turn.is_some() {
-            let rule = rule().without_limits();
-            self.queues.insert_apart(record, rule);
-        } else {
-            let job = self.jobs.get(&record.job);
-            self.queues.insert(record, || Rule::new(job, &self.limits));
-        }
     }
 }
 

@@ -4,8 +4,6 @@
 
 use std::collections::BTreeSet;
 
-use super::limits::LIMITS_MAX;
-use super::secrets::SECRETS_MAX;
 use crate::executors::secret_refs::names;
 use crate::id::JobName;
 use crate::jobs::access::{Denial, Rank, Role, TOKENS_MAX, Token};
@@ -16,7 +14,9 @@ use crate::jobs::notifications::Notify;
 use crate::jobs::wildcard::matches;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::notifications::RULES_MAX;
+use crate::state::alerts::RULES_MAX;
+use crate::state::capacity::limits::LIMITS_MAX;
+use crate::state::security::SECRETS_MAX;
 
 /// The members of a team can take one in this many of the places that the cluster has for settings
 /// of a kind, so that they cannot use up those of the others.
@@ -46,7 +46,7 @@ impl State {
             return Err(if is_told { Denial::Hidden } else { Denial::NotCovered });
         }
         self.check_commands(role, &spec.name, spec.secret_names())?;
-        let known = self.parents_of(&spec.name);
+        let known = self.catalog.parents_of(&spec.name);
         let mut new = spec.rules().parents.iter().filter(|parent| !known.contains(parent));
         if new.any(|parent| !self.may_follow(role, &spec.name, parent)) {
             return Err(Denial::ParentNotShared);
@@ -105,7 +105,7 @@ impl State {
         let claims_it = |other: &Role| {
             other.rank >= Rank::Editor && other.jobs.iter().any(|it| matches(it, job.as_str()))
         };
-        !named.is_empty() || self.access.roles.values().any(claims_it)
+        !named.is_empty() || self.access().roles.values().any(claims_it)
     }
 
     fn may_follow(&self, role: &Role, child: &JobName, parent: &JobName) -> bool {
@@ -139,13 +139,13 @@ impl State {
             return Err(Denial::SecretOfOthers);
         }
         let (all, most): (Vec<&str>, usize) = if kind == DefinitionKind::Secret {
-            (self.secrets.keys().map(String::as_str).collect(), SECRETS_MAX)
+            (self.security.secrets().keys().map(String::as_str).collect(), SECRETS_MAX)
         } else if kind == DefinitionKind::Notification {
-            (self.outlets.keys().map(String::as_str).collect(), RULES_MAX)
+            (self.alerts.outlets().keys().map(String::as_str).collect(), RULES_MAX)
         } else if kind == DefinitionKind::Calendar {
-            (self.calendars.keys().map(String::as_str).collect(), CALENDARS_MAX)
+            (self.catalog.calendars().keys().map(String::as_str).collect(), CALENDARS_MAX)
         } else {
-            (self.limits.iter().map(|(label, ..)| label).collect(), LIMITS_MAX)
+            (self.limits().iter().map(|(label, ..)| label).collect(), LIMITS_MAX)
         };
         check_share(all.into_iter().filter(|it| self.teams().owner_of(it) == team), name, most)
     }
@@ -164,11 +164,11 @@ impl State {
         if role.rank_in(team).ok_or(Denial::NotOfTheTeam)? < Rank::Admin {
             return Err(Denial::Rank(Rank::Admin));
         }
-        let mut tokens = token.into_iter().chain(self.access.tokens.get(name));
-        if tokens.any(|token| self.access.team_of_token(name, token).is_none()) {
+        let mut tokens = token.into_iter().chain(self.access().tokens.get(name));
+        if tokens.any(|token| self.access().team_of_token(name, token).is_none()) {
             return Err(Denial::NotOfTheTeam);
         }
-        check_share(self.access.tokens_of(team).map(|(name, _)| name.as_str()), name, TOKENS_MAX)
+        check_share(self.access().tokens_of(team).map(|(name, _)| name.as_str()), name, TOKENS_MAX)
     }
 }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 
-use super::timetable::Division;
 use crate::id::JobName;
 use crate::jobs::access::Role;
 use crate::jobs::job::Job;
 use crate::state::State;
+use crate::state::catalog::Catalog;
 
 /// The jobs that a restricted role may see, with their indexes.
 ///
@@ -36,19 +36,19 @@ impl RoleJobs {
         if !self.role.is_narrow() {
             return state.clone();
         }
-        match self.source.replace(state.jobs.clone()) {
-            Some(before) if self.own.teams() == state.teams() => self.follow(&before, state),
+        match self.source.replace(state.catalog.jobs().clone()) {
+            Some(before) if self.own.capacity.teams() == state.teams() => {
+                self.follow(&before, state)
+            }
             Some(_) | None => self.collect(state),
         }
-        self.own.rewired.clear();
         state.view_with(&self.role, &self.own)
     }
 
     fn collect(&mut self, state: &State) {
         let Self { role, own, .. } = self;
-        *own = State::default();
-        Arc::make_mut(&mut own.access).teams = state.teams().clone();
-        own.timetable.division = Division::Loose;
+        *own = State { catalog: Catalog::for_role(), ..State::default() };
+        own.capacity.set_teams(state.teams());
         let start = |pattern: &String| pattern.split('*').next().unwrap_or_default().to_owned();
         let prefixes: Vec<String> = match (&role.teams[..], &role.jobs[..]) {
             ([], []) => vec![String::new()],
@@ -56,20 +56,20 @@ impl RoleJobs {
             (teams, _) => teams.iter().flat_map(|it| it.prefixes.clone()).collect(),
         };
         for job in state.jobs_under(&prefixes).filter(|job| role.covers(&job.spec)) {
-            own.store_job(Arc::clone(job));
+            own.insert_job(job);
         }
     }
 
     fn follow(&mut self, before: &OrdMap<JobName, Arc<Job>>, state: &State) {
-        for item in before.diff(&state.jobs) {
+        for item in before.diff(state.catalog.jobs()) {
             match item {
                 DiffItem::Add(_, job) | DiffItem::Update { new: (_, job), .. }
                     if self.role.covers(&job.spec) =>
                 {
-                    self.own.store_job(Arc::clone(job));
+                    self.own.insert_job(job);
                 }
                 DiffItem::Update { new: (name, _), .. } | DiffItem::Remove(name, _) => {
-                    self.own.remove_job(name);
+                    self.own.take_job(name);
                 }
                 DiffItem::Add(..) => {}
             }

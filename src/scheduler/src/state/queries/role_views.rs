@@ -5,16 +5,20 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
-
 use crate::collections::string_map::StringMap;
 use crate::id::JobName;
 use crate::jobs::access::{Access, Rank, Role};
 use crate::jobs::definitions::{Definition, DefinitionKind, Item, Key};
+use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Rules;
 use crate::jobs::pause_scope::Scope;
 use crate::planted::{Fault, is_planted};
+use crate::state::alerts::Alerts;
+use crate::state::alerts::run_counts::DailyCounts;
+use crate::state::capacity::Capacity;
+use crate::state::collections::{only, under};
+use crate::state::security::Security;
 use crate::state::{RoleJobs, State};
 
 impl State {
@@ -34,7 +38,7 @@ impl State {
         }
         if let Definition::Token(name, Some(token)) = &item.definition
             && role.is_of_teams()
-            && self.access.team_of_token(name, token).is_none()
+            && self.access().team_of_token(name, token).is_none()
         {
             return false;
         }
@@ -96,44 +100,28 @@ impl State {
         }
     }
 
-    /// Replaces the jobs and their indexes by those of `own`.
-    fn take_jobs_of(&mut self, own: &Self) {
-        (self.jobs, self.timetable) = (own.jobs.clone(), own.timetable.clone());
-        (self.late, self.failing) = (own.late.clone(), own.failing.clone());
-        (self.children, self.calendar_users) = (own.children.clone(), own.calendar_users.clone());
-        self.zone_users = own.zone_users.clone();
-        for (team, _) in self.teams().clone().iter() {
-            let count = own.accounts.held.get(team).map_or(0, |held| held.jobs);
-            self.accounts.change_held(team, |held| held.jobs = count);
-        }
-    }
-
     fn seen_by_names(&self, role: &Role, own: &Self) -> Self {
-        let shows = |job: &JobName| own.jobs.contains_key(job) || !self.jobs.contains_key(job);
+        let shows =
+            |job: &JobName| own.job(job).is_some() || !self.catalog.jobs().contains_key(job);
         let mut state = self.clone();
-        for job in self.open_by_job.jobs().filter(|job| !shows(job)) {
-            self.open_by_job.of(job).for_each(|id| drop(state.remove_open(id)));
+        for job in self.runs.open_by_job().jobs().filter(|job| !shows(job)) {
+            self.runs.open_by_job().of(job).for_each(|id| drop(state.take_open(id)));
         }
-        state.take_jobs_of(own);
-        (state.met, state.joins) = (only(&self.met, shows), only(&self.joins, shows));
-        state.newest_runs = only(&self.newest_runs, shows);
-        state.problems = only(&self.problems, shows);
-        state.backfills = only(&self.backfills, shows);
-        state.deliveries = only(&self.deliveries, shows);
+        let is_own =
+            |name: &str| !self.teams().is_foreign(name, "") || self.lies_in_team(role, name);
         let is_hidden = |scope: &Scope| matches!(scope, Scope::Job(job) if !shows(job));
-        state.pauses = self.pauses.only(|scope| !is_hidden(scope));
-        for pause in self.pauses.open().filter(|pause| is_hidden(&pause.scope)) {
-            state.forget_owner(&Definition::Pause(pause.scope.clone(), None));
+        state.catalog = self.catalog.view(&own.catalog, is_own, self.catalog.pass().clone());
+        state.flows = self.flows.only(&own.flows, shows);
+        state.capacity.retain(is_own, shows);
+        state.capacity.count_jobs_of(&own.capacity);
+        state.alerts.retain(is_own, shows);
+        state.writes.retain(shows);
+        for pause in self.pauses().open().filter(|pause| is_hidden(&pause.scope)) {
+            state.writes.set_owner(Definition::Pause(pause.scope.clone(), None).key(), "");
         }
         if !self.teams().is_empty() {
-            let is_own =
-                |name: &str| !self.teams().is_foreign(name, "") || self.lies_in_team(role, name);
-            state.secrets = only(&self.secrets, |name| is_own(name));
-            state.outlets = only(&self.outlets, |name| is_own(name));
-            state.calendars = only(&self.calendars, |name| is_own(name));
-            state.limits = self.limits.only(is_own, |_| true);
-            let is_shown = |scope: &Scope| !matches!(scope, Scope::Label(it) if !is_own(it));
-            state.pauses = state.pauses.only(is_shown);
+            let secrets = only(self.security.secrets(), |name| is_own(name));
+            state.security = Security::new(Arc::clone(self.access()), secrets);
         }
         state
     }
@@ -154,92 +142,75 @@ impl State {
             (is_followed || !teams.is_empty()).then(|| outline(&job.spec.name, teams))
         });
         for parent in parents.collect::<Vec<_>>() {
-            state.store_job(Arc::new(parent));
+            state.insert_job(&Arc::new(parent));
         }
-        state.rewired.clear();
         state
     }
 
     fn seen_by_teams(&self, role: &Role, own: &Self) -> Self {
         let shows = |kind, name: &str| self.shows_setting(role, &Key { kind, name: name.into() });
-        let is_own = |job: &JobName| role.rank_for_name(job.as_str()).is_some();
-        let is_own_run = |run| self.open.get(&run).is_some_and(|it| is_own(&it.job));
+        let has_calendar = |name: &str| shows(DefinitionKind::Calendar, name);
+        let has_label = |label: &str| shows(DefinitionKind::Limit, label);
+        let is_own = |name: &str| role.rank_for_name(name).is_some();
+        let is_member = |team: &str| role.rank_in(team).is_some();
+        let is_own_run = |run| self.runs.open().get(&run).is_some_and(|it| is_own(it.job.as_str()));
+        let is_there = |key: &Key| match (key.kind, key.name.strip_prefix("job ")) {
+            (DefinitionKind::Pause, Some(job)) => is_own(job),
+            _ => self.shows_setting(role, key),
+        };
+        let prefixes: Vec<String> = role.teams.iter().flat_map(|it| it.prefixes.clone()).collect();
         let access = Arc::new(self.access_seen_by(role));
-        let mut limits = self.limits.only(|label| shows(DefinitionKind::Limit, label), is_own_run);
-        limits.teams = access.teams.clone();
+        let limits = self.limits().only(has_label, is_own_run).for_teams(&access.teams);
+        let pauses = self.pauses().only(has_label, |job| is_own(job.as_str()));
+        let spent = only(&self.capacity.accounts().spent, |team| is_member(team));
+        let (mut tally, mut totals) = (DailyCounts::default(), Totals::default());
+        for spent in spent.values() {
+            tally.add(&spent.days);
+            totals.add(&spent.totals);
+        }
+        if is_planted(Fault::RunsOfAllTeamsCounted) {
+            (tally, totals) = (self.tally().clone(), *self.totals());
+        }
+        // Also for a viewer, whose plans and explanations need to know that they exist.
+        let secrets = only(self.security.secrets(), |name| is_own(name));
+        let outlets = only(self.alerts.outlets(), |name| is_own(name));
+        let problems = under(self.alerts.problems(), &prefixes);
+        let pass = self.catalog.pass().of_view(has_calendar);
         let mut state = Self {
             applied: self.applied,
             last_stamp: self.last_stamp,
             cluster: self.cluster,
-            timezone: self.timezone.clone(),
             level: self.level,
             raised_by: self.raised_by.clone(),
-            misfire: self.misfire,
-            zones: Arc::clone(&self.zones),
-            repeat_ended: self.repeat_ended,
-            calendars: only(&self.calendars, |name| shows(DefinitionKind::Calendar, name)),
-            // Also for a viewer, whose plans and explanations need to know that they exist.
-            secrets: only(&self.secrets, |name| role.rank_for_name(name).is_some()),
-            outlets: only(&self.outlets, |name| role.rank_for_name(name).is_some()),
-            pauses: self.pauses.only(|scope| match scope {
-                Scope::Cluster => true,
-                Scope::Label(label) => shows(DefinitionKind::Limit, label),
-                Scope::Job(job) => is_own(job),
-            }),
-            known_nodes: self.nodes_seen_by(role),
-            pass: self.pass.of_view(|name| shows(DefinitionKind::Calendar, name)),
-            access,
-            limits,
+            catalog: self.catalog.view(&own.catalog, has_calendar, pass),
+            capacity: Capacity::new(limits, pauses, self.nodes_seen_by(role), spent),
+            flows: self.flows.under(&own.flows, &prefixes),
+            security: Security::new(access, secrets),
+            alerts: Alerts::new(outlets, problems, Vec::new(), (tally, totals)),
+            writes: self.writes.only_owners(is_there),
             ..Self::default()
         };
-        state.take_jobs_of(own);
-        for membership in &role.teams {
-            self.copy_team(&membership.team, &membership.prefixes, &mut state);
+        state.capacity.count_jobs_of(&own.capacity);
+        for record in self.runs.lost().values().filter(|it| is_own(it.job.as_str())) {
+            state.store_lost(Arc::clone(record));
         }
-        state.rewired.clear();
-        state.stirred.clear();
-        let is_there = |key: &Key| match (key.kind, key.name.strip_prefix("job ")) {
-            (DefinitionKind::Pause, Some(job)) => role.rank_for_name(job).is_some(),
-            _ => self.shows_setting(role, key),
-        };
-        state.owners = only(&self.owners, is_there);
-        if is_planted(Fault::RunsOfAllTeamsCounted) {
-            (state.tally, state.totals) = (self.tally.clone(), self.totals);
+        let is_of_teams =
+            |job: &JobName| self.teams().owner_of(job.as_str()).is_some_and(is_member);
+        for record in self.open().filter(|record| is_of_teams(&record.job)) {
+            state.runs.restore_groups(self.runs.groups().get(&record.group).copied());
+            state.store_open(Arc::clone(record));
         }
         state
-    }
-
-    /// Adds the executions and counts of a team to a view, and what the state has about its jobs.
-    fn copy_team(&self, team: &str, prefixes: &[String], view: &mut Self) {
-        copy_under(&self.firsts, &mut view.firsts, prefixes);
-        copy_under(&self.joins, &mut view.joins, prefixes);
-        copy_under(&self.newest_runs, &mut view.newest_runs, prefixes);
-        copy_under(&self.problems, &mut view.problems, prefixes);
-        copy_under(&self.backfills, &mut view.backfills, prefixes);
-        let is_under = |job: &JobName| prefixes.iter().any(|it| job.as_str().starts_with(it));
-        for record in self.lost.values().filter(|it| is_under(&it.job)) {
-            view.store_lost(Arc::clone(record));
-        }
-        let is_its = |job: &JobName| self.teams().owner_of(job.as_str()) == Some(team);
-        for record in self.open.values().filter(|record| is_its(&record.job)) {
-            copy(&self.groups, &mut view.groups, &record.group);
-            view.store_open(Arc::clone(record));
-        }
-        if let Some(spent) = self.accounts.spent.get(team) {
-            view.tally.add(&spent.days);
-            view.totals.add(&spent.totals);
-            view.accounts.spent.insert(team.to_owned(), spent.clone());
-        }
     }
 
     fn access_seen_by(&self, role: &Role) -> Access {
         let teams = self.teams().iter().filter(|(name, _)| role.rank_in(name).is_some());
         let teams: Vec<_> = teams.map(|(name, team)| (name.to_owned(), Arc::clone(team))).collect();
         let managed = role.teams.iter().filter(|it| it.rank == Rank::Admin);
-        let tokens = managed.flat_map(|it| self.access.tokens_of(&it.team));
+        let tokens = managed.flat_map(|it| self.access().tokens_of(&it.team));
         Access {
             tokens: tokens.map(|(name, token)| (name.clone(), token.clone())).collect(),
-            is_closed: self.access.is_closed,
+            is_closed: self.access().is_closed,
             teams: teams.into(),
             ..Access::default()
         }
@@ -269,25 +240,4 @@ fn outline(name: &JobName, shared_with: Vec<String>) -> Job {
     };
     spec.set_rules(Rules { shared_with, ..Rules::default() });
     Job::new(Arc::new(spec), Default::default(), Default::default())
-}
-
-fn only<K: Ord + Clone, V: Clone>(all: &OrdMap<K, V>, keeps: impl Fn(&K) -> bool) -> OrdMap<K, V> {
-    all.iter().filter(|(key, _)| keeps(key)).map(|(key, it)| (key.clone(), it.clone())).collect()
-}
-
-fn copy<K: Ord + Clone, V: Clone>(from: &OrdMap<K, V>, to: &mut OrdMap<K, V>, key: &K) {
-    to.extend(from.get(key).map(|value| (key.clone(), value.clone())));
-}
-
-/// Copies the entries of the jobs whose names begin with one of `prefixes`.
-fn copy_under<V: Clone>(
-    from: &OrdMap<JobName, V>,
-    to: &mut OrdMap<JobName, V>,
-    prefixes: &[String],
-) {
-    for prefix in prefixes {
-        let entries = from.range(JobName::bound(prefix)..);
-        let entries = entries.take_while(|(name, _)| name.as_str().starts_with(prefix));
-        to.extend(entries.map(|(name, value)| (name.clone(), value.clone())));
-    }
 }

@@ -25,15 +25,15 @@ impl State {
     /// At most `most` scheduled times, jobs with late ones, and waiting executions are checked
     /// each.
     pub fn late_since(&self, now: Wall, most: usize) -> Option<Wall> {
-        if self.pauses.of_cluster().is_some() {
+        if self.pauses().of_cluster().is_some() {
             return None;
         }
         let is_paused = |job: &Job, at: Wall| {
-            self.pauses.of(&job.spec).is_some() || self.pauses.at(&job.spec, at).is_some()
+            self.pauses().of(&job.spec).is_some() || self.pauses().at(&job.spec, at).is_some()
         };
         // An entry at or before the cursor only asks the leader for the next scheduled time.
         let is_due = |(at, name): &(Wall, &JobName)| {
-            self.jobs.get(*name).is_some_and(|job| *at > job.cursor && !is_paused(job, *at))
+            self.job(name).is_some_and(|job| *at > job.cursor && !is_paused(job, *at))
         };
         let due = self.due_until(now).take(most).find(is_due).map(|(at, _)| at);
         let least = JobName::least();

@@ -10,20 +10,17 @@ use crate::jobs::secrets::Secret;
 use crate::jobs::wildcard::matches;
 use crate::planted::{Fault, is_planted};
 use crate::state::State;
-use crate::state::command_result::Reject;
-
-/// The most secrets in a cluster.
-pub const SECRETS_MAX: usize = 10_000;
+pub use crate::state::security::SECRETS_MAX;
 
 impl State {
     /// Returns all secrets, sorted by name.
     pub fn secrets(&self) -> impl Iterator<Item = (&String, &Arc<Secret>)> {
-        self.secrets.iter()
+        self.security.secrets().iter()
     }
 
     /// Returns the secret with this name.
     pub fn secret(&self, name: &str) -> Option<&Arc<Secret>> {
-        self.secrets.get(name)
+        self.security.secrets().get(name)
     }
 
     /// Returns the secrets that `texts` refer to and that `job` may use, encrypted, by name.
@@ -40,7 +37,7 @@ impl State {
         };
         let found = texts.flat_map(names).filter_map(|name| {
             let is_foreign = self.teams().is_foreign(name, job.as_str());
-            let secret = self.secrets.get(name).filter(may_use).filter(|it| it.is_for_jobs());
+            let secret = self.secret(name).filter(may_use).filter(|it| it.is_for_jobs());
             let secret =
                 secret.filter(|_| !is_foreign || is_planted(Fault::SecretOfAnotherTeam))?;
             Some((name.to_owned(), secret.sealed.clone()))
@@ -57,24 +54,9 @@ impl State {
     /// encrypted, by name.
     pub fn secrets_for_rule(&self, rule: &str, settings: &StringMap) -> BTreeMap<String, Vec<u8>> {
         let found = settings.iter().flat_map(|(_, text)| names(text)).filter_map(|name| {
-            let secret = self.secrets.get(name).filter(|secret| secret.is_for_rules())?;
+            let secret = self.secret(name).filter(|secret| secret.is_for_rules())?;
             (!self.teams().is_foreign(name, rule)).then(|| (name.to_owned(), secret.sealed.clone()))
         });
         found.collect()
-    }
-
-    pub(super) fn set_secret(
-        &mut self,
-        name: &str,
-        secret: Option<&Arc<Secret>>,
-    ) -> Result<(), Reject> {
-        match secret {
-            Some(_) if self.secrets.len() >= SECRETS_MAX && !self.secrets.contains_key(name) => {
-                return Err(Reject::TooManyRules(self.secrets.len() as u64));
-            }
-            Some(secret) => drop(self.secrets.insert(name.to_owned(), Arc::clone(secret))),
-            None => drop(self.secrets.remove(name).ok_or(Reject::RuleNotFound)?),
-        }
-        Ok(())
     }
 }

@@ -6,11 +6,11 @@ use crate::id::{ExecutionId, JobName};
 
 /// The ids of executions, by the name of their job.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct ByJob(OrdMap<JobName, OrdSet<ExecutionId>>);
+pub(crate) struct ByJob(OrdMap<JobName, OrdSet<ExecutionId>>);
 
 impl ByJob {
     /// Returns the jobs that have executions.
-    pub(super) fn jobs(&self) -> impl Iterator<Item = &JobName> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &JobName> {
         self.0.keys()
     }
 
@@ -28,11 +28,11 @@ impl ByJob {
     }
 
     /// Returns the ids of the job's executions, ascending.
-    pub(super) fn of(&self, job: &JobName) -> impl DoubleEndedIterator<Item = ExecutionId> {
+    pub(crate) fn of(&self, job: &JobName) -> impl DoubleEndedIterator<Item = ExecutionId> {
         self.0.get(job).into_iter().flat_map(|ids| ids.iter().copied())
     }
 
-    pub(super) fn len_of(&self, job: &JobName) -> usize {
+    pub(crate) fn len_of(&self, job: &JobName) -> usize {
         self.0.get(job).map_or(0, OrdSet::len)
     }
 }

@@ -172,7 +172,7 @@ impl World {
                 self.apply(Command::Rule(ClusterRule::Limit { label, max: None }));
             }
             Hold::Quota { .. } => self.set_quotas(None, None),
-            Hold::ResultsFull => self.state.results_len = 0,
+            Hold::ResultsFull => self.state.runs.feign_results(0),
             Hold::Drained(node) => self.apply(Command::Node(node, NodeChange::Resume)),
             Hold::NoNode { required: Some(node) } => self.set_node(node.as_str(), None, false),
             Hold::TooLarge { .. } => NODES.iter().for_each(|it| self.set_node(it, None, false)),
@@ -236,7 +236,7 @@ fn generate(seeds: u64, mut check: impl FnMut(&World)) {
             (0..8).for_each(|_| world.change(rng));
             let mut world = world.clone();
             if rng.random_ratio(1, 4) {
-                world.state.results_len = 1 << 30;
+                world.state.runs.feign_results(1 << 30);
             }
             check(&world);
         }
@@ -283,7 +283,7 @@ fn a_new_run_starts_only_if_no_rule_would_hold_it_back_as_a_waiting_one() {
     let mut seen = BTreeSet::new();
     generate(20, |World { state, now }| {
         let mut view = AdmissionView::new(state, *now);
-        let turn = crate::state::turn::Turn::new(LogIndex(1 << 30), *now, Level::KNOWN);
+        let turn = crate::state::apply::turn::Turn::new(LogIndex(1 << 30), *now, Level::KNOWN);
         for job in state.jobs().filter(|job| !job.spec.is_workflow()) {
             let run = turn.new_row(job, turn.next_id(), Trigger::Manual, *now);
             let held = view.rule_hold(job, &run).map(|hold| hold.kind());

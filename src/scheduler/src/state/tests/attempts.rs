@@ -187,5 +187,5 @@ fn older_servers_read_the_same_log_and_do_not_try_lost_runs_again() {
     let run = bench.fire("a", &["n1"])[0];
     assert_eq!(bench.finish(run, Outcome::Lost), None);
     bench.starts(run);
-    assert_eq!(bench.state.lost.get(&run).unwrap().outcome, Outcome::Lost);
+    assert_eq!(bench.state.runs.lost().get(&run).unwrap().outcome, Outcome::Lost);
 }

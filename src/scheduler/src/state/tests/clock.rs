@@ -116,7 +116,7 @@ fn a_server_that_noted_nothing_before_an_upgrade_knows_the_same_after_it() {
     bench.put(cron("a"));
     assert!(bench.take(10, run()) && bench.take(20, miss()));
     let mut upgraded = bench.state.clone();
-    upgraded.store_job(Arc::new(Job { served: Served::default(), ..bench.job("a").clone() }));
+    upgraded.insert_job(&Arc::new(Job { served: Served::default(), ..bench.job("a").clone() }));
     assert_ne!(upgraded, bench.state);
     bench.raise();
     upgraded.apply(LogIndex(bench.log.len() as u64), bench.log.last().unwrap());

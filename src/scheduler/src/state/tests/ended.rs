@@ -222,8 +222,8 @@ fn of_lost_executions_the_newest_can_still_be_corrected_and_no_more_are_remember
     assert_eq!(bench.row(second).outcome, Outcome::Succeeded);
     assert_eq!((bench.job("a").success_count, bench.job("a").error_count), (1, 1));
     bench.run(Command::DeleteJob { name: name("a") });
-    assert_eq!(bench.state.lost.len(), 0);
-    assert_eq!(bench.state.lost_by_job.len_of(&name("a")), 0);
+    assert_eq!(bench.state.runs.lost().len(), 0);
+    assert_eq!(bench.state.runs.lost_by_job().len_of(&name("a")), 0);
 }
 
 #[test]

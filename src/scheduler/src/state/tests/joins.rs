@@ -363,8 +363,7 @@ fn deleted_workflow_leaves_nothing_in_the_state() {
     bench.night("extract", 2, Succeeded);
     bench.succeed(&["fast"], 2);
     bench.run(Command::DeleteTree { name: name("extract") });
-    let State { joins, firsts, newest_runs, .. } = &bench.state;
-    assert!(joins.is_empty() && firsts.is_empty() && newest_runs.is_empty());
+    assert_eq!(bench.state.flows, Default::default());
 }
 
 #[test]

@@ -300,14 +300,14 @@ impl Model {
             assert!(record.outcome.is_open() && record.node.is_some());
             *members.entry(record.group).or_default() += 1;
         }
-        let open = state.groups.values().map(|group| (group.id, group.open)).collect();
+        let open = state.runs.groups().values().map(|group| (group.id, group.open)).collect();
         assert_eq!(members, open);
         let rows = &self.bench.history.0;
         assert!(rows.values().all(|record| has_job_of(state, record)));
         assert!(rows.values().all(|record| !record.outcome.is_open()));
         let lost = rows.values().filter(|record| record.outcome == Outcome::Lost);
         let lost: Vec<ExecutionId> = lost.map(|record| record.id).collect();
-        assert_eq!(lost, state.lost.keys().copied().collect::<Vec<_>>());
+        assert_eq!(lost, state.runs.lost().keys().copied().collect::<Vec<_>>());
     }
 
     /// Applies the same log to another state, which is restored from a snapshot on the way.

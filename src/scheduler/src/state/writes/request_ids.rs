@@ -12,7 +12,7 @@ use crate::time::Wall;
 pub const REMEMBERED_FOR: Duration = Duration::from_secs(86_400);
 
 /// How long the id of a delivery to a hook is remembered. GitHub can repeat one after days.
-pub(super) const DELIVERY_REMEMBERED_FOR: Duration = Duration::from_secs(7 * 86_400);
+pub(crate) const DELIVERY_REMEMBERED_FOR: Duration = Duration::from_secs(7 * 86_400);
 
 /// The most ids that are remembered. Beyond it the oldest are forgotten.
 pub const IDS_MAX: usize = 100_000;
@@ -21,12 +21,12 @@ pub const IDS_MAX: usize = 100_000;
 pub const ID_LEN_MAX: usize = 256;
 
 /// The entry that has created a job, and the id of a request for it.
-type Key = (LogIndex, String);
+pub(crate) type Key = (LogIndex, String);
 
 /// The runs that requests with an id have created.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(ExecutionId, (Key, Wall))>", into = "Vec<(ExecutionId, (Key, Wall))>")]
-pub(super) struct RequestIds {
+pub(crate) struct RequestIds {
     /// Each id counts until [`REMEMBERED_FOR`] after its time, which can be in the future.
     by_run: OrdMap<ExecutionId, (Key, Wall)>,
     by_key: OrdMap<Key, ExecutionId>,
@@ -34,7 +34,7 @@ pub(super) struct RequestIds {
 
 impl RequestIds {
     /// Returns the run that a request with this id has created, while the id is remembered.
-    pub(super) fn run_of(&self, key: &Key, now: Wall) -> Option<ExecutionId> {
+    pub(crate) fn run_of(&self, key: &Key, now: Wall) -> Option<ExecutionId> {
         let run = self.by_key.get(key)?;
         let (_, at) = self.by_run.get(run)?;
         (now.saturating_since(*at) < REMEMBERED_FOR).then_some(*run)

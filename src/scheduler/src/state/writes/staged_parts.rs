@@ -1,4 +1,4 @@
-//! The parts of [transactions](super::transactions) that are not committed yet: [`Staged`].
+//! The parts of [transactions](crate::state::transactions) that are not committed yet: [`Staged`].
 //!
 //! **Invariants**
 //! - The staged parts of a transaction are its first ones, without a gap.
@@ -12,47 +12,88 @@ use std::time::Duration;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::command::{Command, Timing};
-use super::command_properties::ChangedTimes;
+use super::Writes;
 use crate::collections::persistent_map;
 use crate::id::CommandId;
 use crate::jobs::definitions::Edit;
+use crate::planted::{Fault, is_planted};
+use crate::state::command::{Command, Timing};
+use crate::state::command_properties::ChangedTimes;
+use crate::state::command_result::Reject;
+use crate::state::parts::Part;
 use crate::time::Wall;
 
 /// How long staged parts wait for the next one. A server gives up a part long before.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 
+/// The most parts of one transaction, and the most staged parts of all together. At their greatest
+/// size they fill half of a snapshot.
+pub const PARTS_MAX: usize = 512;
+
+/// The edits of one part.
+type Edits = Arc<Vec<(Edit, Timing)>>;
+
 /// The transactions whose last parts have not come yet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Staged {
+pub(crate) struct Staged {
     #[serde(with = "persistent_map")]
     pub(super) open: OrdMap<CommandId, Uncommitted>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Uncommitted {
-    pub(super) parts: Vec<Arc<Vec<(Edit, Timing)>>>,
+    pub(super) parts: Vec<Edits>,
     /// When the newest part was staged.
     pub(super) touched: Wall,
 }
 
-impl Staged {
+impl Writes {
+    /// Returns the staged parts of a transaction.
+    pub(crate) fn parts_of(&self, transaction: CommandId) -> &[Edits] {
+        self.staged.open.get(&transaction).map_or(&[], |it| &it.parts)
+    }
+
+    pub(crate) fn staged_parts(&self) -> usize {
+        self.staged.open.values().map(|it| it.parts.len()).sum()
+    }
+
+    /// Stages a part. For the last one, it removes the parts before it instead and returns them.
+    pub(crate) fn stage(
+        &mut self,
+        part: &Part<(Edit, Timing)>,
+        now: Wall,
+    ) -> Result<Option<Vec<Edits>>, Reject> {
+        let mut parts = self.staged.open.remove(&part.transaction).unwrap_or_default().parts;
+        if parts.len() != part.number as usize && !is_planted(Fault::CommitWithoutDroppedParts) {
+            return Err(Reject::PartsDropped);
+        }
+        if part.is_last {
+            return Ok(Some(parts));
+        }
+        if self.staged_parts() + parts.len() >= PARTS_MAX {
+            return Err(Reject::TooManyParts);
+        }
+        parts.push(Arc::clone(&part.edits));
+        self.staged.open.insert(part.transaction, Uncommitted { parts, touched: now });
+        Ok(None)
+    }
+
     /// Drops the parts that a dead server has left.
-    pub(super) fn drop_abandoned(&mut self, now: Wall) {
+    pub(crate) fn drop_abandoned(&mut self, now: Wall) {
         let is_old = |it: &Uncommitted| now.saturating_since(it.touched) > ABANDONED_AFTER;
-        if !self.open.is_empty() && self.open.values().any(is_old) {
-            let open = std::mem::take(&mut self.open).into_iter();
-            self.open = open.filter(|(_, it)| !is_old(it)).collect();
+        if !self.staged.open.is_empty() && self.staged.open.values().any(is_old) {
+            let open = std::mem::take(&mut self.staged.open).into_iter();
+            self.staged.open = open.filter(|(_, it)| !is_old(it)).collect();
         }
     }
 
     /// Drops all parts if their scheduled times may be wrong after `command`.
-    pub(super) fn drop_outdated_by(&mut self, command: &Command) {
-        if !self.open.is_empty()
+    pub(crate) fn drop_outdated_by(&mut self, command: &Command) {
+        if !self.staged.open.is_empty()
             && (matches!(command, Command::SetClock { .. })
                 || command.changed_times() == Some(ChangedTimes::OfCluster))
         {
-            self.open.clear();
+            self.staged.open.clear();
         }
     }
 }

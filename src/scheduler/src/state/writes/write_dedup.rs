@@ -27,7 +27,7 @@ const CLIENT_COUNT_MAX: usize = 256;
 
 /// The results of the last writes, by client.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct WriteDedup(OrdMap<NodeId, Client>);
+pub(crate) struct WriteDedup(OrdMap<NodeId, Client>);
 
 #[derive(Clone, Debug, PartialEq)]
 struct Client {
@@ -41,7 +41,7 @@ struct Client {
 
 /// The result of a write in a short form. The full result is rebuilt from the jobs as they are now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum StoredResult {
+pub(crate) enum StoredResult {
     Put { created: bool },
     Toggled,
     Deleted,
@@ -52,7 +52,7 @@ pub(super) enum StoredResult {
 }
 
 /// What is known about a write.
-pub(super) enum Seen {
+pub(crate) enum Seen {
     Never,
     Before(StoredResult),
     Forgotten,
@@ -60,7 +60,7 @@ pub(super) enum Seen {
 
 /// A client, as it is written to a snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ClientImage {
+pub(crate) struct ClientImage {
     id: NodeId,
     boot: Boot,
     used: LogIndex,
@@ -71,7 +71,7 @@ pub(super) struct ClientImage {
 impl StoredResult {
     /// Returns the short form of a result. `None` if the write was not carried out because it was
     /// applied before, or is too old to know.
-    pub(super) fn of(applied: &Applied, level: Level) -> Option<Self> {
+    pub(crate) fn of(applied: &Applied, level: Level) -> Option<Self> {
         match applied {
             Applied::Saved(index) if level >= Level::TRANSACTIONS => Some(Self::Saved(*index)),
             Applied::Put { created, .. } => Some(Self::Put { created: *created }),
@@ -97,7 +97,7 @@ impl StoredResult {
 }
 
 impl WriteDedup {
-    pub(super) fn look(&self, id: CommandId) -> Seen {
+    pub(crate) fn look(&self, id: CommandId) -> Seen {
         let Some(client) = self.0.get(&id.node) else { return Seen::Never };
         if id.boot > client.boot {
             return Seen::Never;
@@ -135,7 +135,7 @@ impl WriteDedup {
         }
     }
 
-    pub(super) fn image(&self) -> Vec<ClientImage> {
+    pub(crate) fn image(&self) -> Vec<ClientImage> {
         let image = |(id, client): (&NodeId, &Client)| ClientImage {
             id: *id,
             boot: client.boot,

@@ -1,0 +1,200 @@
+//! What the cluster reports about runs: notifications, problems and counts: [`Alerts`].
+
+pub mod outlet;
+pub mod run_counts;
+pub mod run_problems;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use self::outlet::NotificationQueue;
+use self::run_counts::DailyCounts;
+use self::run_problems::{JobProblem, Kind};
+use crate::id::JobName;
+use crate::jobs::definitions::Definition;
+use crate::jobs::execution::Execution;
+use crate::jobs::execution_totals::Totals;
+use crate::jobs::job::Job;
+use crate::jobs::lineage::Rename;
+use crate::jobs::notifications::{Notice, Notify};
+use crate::jobs::recent::Acknowledgement;
+use crate::planted::{Fault, is_planted};
+use crate::state::collections::{only, readers};
+use crate::state::command_result::{Applied, Reject};
+use crate::state::delivery::DeliveryResult;
+use crate::state::level::Level;
+use crate::time::Wall;
+
+/// The most notification rules in a cluster.
+pub const RULES_MAX: usize = 1_000;
+
+/// The notification rules with their queues, the problems of jobs, and the counts of executions.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Alerts {
+    outlets: OrdMap<String, Arc<NotificationQueue>>,
+    problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
+    /// The notes about problems of the cluster.
+    acknowledged: Vec<Arc<Acknowledgement>>,
+    tally: DailyCounts,
+    totals: Totals,
+}
+
+impl Alerts {
+    readers! {
+        outlets: OrdMap<String, Arc<NotificationQueue>>,
+        problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
+        acknowledged: Vec<Arc<Acknowledgement>>,
+        tally: DailyCounts,
+        totals: Totals,
+    }
+
+    pub(crate) fn new(
+        outlets: OrdMap<String, Arc<NotificationQueue>>,
+        problems: OrdMap<JobName, Arc<Vec<JobProblem>>>,
+        acknowledged: Vec<Arc<Acknowledgement>>,
+        (tally, totals): (DailyCounts, Totals),
+    ) -> Self {
+        Self { outlets, problems, acknowledged, tally, totals }
+    }
+
+    /// Keeps only some rules, and the problems of some jobs, for the view of a role.
+    pub(crate) fn retain(&mut self, rules: impl Fn(&str) -> bool, jobs: impl Fn(&JobName) -> bool) {
+        self.outlets = only(&self.outlets, |name| rules(name));
+        self.problems = only(&self.problems, jobs);
+    }
+
+    /// Saves or deletes a notification rule. If the rule existed before, its unsent notifications
+    /// stay.
+    pub(crate) fn set_notify(
+        &mut self,
+        name: &str,
+        rule: Option<&Arc<Notify>>,
+    ) -> Result<(), Reject> {
+        let Some(rule) = rule else {
+            return self.outlets.remove(name).map(drop).ok_or(Reject::RuleNotFound);
+        };
+        if let Some(outlet) = self.outlets.get_mut(name) {
+            let outlet = Arc::make_mut(outlet);
+            outlet.rule = Arc::clone(rule);
+            // The new rule may have another address.
+            outlet.trouble = None;
+            outlet.dropped_at = None;
+            if is_planted(Fault::NoticesDroppedWithAChange) {
+                outlet.waiting.clear();
+            }
+            return Ok(());
+        }
+        if self.outlets.len() >= RULES_MAX {
+            return Err(Reject::TooManyRules(self.outlets.len() as u64));
+        }
+        self.outlets.insert(name.to_owned(), Arc::new(NotificationQueue::new(rule)));
+        Ok(())
+    }
+
+    /// Records the result of a message with the notifications of `rule` before the number `upto`.
+    /// `refusal` is the error, or empty if the message was sent.
+    pub(crate) fn told(
+        &mut self,
+        (now, level): (Wall, Level),
+        rule: &str,
+        upto: u64,
+        refusal: &str,
+    ) -> Result<Applied, Reject> {
+        let outlet = self.outlets.get_mut(rule).ok_or(Reject::RuleNotFound)?;
+        Arc::make_mut(outlet).settle(now, upto, refusal, level);
+        Ok(Applied::SettingsChanged)
+    }
+
+    /// Records a delivery result that differs between messages or recipients.
+    pub(crate) fn record_delivery(
+        &mut self,
+        (now, level): (Wall, Level),
+        result: &DeliveryResult,
+    ) -> Result<Applied, Reject> {
+        let outlet = self.outlets.get_mut(&result.rule).ok_or(Reject::RuleNotFound)?;
+        Arc::make_mut(outlet).record(now, result, level);
+        Ok(Applied::SettingsChanged)
+    }
+
+    /// Adds a notification to the queue of a rule.
+    pub(crate) fn push(&mut self, rule: &str, notice: Notice, level: Level) {
+        debug_assert!(self.outlets.contains_key(rule), "there is no rule {rule}");
+        if let Some(outlet) = self.outlets.get_mut(rule) {
+            Arc::make_mut(outlet).push(Arc::new(notice), level);
+        }
+    }
+
+    /// Changes the patterns of job names in a setting, if it is a notification rule.
+    pub(crate) fn edit_patterns(&mut self, setting: &Definition, edit: impl Fn(&mut Vec<String>)) {
+        if let Definition::Notification(name, _) = setting
+            && let Some(outlet) = self.outlets.get_mut(name)
+        {
+            edit(&mut Arc::make_mut(&mut Arc::make_mut(outlet).rule).jobs);
+        }
+    }
+
+    /// Records the problems and recoveries that an ended execution of `job` shows.
+    pub(crate) fn record_problems(
+        &mut self,
+        job: &Job,
+        record: &Execution,
+        now: Wall,
+        level: Level,
+    ) {
+        let before = self.problems.get(&record.job).map_or(&[][..], |it| it);
+        if before.is_empty() && Kind::all_of(record).next().is_none() {
+            return;
+        }
+        let mut problems = before.to_vec();
+        problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
+        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, record)) {
+            problem.recovered_at.get_or_insert(now);
+        }
+        for kind in Kind::all_of(record) {
+            let mut problem = JobProblem::of(record, kind, now);
+            // Older servers, which apply the same log, do not keep that line.
+            if level < Level::ACKNOWLEDGEMENTS {
+                problem.error_line = String::new();
+            }
+            problem.add_to(&mut problems);
+        }
+        if problems.is_empty() {
+            self.problems.remove(&record.job);
+        } else if problems != before {
+            problems.shrink_to_fit();
+            self.problems.insert(record.job.clone(), Arc::new(problems));
+        }
+    }
+
+    pub(crate) fn forget_job(&mut self, job: &JobName) {
+        self.problems.remove(job);
+    }
+
+    pub(crate) fn rename(&mut self, rename: Rename<'_>) {
+        if let Some(mut problems) = self.problems.remove(rename.from) {
+            Arc::make_mut(&mut problems).iter_mut().for_each(|it| rename.name(&mut it.job));
+            self.problems.insert(rename.to.clone(), problems);
+        }
+    }
+
+    /// Changes the notes about problems of the cluster.
+    pub(crate) fn change_notes(&mut self, change: impl Fn(&mut Vec<Arc<Acknowledgement>>)) {
+        change(&mut self.acknowledged);
+    }
+
+    /// Changes the daily counts of the cluster.
+    pub(crate) fn change_tally(&mut self, change: impl Fn(&mut DailyCounts)) {
+        change(&mut self.tally);
+    }
+
+    /// Adds an ended execution to the totals.
+    pub(crate) fn count_end(&mut self, record: &Execution) {
+        self.totals.count(record);
+    }
+
+    /// Only for the planted fault `TotalThatFalls`.
+    pub(crate) fn uncount_lost(&mut self) {
+        self.totals.lost = self.totals.lost.saturating_sub(1);
+    }
+}

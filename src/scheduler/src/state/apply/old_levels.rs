@@ -1,0 +1,162 @@
+//! Rules that only clusters at older [levels](Level) follow, and the conversions when they leave
+//! them. Logs of earlier releases and rolling upgrades depend on these staying as they are.
+
+use std::sync::Arc;
+
+use super::turn::{Cause, Turn};
+use crate::id::{ExecutionId, JobName};
+use crate::jobs::definitions::Edit;
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
+use crate::jobs::lineage::Lineage;
+use crate::jobs::options::RunOn;
+use crate::jobs::run_status::Group;
+use crate::jobs::served_times::Served;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+use crate::state::command::Timing;
+use crate::state::command_result::{Applied, Reject};
+use crate::state::flows::joins::{End, Ending, Join};
+use crate::state::level::Level;
+use crate::state::reasons::Reason;
+use crate::time::Wall;
+
+/// Upgrades.
+impl State {
+    /// Raises the level, and converts what the levels in between have changed.
+    pub(super) fn raise(&mut self, turn: &mut Turn, level: Level, by: &str) -> Applied {
+        if level > self.level {
+            if self.level < Level::CLOCK {
+                self.begin_served(turn);
+            }
+            // A cluster whose servers all support tokens when it is founded requires them from the
+            // start.
+            if self.cluster.is_none() && level >= Level::ACCESS {
+                self.security.require_tokens();
+            }
+            if self.level < Level::JOINS && level >= Level::JOINS {
+                self.begin_joins(turn);
+            }
+            (self.level, self.raised_by) = (level, by.to_owned());
+        }
+        Applied::SettingsChanged
+    }
+
+    /// Initializes [`Served`] when the cluster leaves the first level. Servers of the first release
+    /// did not record it, and the state must be equal on all servers. So everything that was due by
+    /// now counts as served.
+    fn begin_served(&mut self, turn: &mut Turn) {
+        let jobs: Vec<Arc<Job>> = self.jobs().cloned().collect();
+        for job in jobs {
+            let served = Served::nothing(job.anchor);
+            if job.served != served {
+                self.store_job(turn, Arc::new(Job { served, ..(*job).clone() }));
+            }
+        }
+    }
+
+    /// Converts the workflows in progress when the cluster reaches [`Level::JOINS`].
+    ///
+    /// Runs from before have no lineage. One that was created after the last ended run of a first
+    /// job counts for that run, and all older ones for one run before it. So ends that an earlier
+    /// failure has left behind never meet the next run, and a workflow in progress continues.
+    fn begin_joins(&mut self, turn: &mut Turn) {
+        let is_of_child = |row: &&Arc<Execution>| !self.flows.is_first(&row.job);
+        let rows = self.open().chain(self.runs.lost().values()).filter(is_of_child);
+        let guess = |row: &Arc<Execution>| (row.id, self.guess(&row.job, row.group, row.due));
+        for (id, lineage) in rows.map(guess).collect::<Vec<_>>() {
+            self.runs.set_lineage(id, lineage);
+        }
+        for job in self.flows.firsts().keys().cloned().collect::<Vec<_>>() {
+            let newest = |first: &JobName| (first.clone(), self.newest_run(first).0);
+            let decided = self.parents(&job).shared().iter().map(newest).collect();
+            self.flows.edit_join(&job, |join| *join = Join::after(decided));
+        }
+        for (child, ends) in self.flows.take_met() {
+            let has_failed = self.run_on(&child) == RunOn::Failure;
+            for (job, run) in ends {
+                let ending = if has_failed { Ending::Failed } else { Ending::Succeeded };
+                // The child gets the time of a parent that ends later.
+                let lineage = self.guess(&job, run, Wall::EPOCH);
+                turn.ends.push_back((child.clone(), End { job, run, ending, lineage }));
+            }
+        }
+    }
+
+    /// Returns the lineage of a run from before the upgrade.
+    fn guess(&self, job: &JobName, run: ExecutionId, time: Wall) -> Arc<Lineage> {
+        let origin = |first: &JobName| (first.clone(), self.run_before(first, run));
+        Arc::new(Lineage::new(time, self.firsts_of(job).iter().map(origin).collect()))
+    }
+}
+
+/// Below [`Level::JOINS`], a child combines the last ends of its parents, of whichever runs.
+impl State {
+    /// Starts the children of `parent` after its run `group` has ended, or records why they do not
+    /// run. Only for clusters that do not match the runs of parents yet.
+    pub(super) fn follow_unmatched(&mut self, turn: &mut Turn, parent: &JobName, group: Group) {
+        let cause = Cause { after: Some(group.id), ..Cause::default() };
+        let children: Vec<JobName> = self.children_of(parent).cloned().collect();
+        for child in children {
+            let Some(job) = self.job(&child).cloned() else { continue };
+            let rules = job.spec.rules();
+            if !rules.run_on.admits(group.status()) {
+                self.flows.meet(&job.spec, parent, None);
+                let ending = &format!("ended as {}", group.status().as_str());
+                let reason = Reason::Parent { job: parent, ending, run_on: rules.run_on };
+                turn.pass_child(&job, cause.clone(), &reason.to_string());
+                continue;
+            }
+            if self.flows.meet(&job.spec, parent, Some(group.id)) {
+                self.start_child(turn, &job, cause.clone());
+            }
+        }
+    }
+
+    /// Starts the children that required a success of `parent`, after a run that had counted as
+    /// failed turned out to have succeeded. Other children have already run. Only for clusters that
+    /// do not match the runs of parents yet.
+    pub(super) fn follow_late_unmatched(
+        &mut self,
+        turn: &mut Turn,
+        parent: &JobName,
+        group: Group,
+    ) {
+        let cause = Cause { after: Some(group.id), ..Cause::default() };
+        let children: Vec<JobName> = self.children_of(parent).cloned().collect();
+        for child in children {
+            let Some(job) = self.job(&child).cloned() else { continue };
+            let rules = job.spec.rules();
+            if rules.run_on == RunOn::Success
+                && !is_planted(Fault::LateSuccessStartsNoChild)
+                && self.flows.meet(&job.spec, parent, Some(group.id))
+            {
+                self.start_child(turn, &job, cause.clone());
+            }
+        }
+    }
+}
+
+/// Below [`Level::TRANSACTIONS`], many edits are one batch.
+impl State {
+    /// Applies a batch of level 8, whose conditions are about the state before all of its edits.
+    pub(super) fn batch(
+        &mut self,
+        turn: &mut Turn,
+        edits: &[(Edit, Timing)],
+    ) -> Result<Applied, Reject> {
+        if !edits.iter().all(|(edit, _)| self.meets_condition(edit)) {
+            return Err(Reject::Changed);
+        }
+        self.all_or_none(turn, |state, turn| {
+            edits.iter().try_for_each(|(edit, timing)| state.edit(turn, edit, *timing))
+        })?;
+        Ok(Applied::Saved(turn.index))
+    }
+}
+
+/// Returns whether an execution may be retried below [`Level::LOST`]: not a lost one, but one that
+/// got no node.
+pub(super) fn retries_before_lost(record: &Execution) -> bool {
+    record.outcome == Outcome::Failed
+}

@@ -1,0 +1,173 @@
+//! What limits the start of runs, and how much of it is in use: [`Capacity`].
+
+pub mod limits;
+pub mod node_table;
+pub mod pauses;
+pub(super) mod run_queues;
+pub(super) mod team_accounts;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use self::limits::Limits;
+use self::node_table::KnownNodes;
+use self::pauses::Pauses;
+use self::run_queues::{Need, Queues, Rule};
+use self::team_accounts::{Accounts, Spent};
+use crate::id::{ExecutionId, JobName, NodeId};
+use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::nodes::KnownNode;
+use crate::planted::{Fault, is_planted};
+use crate::state::collections::{Counters, readers};
+use crate::time::Wall;
+
+/// Limits, quotas, pauses and the slots of nodes, with the queues of what waits for them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Capacity {
+    limits: Limits,
+    pauses: Pauses,
+    known_nodes: KnownNodes,
+    accounts: Accounts,
+    // The rest is derived from the executions and their jobs.
+    queues: Queues,
+    /// The slots of the open executions that have a node and do not wait for slots, and of the lost
+    /// ones that are known to run still.
+    slots_in_use: Counters<NodeId>,
+}
+
+/// Executions and runs.
+impl Capacity {
+    readers! {
+        limits: Limits,
+        pauses: Pauses,
+        known_nodes: KnownNodes,
+        accounts: Accounts,
+        queues: Queues,
+        slots_in_use: Counters<NodeId>,
+    }
+
+    /// Returns the capacity of a snapshot or a view, before its jobs and executions are counted.
+    pub(crate) fn new(
+        limits: Limits,
+        pauses: Pauses,
+        nodes: Vec<Arc<KnownNode>>,
+        spent: OrdMap<String, Spent>,
+    ) -> Self {
+        let (accounts, mut known_nodes) =
+            (Accounts { spent, held: OrdMap::new() }, KnownNodes::default());
+        nodes.into_iter().for_each(|node| known_nodes.store(Arc::unwrap_or_clone(node)));
+        Self { limits, pauses, known_nodes, accounts, ..Self::default() }
+    }
+
+    /// Counts an open execution in place of `before`. If it waits, [`Self::enqueue`] has to follow.
+    pub(crate) fn add_open(&mut self, record: &Execution, before: Option<&Execution>) {
+        self.hold_execution(record, true);
+        self.count_slots(Some(record), before);
+        if let Some(before) = before.filter(|it| is_queued(it)) {
+            self.queues.remove(before);
+        }
+    }
+
+    pub(crate) fn remove_open(&mut self, record: &Execution) {
+        self.hold_execution(record, false);
+        self.count_slots(None, Some(record));
+        if is_queued(record) {
+            self.queues.remove(record);
+        }
+    }
+
+    /// Counts the slots of one open or lost execution, and stops counting those of another.
+    pub(crate) fn count_slots(&mut self, added: Option<&Execution>, removed: Option<&Execution>) {
+        for (record, sign) in [(added, 1), (removed, -1)] {
+            if let Some(record) = record
+                && matches!(record.outcome, Outcome::Claimed | Outcome::Running)
+                && !record.course.awaits_slots
+                && let Some(node) = &record.node
+            {
+                self.slots_in_use.add(node.id, sign * i64::from(record.slots()));
+            }
+        }
+    }
+
+    /// Puts a waiting execution into its queue. For a step, `job` has the step's settings.
+    pub(crate) fn enqueue(&mut self, record: &Execution, job: Option<&Arc<Job>>) {
+        debug_assert!(is_queued(record), "{} does not wait", record.id);
+        let rule = || Rule::new(job, &self.limits);
+        if let Some(node) = record.node.as_ref().filter(|_| record.course.awaits_slots) {
+            let mut rule = rule().without_limits();
+            rule.lane.need = Need::Node(node.id);
+            self.queues.insert_apart(record, rule);
+        } else if record.course.step.is_some() {
+            let mut rule = rule();
+            if record.is_approval() {
+                (rule.lane.uses_quota, rule.lane.need) = (false, Need::Nothing);
+            }
+            self.queues.insert_apart(record, rule);
+        } else if record.course.is_forced || record.course.in_turn.is_some() {
+            let rule = rule().without_limits();
+            self.queues.insert_apart(record, rule);
+        } else {
+            self.queues.insert(record, rule);
+        }
+    }
+
+    /// Moves the waiting runs of a job to other queues, after the job or its limits have changed.
+    pub(crate) fn requeue(&mut self, name: &JobName, job: Option<&Arc<Job>>) {
+        self.queues.set_rule(name, || Rule::new(job, &self.limits));
+    }
+
+    /// Counts a run toward the limits of its job, unless it counts already.
+    pub(crate) fn begin_run(&mut self, spec: &JobSpec, run: ExecutionId) {
+        self.limits.take(spec, run);
+    }
+
+    pub(crate) fn end_run(&mut self, run: ExecutionId) {
+        self.limits.free(run);
+    }
+}
+
+/// Settings and jobs.
+impl Capacity {
+    /// Sets or removes the limit of a label. `runs` are those in progress with that label.
+    pub(crate) fn set_limit(&mut self, label: &str, max: Option<u32>, runs: BTreeSet<ExecutionId>) {
+        self.limits.set(label, max, runs);
+    }
+
+    /// Changes the pauses. No counter or queue of this part depends on them.
+    pub(crate) fn change_pauses<T>(&mut self, change: impl FnOnce(&mut Pauses) -> T) -> T {
+        change(&mut self.pauses)
+    }
+
+    pub(crate) fn forget_job(&mut self, name: &JobName) {
+        self.hold_job(name, -1);
+        self.pauses.forget(name);
+    }
+
+    /// Adapts pauses and nodes to a clock that was set to `to`.
+    pub(crate) fn set_clock(&mut self, to: Wall, moved: impl Fn(Wall) -> Wall) {
+        self.known_nodes.move_times(moved);
+        if !is_planted(Fault::PauseStaysAhead) {
+            self.pauses.put_back(to);
+        }
+    }
+
+    /// Keeps the limits and pauses of only some labels and jobs, for the view of a role.
+    pub(crate) fn retain(
+        &mut self,
+        labels: impl Fn(&str) -> bool,
+        jobs: impl Fn(&JobName) -> bool,
+    ) {
+        if self.limits.iter().any(|(label, ..)| !labels(label)) {
+            self.limits = self.limits.only(&labels, |_| true);
+        }
+        self.pauses = self.pauses.only(labels, jobs);
+    }
+}
+
+/// Returns whether an open execution belongs in a queue: it waits for a node, or for slots on one.
+pub(crate) fn is_queued(record: &Execution) -> bool {
+    record.outcome == Outcome::Waiting || record.course.awaits_slots
+}

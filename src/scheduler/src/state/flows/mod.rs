@@ -1,0 +1,213 @@
+//! What links runs to each other: dependencies between jobs, reruns and backfills: [`Flows`].
+//!
+//! The progress of the steps of a run is in its record, and so in [`Runs`](super::runs::Runs).
+
+pub(super) mod first_jobs;
+pub(crate) mod joins;
+mod old_levels;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use self::joins::{End, Ending, Join};
+use crate::id::{ExecutionId, JobName, LogIndex};
+use crate::jobs::backfill::Backfill;
+use crate::jobs::execution::Execution;
+use crate::jobs::job::JobSpec;
+use crate::jobs::lineage::{Lineage, Origins, Rename};
+use crate::state::catalog::Catalog;
+use crate::state::collections::{only, readers, under};
+use crate::time::Wall;
+
+/// The graph of the jobs, and what their runs wait for in it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Flows {
+    /// The ends of its parents that each child remembers. No entry is empty.
+    joins: OrdMap<JobName, Arc<Join>>,
+    /// What clusters at [`old_levels`] have instead of joins.
+    met: OrdMap<JobName, Vec<(JobName, ExecutionId)>>,
+    /// The newest ended run of each first job that has or had children, with its time.
+    newest_runs: OrdMap<JobName, (ExecutionId, Wall)>,
+    backfills: OrdMap<JobName, Arc<Backfill>>,
+    /// The last entry that has ended a repeat of a run.
+    repeat_ended: LogIndex,
+    // The rest is derived from the jobs.
+    children: OrdMap<JobName, OrdSet<JobName>>,
+    firsts: OrdMap<JobName, Arc<[JobName]>>,
+}
+
+impl Flows {
+    readers! {
+        joins: OrdMap<JobName, Arc<Join>>,
+        met: OrdMap<JobName, Vec<(JobName, ExecutionId)>>,
+        newest_runs: OrdMap<JobName, (ExecutionId, Wall)>,
+        backfills: OrdMap<JobName, Arc<Backfill>>,
+        repeat_ended: LogIndex,
+        children: OrdMap<JobName, OrdSet<JobName>>,
+        firsts: OrdMap<JobName, Arc<[JobName]>>,
+    }
+
+    /// Takes the data of a snapshot, after its jobs were [related](Self::relate).
+    pub(crate) fn restore(
+        &mut self,
+        joins: Vec<(JobName, Arc<Join>)>,
+        met: Vec<(JobName, Vec<(JobName, ExecutionId)>)>,
+        newest_runs: Vec<(JobName, (ExecutionId, Wall))>,
+        (backfills, repeat_ended): (Vec<Arc<Backfill>>, LogIndex),
+    ) {
+        (self.joins, self.met, self.newest_runs) = (joins.into(), met.into(), newest_runs.into());
+        backfills.into_iter().for_each(|it| self.store_backfill(it));
+        self.repeat_ended = repeat_ended;
+    }
+
+    pub(crate) fn children_of(&self, job: &JobName) -> impl Iterator<Item = &JobName> {
+        self.children.get(job).into_iter().flatten()
+    }
+
+    /// Updates `children` after a job was saved or deleted. Returns whether it has other parents
+    /// now, so that [`Self::update_firsts`] has to follow.
+    pub(crate) fn relate(&mut self, old: Option<&JobSpec>, new: Option<&JobSpec>) -> bool {
+        fn of(spec: Option<&JobSpec>) -> &[JobName] {
+            spec.map_or(&[], |spec| &spec.rules().parents)
+        }
+        let Some(name) = new.or(old).map(|spec| &spec.name) else { return false };
+        for parent in of(old).iter().filter(|parent| !of(new).contains(parent)) {
+            if let Some(names) = self.children.get_mut(parent) {
+                names.remove(name);
+                if names.is_empty() {
+                    self.children.remove(parent);
+                }
+            }
+        }
+        for parent in of(new).iter().filter(|parent| !of(old).contains(parent)) {
+            self.children.entry(parent.clone()).or_default().insert(name.clone());
+        }
+        if of(old) != of(new) {
+            self.met.remove(name);
+        }
+        of(old) != of(new)
+    }
+
+    /// Removes what is known about a deleted job.
+    pub(crate) fn forget_job(&mut self, spec: &JobSpec) {
+        self.relate(Some(spec), None);
+        self.joins.remove(&spec.name);
+        self.newest_runs.remove(&spec.name);
+        self.backfills.remove(&spec.name);
+    }
+
+    /// Renames a job in what it and the jobs after it remember of their workflows.
+    pub(crate) fn rename(&mut self, rename: Rename<'_>) {
+        for job in self.parents_first(std::iter::once(rename.from)) {
+            if let Some(mut firsts) = self.firsts.remove(&job) {
+                if firsts.contains(rename.from) {
+                    let mut names: Vec<JobName> = firsts.iter().map(|it| rename.of(it)).collect();
+                    names.sort_unstable();
+                    firsts = names.into();
+                }
+                self.firsts.insert(rename.of(&job), firsts);
+            }
+            if let Some(mut join) = self.joins.remove(&job) {
+                Arc::make_mut(&mut join).rename(rename);
+                self.joins.insert(rename.of(&job), join);
+            }
+        }
+        if let Some(run) = self.newest_runs.remove(rename.from) {
+            self.newest_runs.insert(rename.to.clone(), run);
+        }
+        if let Some(mut backfill) = self.backfills.remove(rename.from) {
+            Arc::make_mut(&mut backfill).plan.job = rename.to.clone();
+            self.store_backfill(backfill);
+        }
+    }
+
+    pub(crate) fn edit_join<T>(&mut self, job: &JobName, edit: impl FnOnce(&mut Join) -> T) -> T {
+        let mut join = self.joins.remove(job).unwrap_or_default();
+        let result = edit(Arc::make_mut(&mut join));
+        if !join.is_empty() {
+            self.joins.insert(job.clone(), join);
+        }
+        result
+    }
+
+    /// Returns an end. That of a first job begins a run of its workflows.
+    pub(crate) fn end(
+        &mut self,
+        job: &JobName,
+        run: ExecutionId,
+        ending: Ending,
+        of: Arc<Lineage>,
+    ) -> End {
+        if !self.is_first(job) {
+            return End { job: job.clone(), run, ending, lineage: of };
+        }
+        if self.newest_runs.get(job).is_none_or(|(newest, _)| *newest < run) {
+            self.newest_runs.insert(job.clone(), (run, of.time));
+        }
+        End { job: job.clone(), run, ending, lineage: Arc::new(Lineage::first(job, run, of.time)) }
+    }
+
+    /// Makes the joins after `job` wait for another end of it, which goes to `children`, and for
+    /// the jobs that will be decided again because of that end.
+    pub(crate) fn reopen(
+        &mut self,
+        job: &JobName,
+        children: &[JobName],
+        origins: &Origins,
+        catalog: &Catalog,
+    ) {
+        let mut again = BTreeSet::new();
+        let mut edges: Vec<_> = children.iter().map(|it| (job.clone(), it.clone())).collect();
+        let mut reached = BTreeSet::new();
+        while let Some((parent, child)) = edges.pop() {
+            self.edit_join(&child, |join| join.reopen(&parent, origins));
+            reached.insert((parent, child.clone()));
+            let will_end = |parent: &JobName| {
+                reached.contains(&(parent.clone(), child.clone()))
+                    || self.joins.get(&child).is_some_and(|join| join.has_open(parent, origins))
+            };
+            if catalog.parents_of(&child).iter().all(will_end) && again.insert(child.clone()) {
+                edges.extend(self.children_of(&child).map(|next| (child.clone(), next.clone())));
+            }
+        }
+    }
+
+    /// Notes that the entry at `index` has stored this record in the history.
+    pub(crate) fn note_round(&mut self, index: LogIndex, record: &Execution) {
+        if record.course.workflow.as_ref().is_some_and(|run| run.round > 1) {
+            self.repeat_ended = index;
+        }
+    }
+
+    /// Saves a backfill in place of the last one of its job.
+    pub(crate) fn store_backfill(&mut self, backfill: Arc<Backfill>) {
+        self.backfills.insert(backfill.plan.job.clone(), backfill);
+    }
+
+    /// Returns the view of a role by names or labels. `own` has the graph of its jobs.
+    pub(crate) fn only(&self, own: &Self, shows: impl Fn(&JobName) -> bool + Copy) -> Self {
+        Self {
+            joins: only(&self.joins, shows),
+            met: only(&self.met, shows),
+            newest_runs: only(&self.newest_runs, shows),
+            backfills: only(&self.backfills, shows),
+            children: own.children.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the view of the teams with these prefixes. `own` has the graph of their jobs.
+    pub(crate) fn under(&self, own: &Self, prefixes: &[String]) -> Self {
+        Self {
+            joins: under(&self.joins, prefixes),
+            met: OrdMap::new(),
+            newest_runs: under(&self.newest_runs, prefixes),
+            backfills: under(&self.backfills, prefixes),
+            repeat_ended: self.repeat_ended,
+            children: own.children.clone(),
+            firsts: under(&self.firsts, prefixes),
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Questions that the state answers from one or more of its parts. Nothing here changes it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `due_jobs`, `schedule_lag` | which job is due next, and how late the cluster is |
+//! | `runs`, [`workflows`] | open executions and backfills; the graph of the jobs |
+//! | [`placement_order`], [`quotas`] | which waiting run is next, and what its team may use |
+//! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
+//! | [`permissions`], `restricted_roles`, `teams` | who may change what |
+//! | `role_views`, `role_jobs` | the copy of the state that a role may read |
+//! | the others | one kind of setting or of stored data each |
+
+pub mod acknowledgements;
+mod due_jobs;
+mod edits;
+mod known_nodes;
+mod node_slots;
+pub mod notifications;
+pub mod permissions;
+pub mod placement_order;
+pub mod quotas;
+mod restricted_roles;
+pub(super) mod role_jobs;
+mod role_views;
+mod runs;
+mod schedule_lag;
+pub mod secrets;
+mod teams;
+pub mod transactions;
+pub mod workflows;

@@ -1,0 +1,89 @@
+//! Queries about open executions, the runs of workflows, and backfills.
+
+use std::sync::Arc;
+
+use crate::id::{ExecutionId, JobName};
+use crate::jobs::backfill::Backfill;
+use crate::jobs::execution::{Execution, Outcome, Trigger};
+use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::workflow_run::WorkflowRun;
+use crate::planted::{Fault, is_planted};
+use crate::state::State;
+
+impl State {
+    /// Returns the executions that wait for a node, oldest first.
+    pub fn waiting(&self) -> impl Iterator<Item = &Arc<Execution>> {
+        self.runs.waiting().iter().filter_map(|id| self.runs.open().get(id))
+    }
+
+    /// Returns the open executions that should start or end by a certain time.
+    pub fn expecting(&self) -> impl Iterator<Item = &Arc<Execution>> {
+        self.runs.expecting().iter().filter_map(|id| self.runs.open().get(id))
+    }
+
+    /// Returns the oldest run of a job, if all its open executions wait in the job's queue.
+    pub(crate) fn oldest_run_if_all_wait(&self, job: &JobName) -> Option<ExecutionId> {
+        let (count, oldest) = self.capacity.queues().of(job)?;
+        (count == self.runs.open_by_job().len_of(job)).then_some(oldest)
+    }
+
+    /// Returns the progress of the run with this id, if it is an open run of a workflow.
+    pub fn workflow_run(&self, run: ExecutionId) -> Option<&Arc<WorkflowRun>> {
+        self.runs.open().get(&run)?.course.workflow.as_ref()
+    }
+
+    /// Returns the job of an execution; `None` if it was deleted. For a step that is a job with the
+    /// step's settings, as its run knows them.
+    pub fn job_of(&self, record: &Execution) -> Option<Arc<Job>> {
+        let job = self.job(&record.job).filter(|job| job.created == record.job_created)?;
+        let Some(step) = &record.course.step else { return Some(Arc::clone(job)) };
+        let run = self.workflow_run(step.run).filter(|run| run.round == step.round)?;
+        if is_planted(Fault::ActiveRunTakesNewSteps)
+            && let Some(new) = job.spec.rules().steps.all().get(step.position)
+        {
+            return Some(Arc::new(job.of_step(new, &run.inherited)));
+        }
+        Some(Arc::new(job.of_step(run.step(step.position)?.0, &run.inherited)))
+    }
+
+    /// Returns the runs of a workflow that have begun and not ended.
+    pub fn active_runs<'a>(&'a self, job: &Job) -> impl Iterator<Item = &'a Arc<Execution>> {
+        self.open_of(job)
+            .filter(|it| it.course.workflow.is_some() && it.outcome == Outcome::Running)
+    }
+
+    /// Returns the attempt before `record`, if it was given up as lost and has no real result yet.
+    pub fn lost_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
+        let before = record.course.after.filter(|_| record.trigger == Trigger::Retry)?;
+        self.runs.lost().get(&before)
+    }
+
+    /// Returns the lost attempt before `record`, if its node has reported since that it still runs.
+    pub fn found_before(&self, record: &Execution) -> Option<&Arc<Execution>> {
+        self.lost_before(record).filter(|before| before.outcome == Outcome::Running)
+    }
+
+    /// Returns whether a late run of this job is in progress.
+    pub fn runs_late(&self, job: &Job) -> bool {
+        job.late.run.is_some_and(|claim| self.runs.groups().contains_key(&claim))
+    }
+
+    /// Returns the last backfill of each job that has had one, sorted by the names of the jobs.
+    pub fn backfills(&self) -> impl Iterator<Item = &Arc<Backfill>> {
+        self.flows.backfills().values()
+    }
+
+    /// Returns the last backfill of a job.
+    pub fn backfill_of(&self, job: &JobName) -> Option<&Arc<Backfill>> {
+        self.flows.backfills().get(job)
+    }
+
+    /// Returns whether a backfill is the reason for which a run waits, so that it is not missed:
+    /// the run is one of the backfill, or waits for one.
+    pub(crate) fn waits_for_backfill(&self, job: &Job, record: &Execution) -> bool {
+        let is_active = self.backfill_of(&record.job).is_some_and(|it| !it.active.is_empty());
+        record.course.step.is_none()
+            && (record.backfill().is_some()
+                || (is_active && job.spec.concurrency != Concurrency::Allow))
+    }
+}

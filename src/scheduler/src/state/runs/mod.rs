@@ -1,0 +1,226 @@
+//! The executions that are open or lost, and the runs that they belong to: [`Runs`].
+
+mod executions_by_job;
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use self::executions_by_job::ByJob;
+use crate::id::ExecutionId;
+use crate::jobs::execution::{Execution, Outcome, Recovery};
+use crate::jobs::job::Job;
+use crate::jobs::lineage::Lineage;
+use crate::jobs::run_status::Group;
+use crate::planted::{Fault, is_planted};
+use crate::state::collections::readers;
+use crate::time::Wall;
+
+/// The most lost executions that are remembered, so that the real result can replace `lost` if it
+/// is reported later. Beyond it the oldest are forgotten; their records in the history stay as they
+/// are.
+pub const LOST_COUNT_MAX: usize = 16_384;
+
+/// The open and the lost executions, with their indexes.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Runs {
+    open: OrdMap<ExecutionId, Arc<Execution>>,
+    /// The runs, and parts of steps, that have open executions.
+    groups: OrdMap<ExecutionId, Group>,
+    /// Lost executions as they were when they were given up, without reason and output. The outcome
+    /// is [`Outcome::Running`] if the node has reported since that the process still runs.
+    lost: OrdMap<ExecutionId, Arc<Execution>>,
+    // The rest is derived from the executions.
+    open_by_job: ByJob,
+    lost_by_job: ByJob,
+    /// The open executions with [`Outcome::Waiting`].
+    waiting: OrdSet<ExecutionId>,
+    /// The open executions that have a node.
+    assigned: OrdSet<ExecutionId>,
+    /// The open executions that should start or end by a certain time.
+    expecting: OrdSet<ExecutionId>,
+    /// The bytes of results in all open runs of workflows. No log entry can make it overflow.
+    results_len: u128,
+}
+
+impl Runs {
+    readers! {
+        open: OrdMap<ExecutionId, Arc<Execution>>,
+        groups: OrdMap<ExecutionId, Group>,
+        lost: OrdMap<ExecutionId, Arc<Execution>>,
+        open_by_job: ByJob,
+        lost_by_job: ByJob,
+        waiting: OrdSet<ExecutionId>,
+        assigned: OrdSet<ExecutionId>,
+        expecting: OrdSet<ExecutionId>,
+    }
+
+    pub(crate) fn results_len(&self) -> usize {
+        usize::try_from(self.results_len).unwrap_or(usize::MAX)
+    }
+
+    /// Saves an open execution, and returns the one that it replaces.
+    pub(crate) fn store_open(&mut self, record: Arc<Execution>) -> Option<Arc<Execution>> {
+        self.open_by_job.insert(&record.job, record.id);
+        if record.outcome == Outcome::Waiting {
+            self.waiting.insert(record.id);
+        } else {
+            self.waiting.remove(&record.id);
+            self.assigned.extend(record.node.is_some().then_some(record.id));
+        }
+        if !record.course.expect.is_nothing() {
+            self.expecting.insert(record.id);
+        }
+        self.results_len += results_len(&record);
+        self.open.insert(record.id, record).inspect(|old| self.results_len -= results_len(old))
+    }
+
+    pub(crate) fn remove_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
+        let record = self.open.remove(&id)?;
+        self.open_by_job.remove(&record.job, id);
+        self.results_len -= results_len(&record);
+        match record.outcome == Outcome::Waiting {
+            true => self.waiting.remove(&id),
+            false => self.assigned.remove(&id),
+        };
+        if !record.course.expect.is_nothing() {
+            self.expecting.remove(&id);
+        }
+        Some(record)
+    }
+
+    /// Remembers a lost execution. Returns the one that it replaces, or the oldest of too many.
+    pub(crate) fn store_lost(&mut self, record: Arc<Execution>) -> Option<Arc<Execution>> {
+        self.lost_by_job.insert(&record.job, record.id);
+        let replaced = self.lost.insert(record.id, record);
+        if self.lost.len() > LOST_COUNT_MAX {
+            return self.remove_lost(self.lost.get_min()?.0);
+        }
+        replaced
+    }
+
+    pub(crate) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
+        self.lost.remove(&id).inspect(|record| self.lost_by_job.remove(&record.job, id))
+    }
+
+    /// Changes an open execution in place. What indexes, queues and slots depend on has to stay.
+    pub(crate) fn edit<T>(
+        &mut self,
+        id: ExecutionId,
+        edit: impl FnOnce(&mut Execution) -> T,
+    ) -> Option<T> {
+        let record = Arc::make_mut(self.open.get_mut(&id)?);
+        let before = cfg!(debug_assertions).then(|| indexed(record));
+        self.results_len -= results_len(record);
+        let result = edit(record);
+        self.results_len += results_len(record);
+        debug_assert!(before == Some(indexed(record)), "this change of {id} needs `store_open`");
+        Some(result)
+    }
+
+    /// Sets the runs from which an open or a lost execution descends.
+    pub(crate) fn set_lineage(&mut self, id: ExecutionId, lineage: Arc<Lineage>) {
+        if let Some(record) = self.open.get_mut(&id).or_else(|| self.lost.get_mut(&id)) {
+            Arc::make_mut(record).course.lineage = Some(lineage);
+        }
+    }
+
+    /// Notes that one of the attempts since `first` has succeeded, so the run does not depend on
+    /// the others any more.
+    pub(crate) fn spare_others(&mut self, job: &Job, first: ExecutionId) {
+        let Self { lost, lost_by_job, open, open_by_job, .. } = self;
+        for (all, by_job) in [(lost, lost_by_job), (open, open_by_job)] {
+            for id in by_job.of(&job.spec.name) {
+                if all.get(&id).is_some_and(|it| it.first_lost() == first) {
+                    let recovery = Recovery { first, node: None, has_succeeded: true };
+                    Arc::make_mut(&mut all[&id]).course.recovery = Some(Box::new(recovery));
+                }
+            }
+        }
+    }
+
+    /// Shifts the times of open executions, so that the time since their start and the time until a
+    /// retry stay the same when the clock is set.
+    pub(crate) fn move_times(&mut self, moved: impl Fn(Wall) -> Wall) {
+        for id in self.open.keys().copied().collect::<Vec<_>>() {
+            self.edit(id, |record| {
+                if record.attempt == 1 || !is_planted(Fault::RetryWaitsForTheOldClock) {
+                    record.not_before = moved(record.not_before);
+                }
+                record.started_at = record.started_at.map(&moved);
+            });
+        }
+    }
+
+    /// Begins a group of `open` executions, of which `id` is the first.
+    pub(crate) fn begin_group(&mut self, id: ExecutionId, open: u32) {
+        debug_assert!(open > 0 && self.open.contains_key(&id), "the group {id} has no execution");
+        self.groups.insert(id, Group { id, open, succeeded: 0, failed: 0 });
+    }
+
+    /// Takes groups from a snapshot or another state.
+    pub(crate) fn restore_groups(&mut self, groups: impl IntoIterator<Item = Group>) {
+        self.groups.extend(groups.into_iter().map(|group| (group.id, group)));
+    }
+
+    /// Counts further executions of a run that has got several nodes.
+    pub(crate) fn grow_group(&mut self, id: ExecutionId, added: usize) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.open = group.open.saturating_add(u32::try_from(added).unwrap_or(u32::MAX));
+        }
+    }
+
+    /// Counts a lost execution of an open group as a success.
+    pub(crate) fn correct_group(&mut self, id: ExecutionId) {
+        self.groups.get_mut(&id).into_iter().for_each(count_late_success);
+    }
+
+    /// Counts an ended execution in its group. Returns the group if it was the last open one.
+    pub(crate) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
+        debug_assert!(!self.open.contains_key(&record.id), "{} is still open", record.id);
+        let group = self.groups.get_mut(&record.group)?;
+        group.open = group.open.saturating_sub(1);
+        let counts_as = if record.is_spare() { Outcome::Succeeded } else { record.outcome };
+        match counts_as {
+            Outcome::Succeeded => group.succeeded = group.succeeded.saturating_add(1),
+            Outcome::Failed | Outcome::Lost | Outcome::Cancelled => {
+                group.failed = group.failed.saturating_add(1);
+            }
+            // An execution that never had a node.
+            Outcome::Claimed
+            | Outcome::Running
+            | Outcome::Skipped
+            | Outcome::Missed
+            | Outcome::Waiting => {}
+        }
+        if group.open > 0 {
+            return None;
+        }
+        self.groups.remove(&record.group)
+    }
+}
+
+/// Counts an execution that had counted as failed as a success.
+pub(crate) fn count_late_success(group: &mut Group) {
+    group.failed = group.failed.saturating_sub(1);
+    group.succeeded = group.succeeded.saturating_add(1);
+}
+
+/// Returns the properties of an open execution by which it is indexed, queued and counted.
+fn indexed(record: &Execution) -> impl PartialEq + use<> {
+    let Execution { id, group, job, node, attempt, outcome, course, .. } = record;
+    let waits = (*outcome == Outcome::Waiting, course.awaits_slots, course.is_forced);
+    (*id, *group, job.clone(), node.clone(), *attempt, waits, course.slots, course.expect)
+}
+
+fn results_len(record: &Execution) -> u128 {
+    record.course.workflow.as_ref().map_or(0, |run| run.results_len as u128)
+}
+
+#[cfg(test)]
+impl Runs {
+    /// Counts results that no run has, which would take too long to create.
+    pub(crate) fn feign_results(&mut self, len: u128) {
+        self.results_len = len;
+    }
+}
