@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 mod loops;
 #[path = "tidy/manual.rs"]
 mod manual;
+#[path = "tidy/state_parts.rs"]
+mod state_parts;
 #[path = "tidy/systems.rs"]
 mod systems;
 

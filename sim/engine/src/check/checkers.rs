@@ -233,6 +233,12 @@ impl Checkers {
         }
     }
 
+    /// Checks the invariants of a state, after its server has taken or restored a snapshot.
+    pub(crate) fn on_snapshot_state(&mut self, host: usize, state: &State) {
+        let which = format!("the state of n{}", host + 1);
+        self.equal_states.check_invariants(&mut self.judge, &which, state);
+    }
+
     /// A fault affects a machine and may cut it off or delay it: a partition, a pause, a full or
     /// slow disk, a wrong clock. Its executions may be given up as lost.
     pub fn disturb(&mut self, at: Mono, host: usize) {

@@ -6,7 +6,7 @@
 //! | `election`, `leader completeness`, `log matching` | a violation of one of Raft's rules |
 //! | `committed on quorum`, `committed entries immutable` | a committed entry is lost or changed |
 //! | `membership` | a server that gets, keeps or loses its vote against the rules |
-//! | `equal states`, `equal histories` | servers whose states differ, or differ from the log |
+//! | `equal states`, `equal histories` | states that differ, also from the log, or are corrupt |
 //! | `durability`, `linearizability` | an answer to a client that contradicts the log |
 //! | `lists of executions` | a list that is out of date, or that was never right |
 //! | `what clients have done` | an audit log with a wrong, missing or repeated record |

@@ -390,6 +390,16 @@ impl Sim {
         self.turn_soon(index);
     }
 
+    /// Has the invariants of a server's state checked.
+    pub(super) fn check_state(&mut self, index: usize) {
+        let node = self.machines[index].host.as_ref().and_then(|host| host.node.as_deref());
+        if self.is_watched
+            && let Some(state) = node.and_then(Node::state)
+        {
+            self.checkers.on_snapshot_state(index, &state);
+        }
+    }
+
     fn show_status(&mut self, index: usize) {
         let Some(host) = &mut self.machines[index].host else { return };
         let Some(node) = host.node.as_deref() else { return };
@@ -428,6 +438,11 @@ impl Sim {
         }
         if let Some(host) = &mut self.machines[index].host {
             host.node = Some(node);
+        }
+        // The node has restored a snapshot, from its disk or from the leader.
+        let snapshot = self.machines[index].snapshots.newest().map(|it| it.index());
+        if before.applied < snapshot && snapshot <= shown.applied {
+            self.check_state(index);
         }
         let is_news = self.options.is_server(index)
             && (before.role, before.term, before.leader) != (shown.role, shown.term, shown.leader);

@@ -127,6 +127,7 @@ impl Sim {
         self.show_snapshot(index);
         if let Some(done) = done {
             self.snapshots_built += 1;
+            self.check_state(index);
             self.see_snapshot(index, Origin::Built);
             self.give(index, Input::SnapshotDone { id, done });
         }

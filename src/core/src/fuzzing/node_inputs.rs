@@ -10,6 +10,7 @@
 //! - The node never panics and never halts. No message of a peer or request of a client may halt
 //!   it: it rejects everything that contradicts its log. Only a failing disk may, and this one
 //!   never fails.
+//! - The replicated state keeps its invariants.
 //! - Each request gets one answer, in time.
 //! - One run has a limited number of effects. A node does not ask again and again to run at the
 //!   same time.
@@ -62,8 +63,10 @@ pub fn fuzz_node_inputs(bytes: &[u8]) {
             break;
         }
         run.order(&mut orders);
+        run.bench.check_state();
     }
     run.check_the_end();
+    run.bench.check_state();
 }
 
 /// A node and the state of its peers.

@@ -23,6 +23,7 @@
 //! | [`admission`], `reasons`, `node_turns` | whether a run may start, and why it waits |
 //! | [`cluster_state`], `queries` | the state, and all other questions that it answers |
 //! | `image`, `pieces`, [`saved_rules`] | the state in a snapshot; settings in a backup |
+//! | `check`, `invariants` | the invariants between the parts; the error of all checks |
 //! | `collections` | what the parts have in common |
 //!
 //! **Invariants**
@@ -35,6 +36,7 @@ mod alerts;
 mod apply;
 mod capacity;
 mod catalog;
+mod check;
 pub mod claim;
 pub mod cluster_state;
 mod collections;
@@ -44,6 +46,7 @@ pub mod command_result;
 pub mod delivery;
 mod flows;
 pub(crate) mod image;
+mod invariants;
 pub mod level;
 pub mod moved_runs;
 mod node_turns;
@@ -56,7 +59,7 @@ mod runs;
 pub mod saved_rules;
 mod security;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod writes;
 
 pub use self::alerts::{outlet, run_counts, run_problems};
@@ -65,6 +68,7 @@ pub use self::capacity::node_table::NODE_COUNT_MAX;
 pub use self::capacity::{limits, node_table, pauses};
 pub use self::cluster_state::{LOST_COUNT_MAX, NodeRecord, State};
 pub(crate) use self::flows::joins;
+pub use self::invariants::BrokenInvariant;
 pub use self::queries::role_jobs::RoleJobs;
 pub use self::queries::{
     acknowledgements, notifications, permissions, placement_order, quotas, secrets, transactions,

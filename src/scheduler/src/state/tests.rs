@@ -5,6 +5,7 @@ mod admission;
 mod attempts;
 mod clock;
 mod ended;
+pub(super) mod invariants;
 mod joins;
 mod joins_exhaustive;
 mod lag;
@@ -82,6 +83,18 @@ pub(super) fn result(outcome: Outcome) -> RunResult {
     }
 }
 
+/// Checks the invariants after some entries: the larger the state, the fewer.
+pub(crate) fn check_sometimes(state: &State) {
+    let size =
+        state.job_count() + state.open_count() + state.runs.lost().len() + state.pauses().len();
+    if state
+        .applied()
+        .is_some_and(|index| index.0.is_multiple_of((4 + size as u64).next_power_of_two()))
+    {
+        assert_eq!(state.check(), Ok(()));
+    }
+}
+
 fn secs(secs: i64) -> Wall {
     Wall::from_secs(secs)
 }
@@ -135,6 +148,7 @@ impl Bench {
         self.log.push(entry.clone());
         let (applied, changes) = self.state.apply(LogIndex(self.log.len() as u64), &entry);
         self.history.carry_out(changes);
+        check_sometimes(&self.state);
         applied
     }
 

@@ -4,6 +4,8 @@
 //! Two states are computed from the committed log. One uses the product's own code, and the state
 //! of each server has to equal it in everything. The other is the reference model's, which is
 //! compared with the first one after each entry, in what the entry changed.
+//!
+//! States also check their own invariants: after some entries, and with each snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use cronclave_core::state::command::Stamped;
 
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
+use crate::check::raft::log_entries::hash;
 use crate::check::violations::{Count, Judge, Verdict, say};
 
 /// Number of past states that are kept for comparison. They share most of their data.
@@ -76,6 +79,9 @@ impl EqualStates {
     ) {
         let Some(mut applied) = self.recent.back().cloned() else { return };
         self.changes = applied.apply(index, entry).1;
+        if is_sampled(index, &applied) {
+            self.check_invariants(judge, "the state of the log", &applied);
+        }
         let after_pass = applied.has_pass().then(|| applied.after_pass());
         let state = after_pass.as_ref().unwrap_or(&applied);
         if let Some(state) = &after_pass {
@@ -120,6 +126,14 @@ impl EqualStates {
                 self.on_state(judge, host, &state);
             }
         }
+    }
+
+    /// Has a state check its own indexes and invariants.
+    pub(crate) fn check_invariants(&mut self, judge: &mut Judge, which: &str, state: &State) {
+        let broken = state.check().err();
+        self.states.check(judge, broken.is_none(), || {
+            format!("in {which} at entry {}, {}", say(state.applied()), say(broken))
+        });
     }
 
     /// Returns the product's state after the last entry, and the changes of the history by that
@@ -227,6 +241,14 @@ impl EqualStates {
     pub(crate) fn verdicts(&self, judge: &Judge) -> [Verdict; 2] {
         [self.states.verdict(judge), self.histories.verdict(judge)]
     }
+}
+
+/// Returns whether the invariants are checked after an entry. The chance falls with the size of the
+/// state, so the cost for each entry stays the same. It takes none of the run's random numbers.
+fn is_sampled(index: LogIndex, state: &State) -> bool {
+    let size = state.job_count() + state.open_count() + state.pauses().len();
+    let entry = [index.0.to_le_bytes(), state.last_stamp().as_micros().to_le_bytes()];
+    hash(entry.as_flattened()).is_multiple_of(4 + size as u64)
 }
 
 /// Describes the first difference between two states.

@@ -364,6 +364,13 @@ impl Bench {
         self.pass(wait);
     }
 
+    /// Checks the invariants of the replicated state, if the node has one.
+    pub(super) fn check_state(&self) {
+        if let Some(state) = self.node.state() {
+            assert_eq!(state.check(), Ok(()));
+        }
+    }
+
     /// Checks that a node without due deadlines waits for later ones.
     pub(super) fn check_that_it_rests(&mut self) {
         for _ in 0..SPINS_MAX {

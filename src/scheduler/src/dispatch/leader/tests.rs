@@ -68,7 +68,9 @@ impl Bench {
     fn apply(&mut self, command: Command) -> Applied {
         self.index += 1;
         let entry = Stamped { stamp: self.now.wall, id: None, command, by: None };
-        self.state.apply(LogIndex(self.index), &entry).0
+        let (applied, _) = self.state.apply(LogIndex(self.index), &entry);
+        crate::state::tests::check_sometimes(&self.state);
+        applied
     }
 
     fn put(&mut self, schedule: &str, tags: &[(&str, &str)]) {

@@ -95,6 +95,7 @@ impl World {
         let entry = Stamped { stamp: self.wall, id: None, command, by: self.by.clone() };
         let index = LogIndex(self.index);
         let (applied, changes) = self.state.apply(index, &entry);
+        crate::state::tests::check_sometimes(&self.state);
         assert!(!matches!(applied, Applied::Rejected(_)), "{}: {applied:?}", entry.command);
         if let Applied::ClockSet { from, to } = applied {
             self.set_back += from.saturating_since(to);

@@ -1,5 +1,6 @@
 //! What the cluster reports about runs: notifications, problems and counts: [`Alerts`].
 
+mod check;
 pub mod outlet;
 pub mod run_counts;
 pub mod run_problems;

@@ -38,7 +38,7 @@ pub struct Limits {
     max: OrdMap<String, u32>,
     /// The limited labels of each run. The key is the first execution of the run.
     held: OrdMap<ExecutionId, Arc<[String]>>,
-    count: Counters<String>,
+    pub(super) count: Counters<String>,
     /// The teams of the cluster. A limit that belongs to one counts only its jobs.
     pub(super) teams: Teams,
 }
@@ -85,6 +85,11 @@ impl Limits {
 
     fn count(&self, label: &str) -> u32 {
         u32::try_from(self.count.get(label)).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the runs that count toward limits, each with their labels.
+    pub(crate) fn held(&self) -> &OrdMap<ExecutionId, Arc<[String]>> {
+        &self.held
     }
 
     /// Returns the limit of a label.

@@ -1,5 +1,6 @@
 //! What limits the start of runs, and how much of it is in use: [`Capacity`].
 
+mod check;
 pub mod limits;
 pub mod node_table;
 pub mod pauses;

@@ -72,7 +72,7 @@ impl Pause {
 pub struct Pauses {
     open: OrdMap<Scope, Pause>,
     past: Vector<Pause>,
-    ends: OrdSet<(Wall, Scope)>,
+    pub(super) ends: OrdSet<(Wall, Scope)>,
     older: OlderPauses,
 }
 

@@ -1,5 +1,6 @@
 //! The jobs, and the settings that decide when they are due: [`Catalog`].
 
+mod check;
 pub(super) mod job_times;
 mod old_levels;
 pub(super) mod pass_tasks;

@@ -2,6 +2,7 @@
 //!
 //! The progress of the steps of a run is in its record, and so in [`Runs`](super::runs::Runs).
 
+mod check;
 pub(super) mod first_jobs;
 pub(crate) mod joins;
 mod old_levels;

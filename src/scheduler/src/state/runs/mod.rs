@@ -1,5 +1,6 @@
 //! The executions that are open or lost, and the runs that they belong to: [`Runs`].
 
+mod check;
 mod executions_by_job;
 
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Tokens, roles, teams, expelled agents and secrets: [`Security`].
 
+mod check;
+
 use std::sync::Arc;
 
 use imbl::OrdMap;

@@ -234,6 +234,7 @@ fn generate(seeds: u64, mut check: impl FnMut(&World)) {
         JOBS.iter().for_each(|job| world.define(job, rng));
         for _ in 0..10 {
             (0..8).for_each(|_| world.change(rng));
+            assert_eq!(world.state.check(), Ok(()));
             let mut world = world.clone();
             if rng.random_ratio(1, 4) {
                 world.state.runs.feign_results(1 << 30);

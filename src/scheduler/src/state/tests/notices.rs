@@ -16,7 +16,7 @@ use crate::state::outlet::{
 
 const ALL: [Occasion; 10] = Occasion::ALL;
 
-fn rule(on: &[Occasion], jobs: &[&str]) -> Arc<Notify> {
+pub(super) fn rule(on: &[Occasion], jobs: &[&str]) -> Arc<Notify> {
     Arc::new(Notify {
         on: on.to_vec(),
         jobs: jobs.iter().map(|job| (*job).to_owned()).collect(),

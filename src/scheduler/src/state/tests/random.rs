@@ -284,6 +284,7 @@ impl Model {
 
     fn check(&self) {
         let state = &self.bench.state;
+        assert_eq!(state.check(), Ok(()));
         for job in state.jobs() {
             let ends = self.ends.values().filter(|(created, _)| *created == job.created);
             let ends: Vec<bool> = ends.map(|(_, end)| *end == Outcome::Succeeded).collect();
@@ -295,13 +296,7 @@ impl Model {
         let enabled = state.jobs().filter(|job| !job.spec.disabled);
         let derived = enabled.filter_map(|job| Some((job.next?, &job.spec.name))).collect();
         assert_eq!(due, derived);
-        let mut members: BTreeMap<ExecutionId, u32> = BTreeMap::new();
-        for record in state.open() {
-            assert!(record.outcome.is_open() && record.node.is_some());
-            *members.entry(record.group).or_default() += 1;
-        }
-        let open = state.runs.groups().values().map(|group| (group.id, group.open)).collect();
-        assert_eq!(members, open);
+        assert!(state.open().all(|record| record.node.is_some()));
         let rows = &self.bench.history.0;
         assert!(rows.values().all(|record| has_job_of(state, record)));
         assert!(rows.values().all(|record| !record.outcome.is_open()));
@@ -317,7 +312,7 @@ impl Model {
             if n == snapshot_at % self.bench.log.len() {
                 let bytes = codec::encode(&other);
                 let restored: State = codec::decode("snapshot", &bytes).unwrap();
-                assert_eq!(restored, other);
+                assert_eq!((restored.check(), &restored), (Ok(()), &other));
                 assert_eq!(State::read_pieces(&mut &bytes[..]).unwrap(), other);
                 other = restored;
             }

@@ -1,5 +1,6 @@
 //! What the cluster remembers about the writes of clients: [`Writes`].
 
+mod check;
 pub mod request_ids;
 pub(super) mod staged_parts;
 pub(super) mod write_dedup;

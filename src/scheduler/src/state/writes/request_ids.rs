@@ -29,7 +29,7 @@ pub(crate) type Key = (LogIndex, String);
 pub(crate) struct RequestIds {
     /// Each id counts until [`REMEMBERED_FOR`] after its time, which can be in the future.
     by_run: OrdMap<ExecutionId, (Key, Wall)>,
-    by_key: OrdMap<Key, ExecutionId>,
+    pub(super) by_key: OrdMap<Key, ExecutionId>,
 }
 
 impl RequestIds {

@@ -110,6 +110,7 @@ impl Cluster {
         let (index, stamp) = (LogIndex(self.bench.index), self.bench.now.wall);
         let (applied, changes) =
             self.bench.state.apply(index, &Stamped { stamp, id: None, command, by: None });
+        crate::state::tests::check_sometimes(&self.bench.state);
         self.store
             .apply(index, &Vec::from_iter(changes.into_iter().map(|it| (index, it))))
             .unwrap();

@@ -1,0 +1,67 @@
+//! The invariants of [`Runs`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Runs;
+use crate::jobs::execution::Outcome;
+use crate::state::invariants::{Checked, each, same};
+
+impl Runs {
+    /// Rebuilds the indexes and compares them, and checks the executions and their groups.
+    pub(crate) fn check(&self) -> Checked {
+        each("an open execution has not ended", &self.open, |id, it| {
+            *id == it.id && it.outcome.is_open()
+        })?;
+        each("only executions that wait, and workflows, have no node", &self.open, |_, it| {
+            it.node.is_none() == (it.outcome == Outcome::Waiting || it.course.workflow.is_some())
+        })?;
+        each("the run of a step is open, and in the same round", &self.open, |_, it| {
+            let Some(step) = &it.course.step else { return true };
+            let run = self.open.get(&step.run).and_then(|run| run.course.workflow.as_ref());
+            run.is_some_and(|run| run.round == step.round)
+        })?;
+        each("a lost execution has no result", &self.lost, |id, it| {
+            *id == it.id && matches!(it.outcome, Outcome::Lost | Outcome::Running)
+        })?;
+        let (mut rebuilt, mut members) = (Self::default(), BTreeMap::new());
+        for record in self.open.values() {
+            rebuilt.store_open(Arc::clone(record));
+            *members.entry(record.group).or_default() += 1;
+        }
+        self.lost.values().for_each(|record| drop(rebuilt.store_lost(Arc::clone(record))));
+        same("runs.open_by_job", &self.open_by_job, &rebuilt.open_by_job)?;
+        same("runs.lost_by_job", &self.lost_by_job, &rebuilt.lost_by_job)?;
+        same("runs.waiting", &self.waiting, &rebuilt.waiting)?;
+        same("runs.assigned", &self.assigned, &rebuilt.assigned)?;
+        same("runs.expecting", &self.expecting, &rebuilt.expecting)?;
+        same("runs.results_len", &self.results_len, &rebuilt.results_len)?;
+        same("runs.groups", &self.groups.values().map(|it| (it.id, it.open)).collect(), &members)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tests::invariants::finds;
+    use crate::state::tests::invariants::first;
+
+    #[test]
+    fn each_damage_is_found() {
+        finds("runs.open_by_job", |it| it.runs.open_by_job = Default::default());
+        finds("runs.lost_by_job", |it| it.runs.lost_by_job = Default::default());
+        finds("runs.waiting", |it| it.runs.waiting = Default::default());
+        finds("runs.assigned", |it| it.runs.assigned = Default::default());
+        finds("runs.expecting", |it| it.runs.expecting = Default::default());
+        finds("runs.groups", |it| it.runs.groups = Default::default());
+        finds("runs.results_len", |it| it.runs.results_len += 1);
+        finds("runs.groups", |it| it.runs.grow_group(first(&mut it.runs.open.clone()).group, 1));
+        finds("has not ended", |it| first(&mut it.runs.open).outcome = Outcome::Failed);
+        finds("have no node", |it| first(&mut it.runs.open).node = None);
+        finds("run of a step", |it| {
+            let step = it.open().find_map(|it| it.course.step.clone()).unwrap();
+            it.runs.remove_open(step.run);
+        });
+        finds("has no result", |it| first(&mut it.runs.lost).outcome = Outcome::Failed);
+    }
+}
