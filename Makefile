@@ -3,7 +3,7 @@
 #
 #   make demo                        three servers and an agent on this machine, and a table
 #   make check                       format, lint and unit tests of what changed since main (BASE=REV: since REV)
-#   make test-long                   stored plans, planted faults that have a plan, hundreds of kills
+#   make test-long                   stored plans, hundreds of kills
 #   make soak PARTS="hunt fuzz"      only these parts of it: `.ci/soak --list`
 #   make demo-kill                   the same, and its leader is killed now and then
 #   make lab-serve                   a cluster to break in the browser; make lab: only its files: docs/lab.md
@@ -13,7 +13,8 @@
 #   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
 #   make quorum                      verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table
 #   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
-#   make mutants                     plants known faults, each of which a checker has to find
+#   make mutants                     plants known faults, each of which a checker has to find; FAULTS="a b": only these
+#   make mutants-check               type-checks the copy of the sources that has these faults
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
 #   make fuzz T=node_inputs S=60     one fuzz target for S seconds, and the code that it reaches
 #   make transcripts                 writes the expected output of all examples anew
@@ -205,8 +206,15 @@ PAGE ?= docs/internals/quorum.md
 lattice:
 	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
 
+# The simulator of `test` builds an edited copy of the sources, with the same libraries.
+.PHONY: mutants-check
 mutants:
-	$(SIM) mutants --jobs $(JOBS)
+	$(TEST) -q --no-run --test simulations
+	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --jobs $(JOBS) $(FAULTS)
+
+mutants-check:
+	$(TEST) -q --no-run --test simulations
+	$(or $(CARGO_TARGET_DIR),target)/debug/cronclave-sim mutants --check
 
 # One build holds all changes, each behind a switch. The option `--all` tries every one.
 mutants-auto: N = 200

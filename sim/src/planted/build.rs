@@ -1,8 +1,8 @@
-//! Builds the simulator with the faults in openraft: [`Workshop`].
+//! Builds the simulator with all faults in the node and in openraft: [`Workshop`].
 //!
-//! The sources of the workspace and of openraft are copied into `target/mutants`, the patch is
-//! applied to the copy of openraft, and both are built there. One build holds all faults, and the
-//! environment says which one is planted. Nothing of the checkout is changed, its `Cargo.lock`
+//! The sources of the workspace and of openraft are copied into `target/mutants`. The first copy
+//! gets the [`edits`], and the second a patch. One build holds all faults: a plan names the one to
+//! plant, or for openraft the environment. Nothing of the checkout is changed, its `Cargo.lock`
 //! included.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use cronclave_sim_engine::planted::OpenraftFault;
+use cronclave_sim_engine::planted::{Fault, OpenraftFault};
 
+use super::edits::{self, EditError};
 use super::program::Program;
 
 /// Directories that no build needs.
@@ -28,7 +29,10 @@ const PATCH: &str = include_str!("openraft.patch");
 /// The file in the copy of openraft that holds the patch that was applied to it.
 const APPLIED: &str = "applied.patch";
 
-/// The place where the simulator is built with faults in openraft.
+/// The test that finds the faults that show only in the API.
+const LEAK_TEST: &str = "teams::each_planted_leak_is_found";
+
+/// The place where the simulator is built with all faults.
 #[derive(Clone, Debug)]
 pub struct Workshop {
     /// The root of the workspace, which is only read.
@@ -44,11 +48,13 @@ pub struct Workshop {
 pub enum BuildError {
     /// Files could not be copied.
     Copy(String),
+    /// Edits do not apply to the workspace.
+    Edits(Vec<EditError>),
     /// The sources of openraft were not found.
     NoOpenraft(String),
     /// The patch does not apply to them, or there is no program `patch`.
     Patch(String),
-    /// The result does not compile: the first error.
+    /// The result does not compile: the errors.
     Compile(String),
 }
 
@@ -56,11 +62,15 @@ impl fmt::Display for BuildError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Copy(reason) => write!(f, "the sources could not be copied: {reason}"),
+            Self::Edits(errors) => {
+                write!(f, "edits do not apply:")?;
+                errors.iter().try_for_each(|error| write!(f, "\n{error}"))
+            }
             Self::NoOpenraft(reason) => write!(f, "the sources of openraft: {reason}"),
             Self::Patch(reason) => {
                 write!(f, "sim/src/planted/openraft.patch does not apply to openraft: {reason}")
             }
-            Self::Compile(said) => write!(f, "it does not compile: {said}"),
+            Self::Compile(said) => write!(f, "the edited copy does not compile:\n{said}"),
         }
     }
 }
@@ -85,44 +95,82 @@ impl Workshop {
         self.dir.join("plans")
     }
 
-    /// Builds the simulator with this fault planted, or with none. After the first call for any of
-    /// them there is nothing left to build.
+    /// Builds the simulator with all faults, and returns its path. If that is this program, or no
+    /// source has changed since the last call, nothing is compiled.
     ///
     /// # Errors
-    /// If the sources cannot be copied, the patch does not apply, or the result does not compile.
+    /// If the sources cannot be copied or changed, or the result does not compile.
+    pub fn simulator(&self) -> Result<PathBuf, BuildError> {
+        if Fault::BUILT == Fault::ALL {
+            return std::env::current_exe().map_err(|error| BuildError::Copy(error.to_string()));
+        }
+        // Cargo builds the programs of a package with its tests.
+        compile(self.cargo_on_copy("test")?.arg("--no-run"))?;
+        Ok(self.dir.join("debug").join("cronclave-sim"))
+    }
+
+    /// Returns the simulator with this fault of openraft planted, or with none.
+    ///
+    /// # Errors
+    /// As [`Self::simulator`].
     pub fn build(&self, fault: Option<OpenraftFault>) -> Result<Program, BuildError> {
-        let tree = self.dir.join("cronclave");
-        let copied = mirror(&self.workspace, &tree, &BTreeMap::new());
-        copied.map_err(|error| BuildError::Copy(error.to_string()))?;
-        let openraft = self.patched()?;
-        let target = self.dir.join("target");
-        let mut command = Command::new(&self.cargo);
-        // All settings stand behind the subcommand: with others there, one before it is ignored.
-        command
-            .current_dir(&tree)
-            .args(["build", "--offline", "--quiet", "--release", "-p", "cronclave-sim"])
-            .args(["--features", "sim", "--bin", "cronclave-sim", "--target-dir"])
-            .arg(&target)
-            .arg("--config")
-            .arg(format!("patch.crates-io.openraft.path={}", quoted(&openraft)))
-            .env("CARGO_INCREMENTAL", "1")
-            // A release is built in one unit, of which nothing can be used again.
-            .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256")
-            .env("CARGO_TERM_COLOR", "never");
-        // Most faults are found within seconds, and optimising takes minutes. Dependencies are
-        // built as they ship, once.
-        for package in ["cronclave-core", "cronclave-sim", "cronclave-sim-engine", "openraft"] {
-            command.arg("--config").arg(format!("profile.release.package.{package}.opt-level=1"));
-        }
-        let output = command.output().map_err(|error| BuildError::Compile(error.to_string()))?;
-        if !output.status.success() {
-            return Err(BuildError::Compile(first_error(&String::from_utf8_lossy(&output.stderr))));
-        }
-        let program = Program::new(target.join("release").join("cronclave-sim"));
+        let program = Program::new(self.simulator()?);
         Ok(match fault {
             Some(fault) => program.with_variable(VARIABLE, fault.name().to_owned()),
             None => program,
         })
+    }
+
+    /// Type-checks the edited copy.
+    ///
+    /// # Errors
+    /// As [`Self::simulator`].
+    pub fn check(&self) -> Result<(), BuildError> {
+        compile(&mut self.cargo_on_copy("check")?)
+    }
+
+    /// Runs the comparison of teams with each planted leak. Returns whether it finds them all, and
+    /// its output.
+    ///
+    /// # Errors
+    /// If the sources cannot be copied or changed.
+    pub fn find_leaks(&self) -> Result<(bool, String), BuildError> {
+        let output = self.cargo_on_copy("test")?.args(["--", "--exact", LEAK_TEST]).output();
+        let output = output.map_err(|error| BuildError::Compile(error.to_string()))?;
+        let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+        // Cargo also succeeds if no test has this name.
+        Ok((output.status.success() && said.contains("ok. 1 passed"), said))
+    }
+
+    /// Updates both copies, and returns a command of cargo for them. It has the features, settings
+    /// and build directory of `make test`, so that the libraries are not compiled again.
+    fn cargo_on_copy(&self, subcommand: &str) -> Result<Command, BuildError> {
+        let tree = self.dir.join("cronclave");
+        let edited = edits::edited_files(&self.workspace).map_err(BuildError::Edits)?;
+        let copied = mirror(&self.workspace, &tree, &edited);
+        copied.map_err(|error| BuildError::Copy(error.to_string()))?;
+        let openraft = self.patched()?;
+        let shared = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+        let mut command = Command::new(&self.cargo);
+        // All settings stand behind the subcommand: with others there, one before it is ignored.
+        command
+            .current_dir(&self.workspace)
+            .args([subcommand, "--offline", "--quiet", "--color=never", "--message-format=short"])
+            .args(["--features", "sim", "--test", "simulations"])
+            .arg("--manifest-path")
+            .arg(tree.join("Cargo.toml"))
+            .arg("--target-dir")
+            .arg(&self.dir)
+            .arg(format!("--config=patch.crates-io.openraft.path={}", quoted(&openraft)))
+            .env("CARGO_BUILD_BUILD_DIR", self.workspace.join(shared))
+            // Cargo keeps the results of each wrapper apart, so no edited crate replaces a real one.
+            .env("RUSTC_WORKSPACE_WRAPPER", "env");
+        // As in a release: a checker has to find the fault, and an assertion would come first.
+        for profile in ["profile.test", "profile.test.package.openraft"] {
+            command.arg(format!("--config={profile}.debug-assertions=false"));
+            command.arg(format!("--config={profile}.overflow-checks=false"));
+        }
+        Ok(command)
     }
 
     /// Returns a copy of openraft with all faults in it.
@@ -156,6 +204,17 @@ impl Workshop {
         let found = found.and_then(|manifest| manifest.parent().map(Path::to_owned));
         found.ok_or_else(|| BuildError::NoOpenraft("cargo metadata does not name it".to_owned()))
     }
+}
+
+/// Runs a command of cargo that compiles.
+fn compile(command: &mut Command) -> Result<(), BuildError> {
+    let output = command.output().map_err(|error| BuildError::Compile(error.to_string()))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    let errors: Vec<&str> = said.lines().filter(|line| !line.contains(": warning: ")).collect();
+    Err(BuildError::Compile(errors.join("\n")))
 }
 
 /// Changes the sources in `dir` by a unified diff.
@@ -248,17 +307,18 @@ pub(crate) fn mirror(
 }
 
 /// Adds the paths of all files below `root` that a build may need.
-fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+pub(super) fn collect(root: &Path, dir: &Path, files: &mut BTreeSet<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(root.join(dir))? {
         let entry = entry?;
-        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let name = entry.file_name();
         if LEFT_OUT.iter().any(|left_out| name == *left_out) {
             continue;
         }
         let path = dir.join(&name);
-        if kind.is_dir() {
+        // Links are followed: crates reach files outside their folders through them.
+        if entry.path().is_dir() {
             collect(root, &path, files)?;
-        } else if kind.is_file() {
+        } else if entry.path().is_file() {
             files.insert(path);
         }
     }
@@ -302,6 +362,7 @@ mod tests {
         fs::write(from.join("src/node/mod.rs"), "//! A node.").unwrap();
         fs::write(from.join("src/lib.rs"), "mod node;").unwrap();
         fs::write(from.join("target/debug/big"), "big").unwrap();
+        std::os::unix::fs::symlink("src/node", from.join("link")).unwrap();
         let added = BTreeMap::from([
             (PathBuf::from("src/lib.rs"), b"mod a;".to_vec()),
             (PathBuf::from("src/a.rs"), b"//! Added.".to_vec()),
@@ -310,6 +371,7 @@ mod tests {
         mirror(&from, &to, &added).unwrap();
         assert_eq!(read("src/node/mod.rs"), "//! A node.");
         assert_eq!((read("src/lib.rs"), read("src/a.rs")), ("mod a;".into(), "//! Added.".into()));
+        assert_eq!(read("link/mod.rs"), "//! A node.");
         assert!(!to.join("target").exists() && !to.join(".git").exists());
         let written = fs::metadata(to.join("src/node/mod.rs")).unwrap().modified().unwrap();
         mirror(&from, &to, &BTreeMap::new()).unwrap();

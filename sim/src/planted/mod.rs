@@ -1,10 +1,10 @@
 //! The proof that the checkers check: plants each known fault, and tells whether a checker that
 //! [`Detection`] names for it finds it ([`run`]).
 //!
-//! A fault around or in the node is planted in this process. One in openraft needs a build of its
-//! own ([`build`]), which is run as a program ([`program`]). The simulator without a fault runs
-//! first and has to be green, and what is found in a run that is not green without the fault does
-//! not count.
+//! Faults in the node and in openraft need a build from edited sources ([`build`]). That program
+//! plants the former in its own process, and starts itself for the latter ([`program`]). The
+//! simulator without a fault runs first and has to be green, and what is found in a run that is not
+//! green without the fault does not count.
 //!
 //! A fault with a plan has the seeds of that plan to be found in. The others have the seeds that
 //! are named for them, or 60 seconds of one core if these are more. One that survives fails the
@@ -24,6 +24,7 @@ use cronclave_sim_engine::planted::{Mutant, OpenraftFault};
 
 pub mod build;
 mod detection;
+pub mod edits;
 pub mod program;
 pub mod table;
 
@@ -106,14 +107,14 @@ impl From<io::Error> for MutantsError {
 enum Subject {
     /// Without a fault.
     Control,
-    /// With a fault that every build has.
+    /// With a fault around or in the node.
     Mutant(Mutant),
     /// With a fault in openraft.
     Openraft(OpenraftFault),
 }
 
 impl Subject {
-    /// Returns all of them. Those that need a build come last.
+    /// Returns all of them. Those in openraft come last.
     fn all() -> impl Iterator<Item = Self> {
         let openraft = OpenraftFault::ALL.iter().copied().map(Self::Openraft);
         std::iter::once(Self::Control).chain(Mutant::all().map(Self::Mutant)).chain(openraft)

@@ -6,7 +6,7 @@ use cronclave_sim::planted::{Detection, Runs};
 use cronclave_sim::stored;
 use cronclave_sim_engine::planted::Mutant;
 
-/// With the planted fault that takes the fix back, one of these runs fails: see `long/planted.rs`.
+/// With the planted fault that takes the fix back, one of these runs fails: see `make mutants`.
 #[test]
 #[ignore = "longer: make soak"]
 fn plans_that_guard_a_fix_hold_at_all_their_seeds() {

@@ -1,10 +1,11 @@
 //! Faults that the simulator plants on purpose, to prove that its checkers find them: [`Fault`].
 //!
-//! Each fault stands beside the rule that it breaks, as a branch on [`is_planted`]. Without the
-//! feature `planted-faults`, which only the simulator sets, that is a constant `false`, and the
-//! compiler leaves the branch out.
+//! A fault is a branch on [`is_planted`]. These branches are not in the source: the edits in
+//! `sim/src/planted/edits` add them to a copy, which `make mutants` builds. Only the two that the
+//! lab shows stand beside the rules that they break. Without the feature `planted-faults`, which
+//! only the simulator sets, the compiler leaves those out too.
 //!
-//! To add a fault, add a variant here, its branch, and an entry in `sim/src/planted/detection.rs`,
+//! To add a fault, add a variant here, its edit, and an entry in `sim/src/planted/detection.rs`,
 //! which names the checker that has to find it.
 
 #[cfg(feature = "planted-faults")]
@@ -374,6 +375,12 @@ faults! {
     }
 }
 
+impl Fault {
+    /// The faults whose branches are in these sources. In the edited copy that is all of them.
+    #[doc(hidden)]
+    pub const BUILT: &[Self] = &[Self::LaunchBeforeJournal, Self::VoteNotAwaited];
+}
+
 #[cfg(feature = "planted-faults")]
 thread_local! {
     static PLANTED: Cell<Option<Fault>> = const { Cell::new(None) };
@@ -391,8 +398,14 @@ pub struct Planted {
 }
 
 /// Plants a fault in all nodes that run in this thread, or none.
+///
+/// # Panics
+/// If this build lacks the fault: a run without it would prove nothing.
 #[cfg(feature = "planted-faults")]
 pub fn plant(fault: Option<Fault>) -> Planted {
+    if let Some(fault) = fault {
+        assert!(Fault::BUILT.contains(&fault), "only `make mutants` builds {}", fault.name());
+    }
     Planted { before: PLANTED.replace(fault), _thread: PhantomData }
 }
 
@@ -423,15 +436,21 @@ mod tests {
     use super::*;
 
     #[test]
+    #[should_panic = "only `make mutants` builds window-lost"]
+    fn a_fault_that_this_build_lacks_cannot_be_planted() {
+        drop(plant(Some(Fault::WindowLost)));
+    }
+
+    #[test]
     fn a_fault_is_planted_for_one_thread_until_it_is_removed_or_the_thread_unwinds() {
-        let fault = Fault::WindowLost;
+        let fault = Fault::LaunchBeforeJournal;
         let planted = plant(Some(fault));
-        assert!(is_planted(fault) && !is_planted(Fault::VoteInDoubt));
+        assert!(is_planted(fault) && !is_planted(Fault::VoteNotAwaited));
         let elsewhere = std::thread::scope(|scope| scope.spawn(|| is_planted(fault)).join());
         assert!(!elsewhere.unwrap());
         let unwound = std::panic::catch_unwind(|| {
-            let _inner = plant(Some(Fault::VoteInDoubt));
-            assert!(!is_planted(Fault::VoteInDoubt), "it is");
+            let _inner = plant(Some(Fault::VoteNotAwaited));
+            assert!(!is_planted(Fault::VoteNotAwaited), "it is");
         });
         assert!(unwound.is_err() && is_planted(fault));
         drop(planted);

@@ -4,11 +4,12 @@
 //! | where | how it is planted |
 //! |---|---|
 //! | [`Layer`]: around the node, or in the simulator | the simulated world does the wrong thing |
-//! | [`Fault`]: in the node | a branch in `src/core` is switched on for the thread of the run |
+//! | [`Fault`]: in the node | a branch in an edited copy is switched on for the thread of a run |
 //! | [`OpenraftFault`]: in openraft | a patched copy is built, and run as a program |
 //!
-//! The first two are a [`Mutant`], which any plan can name. The module `planted` of `cronclave-sim`
-//! says for each which checker has to find it, and tries them all.
+//! The first two are a [`Mutant`], which a plan can name if the program has it. The module
+//! `planted` of `cronclave-sim` builds the copies, says for each fault which checker has to find
+//! it, and tries them all.
 
 use std::fmt;
 use std::str::FromStr;
@@ -63,7 +64,7 @@ cronclave_core::faults! {
     }
 }
 
-/// A planted fault that every build of the simulator has.
+/// A planted fault that a plan can name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
     /// Around the node, or in the simulator.
@@ -79,7 +80,7 @@ pub enum MutantError {
     Unknown(String),
     /// It stands in openraft.
     Openraft(OpenraftFault),
-    /// It stands in the node, and this build was made without those.
+    /// It stands in the node, and this build lacks it.
     NotBuilt(Fault),
 }
 
@@ -96,7 +97,11 @@ impl fmt::Display for MutantError {
             }
             Self::NotBuilt(fault) => {
                 let name = fault.name();
-                write!(f, "the fault {name} is not in this program: build it with --features sim")
+                write!(f, "the fault {name} is not in this program: ")?;
+                match Fault::BUILT.contains(fault) {
+                    true => write!(f, "build it with --features sim"),
+                    false => write!(f, "`mutants {name}` builds one that has it"),
+                }
             }
         }
     }
@@ -109,6 +114,14 @@ impl Mutant {
     pub fn all() -> impl Iterator<Item = Self> {
         let around = WorldFault::ALL.iter().copied().map(Self::World);
         around.chain(Fault::ALL.iter().copied().filter(|it| !LEAKS.contains(it)).map(Self::Node))
+    }
+
+    /// Returns whether this program can plant it.
+    pub fn is_built(self) -> bool {
+        match self {
+            Self::World(_) => true,
+            Self::Node(fault) => cfg!(feature = "planted-faults") && Fault::BUILT.contains(&fault),
+        }
     }
 
     /// Returns the name on the command line and in plans.
@@ -153,7 +166,7 @@ impl FromStr for Mutant {
         }
         match Self::all().find(|mutant| mutant.name() == name) {
             None => Err(MutantError::Unknown(name.to_owned())),
-            Some(Self::Node(fault)) if cfg!(not(feature = "planted-faults")) => {
+            Some(mutant @ Self::Node(fault)) if !mutant.is_built() => {
                 Err(MutantError::NotBuilt(fault))
             }
             Some(mutant) => Ok(mutant),
@@ -174,9 +187,7 @@ mod tests {
         assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
         for mutant in Mutant::all() {
             let expected = match mutant {
-                Mutant::Node(fault) if cfg!(not(feature = "planted-faults")) => {
-                    Err(MutantError::NotBuilt(fault))
-                }
+                Mutant::Node(fault) if !mutant.is_built() => Err(MutantError::NotBuilt(fault)),
                 Mutant::World(_) | Mutant::Node(_) => Ok(mutant),
             };
             assert_eq!(mutant.to_string().parse(), expected);
@@ -188,5 +199,6 @@ mod tests {
         let told = |name: &str| name.parse::<Mutant>().unwrap_err().to_string();
         assert!(told("nothing").starts_with("there is no planted fault \"nothing\""));
         assert!(told("quorum-too-small").ends_with("run `mutants quorum-too-small`"));
+        assert!(told("window-lost").ends_with("`mutants window-lost` builds one that has it"));
     }
 }

@@ -177,6 +177,9 @@ enum Command {
         /// Prints the names of all faults, with what is wrong, and runs nothing.
         #[arg(long)]
         list: bool,
+        /// Type-checks the copy of the sources that has all faults, and runs nothing.
+        #[arg(long)]
+        check: bool,
         /// The most seeds for each fault.
         #[arg(long)]
         seeds: Option<u64>,
@@ -208,6 +211,7 @@ fn main() -> ExitCode {
             mutants::lattice(jobs, page, only, unpatched)
         }
         Command::Mutants { list: true, .. } => mutants::print_list(),
+        Command::Mutants { check: true, .. } => mutants::check(),
         Command::Mutants { names, seeds, jobs, .. } => mutants::mutants(names, seeds, jobs),
     };
     ExitCode::from(code)

@@ -1,18 +1,24 @@
 //! The two whole proofs: that checkers find planted faults, and the quorum lattice.
 
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::fs;
 use std::io::{Write as _, stdout};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use cronclave_sim::lattice::{self, Planted, Slice};
+use cronclave_sim::planted::build::Workshop;
 use cronclave_sim::planted::{Options, RunSummary, Simulator, list, run};
 use cronclave_sim::shrink::run_safely;
 use cronclave_sim_engine::check::coverage::Coverage;
 use cronclave_sim_engine::plan::Plan;
+use cronclave_sim_engine::planted::Mutant;
 use cronclave_sim_engine::run::{Look, World};
 
 use crate::refuse;
+
+const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// Runs of this process.
 struct Here;
@@ -51,13 +57,45 @@ pub(crate) fn print_list() -> u8 {
     0
 }
 
+pub(crate) fn check() -> u8 {
+    with_workshop(|workshop| Ok(workshop.check().map(|()| 0)?))
+}
+
 pub(crate) fn mutants(names: Vec<String>, seeds: Option<u64>, jobs: usize) -> u8 {
-    let workspace = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    let options = Options { names, seeds, jobs: jobs.max(1), workspace };
+    let is_chosen = |it: &Mutant| names.is_empty() || names.iter().any(|name| name == it.name());
+    if !Mutant::all().filter(is_chosen).all(Mutant::is_built) {
+        return with_workshop(|workshop| repeat_in_copy(workshop, names.is_empty()));
+    }
+    let options = Options { names, seeds, jobs: jobs.max(1), workspace: WORKSPACE.into() };
     match run(&options, &Here, &mut stdout()) {
         Ok(is_well) => u8::from(!is_well),
         Err(error) => refuse(&error.to_string()),
     }
+}
+
+fn with_workshop(work: impl FnOnce(&Workshop) -> Result<u8, Box<dyn Error>>) -> u8 {
+    let workshop = Workshop::new(Path::new(WORKSPACE)).map_err(Box::from);
+    workshop.and_then(|it| work(&it)).unwrap_or_else(|error| refuse(&error.to_string()))
+}
+
+/// Builds the simulator that has all faults, and runs it with the arguments of this one.
+fn repeat_in_copy(workshop: &Workshop, with_leaks: bool) -> Result<u8, Box<dyn Error>> {
+    writeln!(stdout(), "building the simulator with all faults ...")?;
+    let simulator = workshop.simulator()?;
+    writeln!(stdout(), "    {}", simulator.display())?;
+    let status = Command::new(simulator).args(std::env::args_os().skip(1)).status()?;
+    if with_leaks {
+        let (are_found, output) = workshop.find_leaks()?;
+        writeln!(
+            stdout(),
+            "leaks between teams: {}",
+            if are_found { "all found" } else { &output }
+        )?;
+        if !are_found {
+            return Ok(1);
+        }
+    }
+    Ok(status.code().and_then(|code| code.try_into().ok()).unwrap_or(1))
 }
 
 pub(crate) fn lattice(
@@ -66,7 +104,7 @@ pub(crate) fn lattice(
     only: Option<String>,
     unpatched: bool,
 ) -> u8 {
-    let workspace = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
+    let workspace = PathBuf::from(WORKSPACE);
     let options = lattice::Options {
         slice: Slice::Whole,
         only,

@@ -131,6 +131,9 @@ pub(crate) fn shrink(
 ) -> u8 {
     let plan = match what.parse::<u64>() {
         Ok(seed) => plan_of(seed, mutant),
+        Err(_) if mutant.is_some() => {
+            Err(format!("--mutant is only for seeds: add the line `mutant NAME` to {what}"))
+        }
         Err(_) => read(Path::new(what)),
     };
     let plan = match plan {

@@ -85,7 +85,7 @@ fn a_team_receives_the_same_bytes_whatever_another_team_has() {
     }
 }
 
-#[test]
+#[expect(dead_code, reason = "a test only in the copy that has the faults: make mutants")]
 fn each_planted_leak_is_found() {
     for (fault, call, subject) in [
         (Fault::CalendarsOfAllTeamsListed, "GET /v1/calendars", "admin: GET /v1/calendars"),
