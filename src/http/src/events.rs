@@ -12,7 +12,6 @@ use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::view::ExecutionView;
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request};
-use cronclave_core::planted::{Fault, is_planted};
 use cronclave_handle::event_feed::{FeedEvent, Listener};
 use futures_util::stream;
 use serde_json::{Value, json};
@@ -86,7 +85,7 @@ async fn is_for(asked: &ApiCall, event: &Event) -> bool {
     }
     if let Some(job) = about(event) {
         if role.is_of_teams() {
-            return is_own(role, job) || is_planted(Fault::EventsOfAllTeamsSent);
+            return is_own(role, job);
         }
         let reply = asked.ask(ApiCall::deadline(), Request::Read(Consistency::Stale)).await;
         return matches!(reply, Ok(Reply::View(view)) if view.state.job(job).is_some());

@@ -9,5 +9,5 @@ pub mod executors;
 pub mod history;
 pub mod jobs;
 
-use cronclave_base::{codec, collections, planted, time};
+use cronclave_base::{codec, collections, time};
 use cronclave_schedule::{id, schedule, values};

@@ -10,4 +10,4 @@ pub mod id;
 pub mod schedule;
 pub mod values;
 
-use cronclave_base::{planted, time};
+use cronclave_base::time;

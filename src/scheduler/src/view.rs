@@ -16,7 +16,6 @@ use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::options::table::{MisfireView, RulesView};
 use crate::jobs::run_status::JobStatus;
 use crate::jobs::run_values::{Datum, as_json};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::Wall;
 
@@ -161,7 +160,7 @@ impl<'a> JobView<'a> {
             error_count: 0,
             last_success: None,
             last_error: None,
-            disabled: spec.disabled && !is_planted(Fault::DisabledNotShown),
+            disabled: spec.disabled,
             tags: Some(&spec.tags).filter(|tags| !tags.is_empty()),
             metadata: Some(&spec.metadata).filter(|metadata| !metadata.is_empty()),
             retries: spec.retries,

@@ -58,7 +58,6 @@ use self::format::{
 use self::ledger::{Ledger, OutOfOrder};
 use super::record::{Doubt, Record};
 use crate::id::{ClusterId, LogIndex, NodeId};
-use crate::planted::{Fault, is_planted};
 
 /// Size limits of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -355,9 +354,7 @@ impl LogWriter {
             // more.
             (None, Some(Current { number: segment, len, .. })) => {
                 let at = len - unsynced.len() as u64;
-                if !is_planted(Fault::FailedSyncForgotten) {
-                    plan.steps.push(Step::Write { segment, at, bytes: unsynced });
-                }
+                plan.steps.push(Step::Write { segment, at, bytes: unsynced });
                 self.sync(&mut plan);
             }
             (None, None) => {}

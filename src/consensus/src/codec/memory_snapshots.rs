@@ -12,7 +12,6 @@ use bytes::Bytes;
 use super::record::Snapshot;
 use super::snapshot::{self, History, Origin, SnapshotDamage, SnapshotFile};
 use crate::id::LogIndex;
-use crate::planted::{Fault, is_planted};
 
 /// The snapshot files of one node, in memory. See the module's documentation.
 #[derive(Clone, Debug, Default)]
@@ -72,9 +71,7 @@ impl MemorySnapshots {
     /// Keeps the file if no snapshot covers a later entry. Files are named after their last entry.
     fn keep_newest(&mut self, file: Parts) {
         let index = file.snapshot.index();
-        if self.newest.as_ref().is_none_or(|newest| newest.snapshot.index() <= index)
-            || is_planted(Fault::LateSnapshotReplacesNewer)
-        {
+        if self.newest.as_ref().is_none_or(|newest| newest.snapshot.index() <= index) {
             self.newest = Some(file);
         }
     }

@@ -21,7 +21,6 @@ use super::log::{
 use super::record::{Recovered, Snapshot};
 use super::superblock::Superblock;
 use crate::id::{Boot, ClusterId};
-use crate::planted::{Fault, is_planted};
 
 /// What `node.json` says about the other files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,8 +136,8 @@ impl Contents {
         let numbers: Vec<SegmentNumber> = self.segments.keys().copied().collect();
         match recover_with_end(node.owner, limits, &numbers, &mut load, snapshot) {
             Ok((recovery, end)) => match self.loss(node, &recovery, end) {
-                Some(loss) if !is_planted(Fault::LostFilesIgnored) => Ok(Err(loss.into())),
-                Some(_) | None => Ok(Ok(recovery)),
+                Some(loss) => Ok(Err(loss.into())),
+                None => Ok(Ok(recovery)),
             },
             Err(RecoverError::Load(error)) => Err(error),
             Err(RecoverError::Damage(damage)) => Ok(Err(match is_gap(node, damage, load)? {

@@ -23,7 +23,6 @@ use super::snapshots::{SnapshotTask, TaskId, TaskIds};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
-use crate::planted::{Fault, is_planted};
 
 type C = TypeConfig;
 
@@ -263,9 +262,7 @@ impl Net {
         let mut inner = lock(&self.inner);
         let ended = inner.snapshots.remove(&transfer);
         inner.reads.retain(|_, reader| *reader != transfer);
-        if inner.snapshots.values().all(|other| other.file != file)
-            && !is_planted(Fault::SnapshotStaysOpen)
-        {
+        if inner.snapshots.values().all(|other| other.file != file) {
             inner.tasks.push_back((id, SnapshotTask::Close { file }));
         }
         drop(inner);

@@ -28,7 +28,6 @@ use super::types::{Snapshot, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 
 /// Size of a chunk: bytes of a snapshot in one message.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
@@ -75,13 +74,10 @@ impl Sending {
         let make = |rpc| Message::SnapshotBegin { rpc, vote, meta, len, crc };
         let (session, rpc) = net.begin_transfer(peer, file, tx, make)?;
         let net = net.clone();
-        let (sent, received, mut reading) = (None, 0, Reading::Idle);
+        let (sent, received, reading) = (None, 0, Reading::Opening);
         // A read of nothing opens the file. By the time of the follower's answer, a newer snapshot
         // may have replaced it.
-        if !is_planted(Fault::SnapshotOpenedLate) {
-            net.read_for((peer, rpc), SnapshotTask::Read { file, offset: 0, len: 0 });
-            reading = Reading::Opening;
-        }
+        net.read_for((peer, rpc), SnapshotTask::Read { file, offset: 0, len: 0 });
         Ok(Self { net, session, peer, rpc, file, sent, received, reading, progress })
     }
 

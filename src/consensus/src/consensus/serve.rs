@@ -19,7 +19,6 @@ use super::peers::{Inadmissible, View};
 use super::store::Known;
 use super::types::{LogId, TypeConfig, Vote};
 use crate::id::NodeId;
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Maximum number of requests of one peer that may be under way. This is more than the peer's own
@@ -171,10 +170,8 @@ impl<M: Machine> Engine<M> {
     /// messages that refer to entries whose positions still hold other ones, which openraft has yet
     /// to truncate.
     fn prepare(&mut self, message: &Message) {
-        let conflicts = |id: LogId| {
-            matches!(self.store.at(id.index), Known::Is(known) if known != id)
-                && !is_planted(Fault::JudgedBeforeTheCut)
-        };
+        let conflicts =
+            |id: LogId| matches!(self.store.at(id.index), Known::Is(known) if known != id);
         let must_settle = match message {
             Message::Append { vote, prev, entries, commit, .. } => {
                 let mut named = prev.iter().chain(commit).copied();

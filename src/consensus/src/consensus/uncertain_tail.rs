@@ -31,7 +31,6 @@ use super::peer_log_state::{
 use super::store::Known;
 use super::types::{LogId, Vote};
 use crate::id::NodeId;
-use crate::planted::{Fault, is_planted};
 
 impl<M: Machine> Engine<M> {
     /// Returns the state of this server's log, which is sent to all peers at the start of a session
@@ -93,9 +92,7 @@ impl<M: Machine> Engine<M> {
     pub(crate) fn refuse_in_doubt(&mut self, message: &Message) -> Option<Message> {
         self.store.doubt()?;
         match message {
-            Message::Vote { ballot, last, .. }
-                if self.may_vote_for(*last) || is_planted(Fault::VoteInDoubt) =>
-            {
+            Message::Vote { ballot, last, .. } if self.may_vote_for(*last) => {
                 self.doubts.has_voted |= *ballot == Ballot::Binding;
                 None
             }

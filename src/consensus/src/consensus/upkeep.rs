@@ -19,7 +19,6 @@ use super::status::{Follower, Role, Status};
 use super::types::{LogId, index_of};
 use crate::id::{LogIndex, NodeId, Term};
 use crate::planted::stress::{Rare, is_provoked};
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// A leader transfers its leadership when its oldest write has been unsynced for longer than this.
@@ -384,7 +383,7 @@ impl<M: Machine> Engine<M> {
         self.heard = None;
         let voters = self.status.voters.iter().copied().filter(|voter| *voter != peer);
         let voters: Vec<NodeId> = voters.collect();
-        if !voters.contains(&me) || is_planted(Fault::LeaseAwaitedAfterDeath) {
+        if !voters.contains(&me) {
             return;
         }
         self.host.spawn(async move {
@@ -407,10 +406,9 @@ impl<M: Machine> Engine<M> {
         let may_vote = self.store.doubt().is_none() && !self.is_disk_full();
         self.campaign = campaign.next(self.now).filter(|_| may_vote && !has_leader);
         let Some(raft) = self.raft().filter(|_| self.campaign.is_some()) else { return };
-        let asks_first = !is_planted(Fault::StandsBesideItsLeader);
         self.host.spawn(async move {
-            // If Raft has stopped, its metrics show that.
-            drop(raft.trigger().elect(asks_first).await);
+            // Starts with a pre-vote. If Raft has stopped, its metrics show that.
+            drop(raft.trigger().elect(true).await);
         });
     }
 

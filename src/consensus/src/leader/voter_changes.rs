@@ -12,7 +12,6 @@ use crate::id::{Boot, NodeId, NodeName};
 use crate::membership::autopilot::{
     Autopilot, Change, Health, Present, Role, Server, Step, View, Wish,
 };
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Interval at which a leader checks again while a change waits for answers of followers.
@@ -229,7 +228,6 @@ impl VoterChanges {
             let alive = id == cluster.id() || peer.is_connected || gossips;
             // Gossip may not have noticed yet that the server has a newer incarnation.
             let dead_since = match peer.is_alive {
-                true if is_planted(Fault::DeadSinceTheLeadership) => self.since,
                 true => now,
                 false => peer.dead_since.unwrap_or(self.since),
             };

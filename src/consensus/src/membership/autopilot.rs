@@ -26,7 +26,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::id::{LogIndex, NodeId, NodeName};
-use crate::planted::{Fault, is_planted};
 use crate::quorum;
 use crate::time::Mono;
 
@@ -265,8 +264,7 @@ impl Autopilot {
     /// Returns whether a server of the configuration has answered the leader lately.
     pub fn answers(&self, now: Mono, view: &View<'_>, server: &Server) -> bool {
         let silence = now.saturating_since(server.answered);
-        let gossips = server.health == Health::Alive && is_planted(Fault::GossipCountsAsQuorum);
-        server.id == view.leader || silence < self.lease * SILENT_LEASES || gossips
+        server.id == view.leader || silence < self.lease * SILENT_LEASES
     }
 
     /// Checks whether the cluster would keep a quorum without the voter `id`.
@@ -310,14 +308,9 @@ impl Autopilot {
         let trial = self.trial.take().filter(|trial| trial.voters == *voters);
         let last = view.last;
         let trial = trial.unwrap_or_else(|| Trial { voters: voters.clone(), since: now, last });
-        let trusts_gossip = is_planted(Fault::GossipCountsAsQuorum);
-        let answers = |server: &Server| match trusts_gossip {
-            true => server.health == Health::Alive,
-            false => server.id == view.leader || server.answered >= trial.since,
-        };
+        let answers = |server: &Server| server.id == view.leader || server.answered >= trial.since;
         let carries = |server: &Server| {
-            let is_level = server.matched >= Some(trial.last) || trusts_gossip;
-            let has_all = is_level && !server.disk_full;
+            let has_all = server.matched >= Some(trial.last) && !server.disk_full;
             server.id == view.leader || (answers(server) && has_all)
         };
         // An additional voter may raise the quorum, so all voters have to answer.
@@ -399,10 +392,7 @@ impl Autopilot {
     fn bury(&self, now: Mono, view: &View<'_>) -> Option<Step> {
         let dead = view.servers.iter().filter_map(|server| match server.health {
             Health::Alive => None,
-            Health::Dead { since } => {
-                let is_overdue = now.saturating_since(since) >= self.grace;
-                Some((server, is_overdue || is_planted(Fault::GraceForgotten)))
-            }
+            Health::Dead { since } => Some((server, now.saturating_since(since) >= self.grace)),
         });
         let mut dead = dead.filter(|(server, _)| server.id != view.leader);
         dead.find_map(|(server, is_overdue)| match server.role {

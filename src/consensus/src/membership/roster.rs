@@ -24,7 +24,6 @@ use rand::rngs::StdRng;
 use super::gossip::{self, DatagramError, GossipCodec, Gossiper, Holdings, Profile};
 use super::join::Joins;
 use crate::id::{ClusterId, NodeId};
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Maximum number of nodes in the roster. Datagrams that would exceed it are dropped.
@@ -511,7 +510,7 @@ impl Roster {
 
     /// If a datagram was addressed to a dead copy of this node, continues as its next generation.
     fn succeed_copy(&mut self, copy: Gossiper) {
-        if copy.displaces(self.me()) && !is_planted(Fault::DeadCopyKeepsItsPlace) {
+        if copy.displaces(self.me()) {
             let generation = copy.generation.saturating_add(1);
             let me = Gossiper { boot: copy.boot, generation, ..*self.me() };
             self.drive(|foca, out| foca.change_identity(me, out));

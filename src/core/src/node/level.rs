@@ -1,7 +1,6 @@
 //! Servers that do not support the [`Level`] of their cluster: why they halt.
 
 use super::peers::message::Hello;
-use crate::planted::{Fault, is_planted};
 use crate::state::level::Level;
 
 /// Start of the reason of a halt because a newer version wrote something that this version cannot
@@ -12,8 +11,7 @@ pub const TOO_OLD: &str = "this version is too old for its cluster";
 /// version `by` has set; `None` if it supports it.
 pub(super) fn too_old_for(me: &Hello, level: Level, by: &str) -> Option<String> {
     let (mine, known) = (&me.version, me.level);
-    let is_known = level <= known || is_planted(Fault::UnknownLevelIgnored);
-    (!is_known).then(|| {
+    (level > known).then(|| {
         format!(
             "{TOO_OLD}: version {by} raised it to level {level}, but this version, {mine}, \
              supports only level {known}. Install version {by} or a later one"

@@ -21,7 +21,6 @@ use super::storage::Storage;
 use crate::consensus::Status;
 use crate::dispatch::agent::{Agent, NODE_STOPPED};
 use crate::id::{Boot, ClusterId, NodeId, NodeName, RequestId};
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// How long a stopping node waits for others: for another server to become the leader, and, if it
@@ -174,7 +173,7 @@ impl Lifecycle {
             }
             Stage::Over => return,
         }
-        let takes_orders = has_left && !drain.is_zero() && !is_planted(Fault::LeaverRefusesOrders);
+        let takes_orders = has_left && !drain.is_zero();
         let (killed, is_closed) = (false, false);
         let stop = Stop { since: now, drain_until, killed, has_left, takes_orders, is_closed };
         self.stage = Stage::Stopping(stop);

@@ -371,7 +371,7 @@ impl Node {
                 }
             }
             Effect::ReadIndex { id, result } => {
-                self.lead.on_read_index_known(self.replica.raft(), id, result.ok());
+                self.lead.on_read_index_known(id, result.ok());
             }
             Effect::MembershipDone { change, result } => {
                 self.lead.on_voters_changed(&change, result);

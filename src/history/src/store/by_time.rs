@@ -10,7 +10,6 @@ use super::tables::{BareRow, ENDS, JOBS, JobRecord, ROWS, read_sort_value};
 use crate::history::query::{COUNTED_MAX, Page, Period, Sort};
 use crate::id::{JobName, NodeId};
 use crate::jobs::execution::Outcome;
-use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The most records that a query reads to find out whether they match. Writes wait meanwhile.
@@ -56,7 +55,7 @@ pub(super) fn during(
     for item in ends.range((period.from.as_micros(), 0, 0, 0)..)?.take(KEYS_MAX) {
         let (end, job, claim, slot) = item?.0.value();
         let key = (job, claim, slot);
-        let ends_later = if is_planted(Fault::PeriodIncludesItsEnd) { end > to } else { end >= to };
+        let ends_later = end >= to;
         let is_over = ends_later && (!period.has_later_ends || examined >= EXAMINED_MAX);
         if is_over || page.total >= COUNTED_MAX {
             break;

@@ -17,7 +17,6 @@ use crate::history::change::Change;
 use crate::history::retention::Limits;
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
-use crate::planted::{Fault, is_planted};
 
 /// The most records that one change deletes, besides those that make up for what it adds.
 pub const DROPS_MAX: u64 = 64;
@@ -134,7 +133,6 @@ impl<'t> Writer<'t> {
         let mut drops = DROPS_MAX + making_up;
         if job.rows > self.limits.rows_per_job {
             let rows = job.rows.saturating_sub(self.steps.count(job.number)?);
-            let rows = rows.saturating_sub(u64::from(is_planted(Fault::HistoryRowTooMany)));
             let excess = rows.saturating_sub(self.limits.rows_per_job).min(drops);
             drops -= excess;
             for _ in 0..excess {
@@ -146,7 +144,7 @@ impl<'t> Writer<'t> {
         while drops > 0 && (self.none_before < oldest_kept || self.meta.bytes > self.limits.bytes) {
             let Some(first) = self.ends.first()?.map(|(key, _)| key.value()) else { break };
             self.none_before = first.0;
-            let aged = first.0 < oldest_kept && !is_planted(Fault::HistoryAgeIgnored);
+            let aged = first.0 < oldest_kept;
             if !aged && self.meta.bytes <= self.limits.bytes {
                 break;
             }
@@ -188,9 +186,6 @@ impl<'t> Writer<'t> {
     /// first key in `ends`. That table sorts them by the numbers of their jobs, which differ
     /// between servers.
     fn created_first(&mut self, first: EndKey) -> Result<EndKey, HistoryError> {
-        if is_planted(Fault::HistoryTiesByLocalNumber) {
-            return Ok(first);
-        }
         while let Some(key) = self.oldest.pop() {
             if self.ends.get(key)?.is_some() {
                 return Ok(key);
@@ -217,9 +212,7 @@ impl<'t> Writer<'t> {
         self.steps.forget(job.number)?;
         self.jobs.remove(name.as_str())?;
         self.meta.rows = self.meta.rows.saturating_sub(job.rows);
-        if !is_planted(Fault::HistoryBytesNotFreed) {
-            self.meta.bytes = self.meta.bytes.saturating_sub(job.bytes);
-        }
+        self.meta.bytes = self.meta.bytes.saturating_sub(job.bytes);
         Ok(())
     }
 

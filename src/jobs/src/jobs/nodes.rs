@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::id::{NodeId, NodeName};
 use crate::jobs::teams::{Audience, Teams};
 use crate::jobs::text_ends::head;
-use crate::planted::{Fault, is_planted};
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
 
@@ -122,7 +121,7 @@ impl NodeLimits {
     pub fn new(node: &KnownNode, id: NodeId) -> Self {
         Self {
             max_runs: node.profile.max_runs.filter(|_| node.profile.id == id),
-            is_drained: node.drain.is_some() && !is_planted(Fault::DrainIgnored),
+            is_drained: node.drain.is_some(),
             is_avoided: node.avoided.is_some(),
         }
     }
@@ -213,6 +212,6 @@ impl KnownNode {
     #[doc(hidden)]
     pub fn is_drain_over(&self, now: Wall) -> bool {
         let until = self.drain.as_ref().and_then(|drain| drain.until);
-        until.is_some_and(|until| until <= now) && !is_planted(Fault::DrainNeverEnds)
+        until.is_some_and(|until| until <= now)
     }
 }

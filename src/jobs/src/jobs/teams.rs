@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, NodeName};
 use crate::jobs::wildcard::{matches, overlap};
-use crate::planted::{Fault, is_planted};
 
 /// The most teams of a cluster.
 pub const TEAMS_MAX: usize = 1_000;
@@ -314,7 +313,6 @@ impl Audience {
         let has_account = |team| self.teams.get(team).is_some_and(|it| !it.account.is_empty());
         match (self.team(), team) {
             _ if self.refuses_jobs => false,
-            (Some(_), Some(_)) if is_planted(Fault::JobOnAnotherTeamsNode) => true,
             (Some(own), team) => team == Some(own),
             (None, team) => team.is_none_or(has_account),
         }

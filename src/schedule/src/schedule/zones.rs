@@ -20,7 +20,6 @@ use super::ScheduleError;
 use super::zone::{PastOffsets, Zone};
 use super::zone_hints::suggest;
 use super::zone_rules::{Release, ZoneRules};
-use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// How far back the earlier offsets of a zone are kept, in seconds. Late runs are younger.
@@ -142,7 +141,6 @@ impl Zones {
     /// Returns whether `update` may replace the rules.
     pub fn accepts(&self, update: &ZoneUpdate) -> bool {
         match update.replaces {
-            Replaces::Older if is_planted(Fault::OlderZoneRulesTaken) => true,
             Replaces::Older => update.rules.is_newer_than(&self.newest),
             Replaces::NotNewer => {
                 Release::of(update.rules.version()) >= Release::of(self.version())
@@ -170,9 +168,7 @@ impl Zones {
         let (until, mut changed) = (at.as_secs() + 1, BTreeMap::new());
         for name in used {
             let (Ok(before), Ok(after)) = (self.get(name), new.get(name)) else { continue };
-            if before.first_difference(&after, until - PAST_SECS, until - 1).is_some()
-                && !is_planted(Fault::ZoneRulesRewriteThePast)
-            {
+            if before.first_difference(&after, until - PAST_SECS, until - 1).is_some() {
                 let past = PastOffsets::of(&before, until - PAST_SECS, until);
                 new.past.insert(name.clone(), Arc::new(past));
             }

@@ -186,13 +186,7 @@ impl Agent {
             agent.replay(fact);
         }
         let left: Vec<ExecutionId> = agent.running().collect();
-        if is_planted(Fault::LeftBehindCountsAsOver) {
-            for execution in left {
-                agent.on_finished(execution, lost(LEFT_ALONE));
-            }
-        } else if !is_planted(Fault::UnwatchedEndForgotten) {
-            agent.effects.extend(left.into_iter().map(Effect::EndLeftover));
-        }
+        agent.effects.extend(left.into_iter().map(Effect::EndLeftover));
         agent
     }
 
@@ -210,9 +204,7 @@ impl Agent {
 
     /// Returns whether an execution with this many slots can start beside those that run.
     fn has_room(&self, slots: Option<u32>) -> bool {
-        let Some(max) = self.max_runs.filter(|_| !is_planted(Fault::AgentIgnoresMaxRuns)) else {
-            return true;
-        };
+        let Some(max) = self.max_runs else { return true };
         let runs = |entry: &&Entry| matches!(entry.stage, Stage::Starting(_) | Stage::Running);
         let all = self.journal.values().filter(runs).map(|entry| entry.slots).chain([slots]);
         all.map(|slots| u64::from(slots.unwrap_or(1))).sum::<u64>() <= max.into()
@@ -262,7 +254,7 @@ impl Agent {
         }
         // The setting was lowered since the leader has chosen this node.
         let too_small = self.max_runs.filter(|max| *max < order.slots.unwrap_or(1));
-        let refusal = if order.term < self.term_max && !is_planted(Fault::DeposedLeaderObeyed) {
+        let refusal = if order.term < self.term_max {
             Some("it comes from an earlier leader")
         } else if execution <= self.forgotten_max && self.forgotten.contains(&execution) {
             Some("it ended and was acknowledged")
@@ -338,9 +330,6 @@ impl Agent {
                     self.outbox.ready(execution);
                     self.effects.extend(self.takes_over.then_some(Effect::Release(execution)));
                     self.report_results();
-                    if is_planted(Fault::ResultForgottenWhenTold) {
-                        self.on_ack(execution);
-                    }
                 }
             }
             Fact::Acknowledged(_) => {}
@@ -388,9 +377,6 @@ impl Agent {
             let result = self.outbox.fit(result);
             self.outbox.hold(execution, &result);
             entry.stage = Stage::Ending(result.clone());
-            if self.takes_over && is_planted(Fault::ResultReleasedEarly) {
-                self.effects.push_back(Effect::Release(execution));
-            }
             self.effects.push_back(Effect::Persist(Fact::Ended { execution, result }));
         }
     }

@@ -54,7 +54,6 @@ use crate::jobs::node_tags::{has, split_count};
 use crate::jobs::nodes::NodeLimits;
 use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::Hold;
 use crate::state::claim::{Claim, Plan};
@@ -359,8 +358,7 @@ fn with_tags<'a>(
         tags.iter().map(|(key, value)| split_count(key, value)).collect();
     // A run that is assigned to a stopping node would be lost if the node stays away for a while.
     let matches = |node: &&NodeView| {
-        let is_connected = node.session.is_some() || is_planted(Fault::DeadNodeChosen);
-        let is_there = is_connected && !node.stopping && !node.limits.is_drained;
+        let is_there = node.session.is_some() && !node.stopping && !node.limits.is_drained;
         is_there && wanted.iter().all(|(key, value, _)| has(&node.tags, key, value))
     };
     let mut found: Vec<&NodeView> = nodes.filter(matches).collect();

@@ -29,7 +29,6 @@ use crate::jobs::job::{Concurrency, Job, JobSpec};
 use crate::jobs::node_tags::node_count;
 use crate::jobs::nodes::KnownNode;
 use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
-use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// Within this time a leader has placed an execution that nothing holds back.
@@ -138,7 +137,6 @@ impl AdmissionView<'_> {
         }
         if run.begins_run()
             && let Some(pause) = self.pause(&job.spec)
-            && !is_planted(Fault::WaitingRunIgnoresPause)
         {
             return Some(pause);
         }
@@ -320,7 +318,6 @@ pub(crate) fn deadline(state: &State, own: Misfire, wait: WaitKind, default: Dur
     grace.unwrap_or(match wait {
         WaitKind::Scheduled { window: Some(window) } => window,
         WaitKind::Scheduled { .. } if policy == Some(CatchUp::None) => ON_TIME,
-        WaitKind::Scheduled { .. } if is_planted(Fault::MissedWithinGrace) => default / 1_000,
         WaitKind::Scheduled { .. } | WaitKind::Open => default,
     })
 }

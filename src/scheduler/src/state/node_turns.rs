@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 
 /// For each run that was looked at, the first place that has no turn yet.
@@ -26,8 +25,7 @@ impl Turns {
             let mut places: Vec<u32> =
                 run.filter_map(|it| Some(it.course.in_turn?.place)).collect();
             places.sort_unstable();
-            let most = own.at_once as usize + usize::from(is_planted(Fault::NodeOutOfTurn));
-            places.get(most).copied()
+            places.get(own.at_once as usize).copied()
         });
         first_waiting.is_some_and(|first| own.place >= first)
     }

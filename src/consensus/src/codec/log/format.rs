@@ -39,7 +39,6 @@ use super::ledger::Span;
 use super::{Owner, SegmentNumber};
 use crate::codec::record::{Doubt, Record};
 use crate::id::{ClusterId, LogIndex, NodeId, Term};
-use crate::planted::{Fault, is_planted};
 
 /// Version of this format. Every change of the format raises it, and the version in `node.json`.
 pub(super) const FORMAT: u32 = 1;
@@ -300,9 +299,7 @@ pub(super) fn next_frame(bytes: &Bytes, offset: usize, chain: u32) -> Next {
             return None;
         }
         let body = rest.get(PREFIX_LEN..PREFIX_LEN + len)?;
-        let is_whole =
-            check == frame_check(chain, len, body) || is_planted(Fault::TornRecordAccepted);
-        is_whole.then_some((len, check))
+        (check == frame_check(chain, len, body)).then_some((len, check))
     };
     match frame() {
         Some((0, _)) => Next::End,

@@ -12,7 +12,6 @@ use super::SegmentNumber;
 use super::format::{self, PREFIX_LEN, SPAN_LEN};
 use crate::codec::record::{Doubt, Record};
 use crate::id::LogIndex;
-use crate::planted::{Fault, is_planted};
 
 /// Range of the entries in a log: from `start` up to, but not including, `next`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,15 +40,11 @@ pub(super) fn advance(span: Option<Span>, record: &Record) -> Result<Option<Span
     let new = match record {
         Record::Entry { index, .. } => {
             let span = span.unwrap_or(Span { start: index.0, next: index.0, covered: 0 });
-            if index.0 < span.next && is_planted(Fault::TruncateForgotten) {
-                return Ok(Some(span));
-            }
             if span.next != index.0 {
                 return Err(OutOfOrder { expected: span.next, found: index.0 });
             }
             Some(Span { next: after(*index)?, ..span })
         }
-        Record::Truncate { .. } if is_planted(Fault::TruncateForgotten) => span,
         Record::Truncate { from } => {
             span.map(|span| Span { next: from.0.clamp(span.start, span.next), ..span })
         }

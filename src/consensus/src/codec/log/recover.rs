@@ -13,7 +13,6 @@ use super::ledger::{Ledger, Span};
 use super::{Current, LogLimits, LogWriter, Owner, SegmentNumber, Step};
 use crate::codec::record::{Doubt, Record, Recovered, Snapshot};
 use crate::id::{ClusterId, LogIndex, NodeId, Term};
-use crate::planted::{self, is_planted};
 
 /// Result of [`recover()`].
 #[derive(Clone, Debug)]
@@ -425,16 +424,7 @@ impl Reader {
             }
             let (index, term, body) = (*index, *term, body.clone());
             let at = offset + ENTRY_BODY_AT;
-            let entry = Entry { index, term, body, home: number, at };
-            let place = usize::try_from(index.0.saturating_sub(self.base)).unwrap_or(usize::MAX);
-            match self
-                .entries
-                .get_mut(place)
-                .filter(|_| is_planted(planted::Fault::TruncateForgotten))
-            {
-                Some(old) => *old = entry,
-                None => self.entries.push_back(entry),
-            }
+            self.entries.push_back(Entry { index, term, body, home: number, at });
         }
         let kept = usize::try_from(next.saturating_sub(self.base)).unwrap_or(usize::MAX);
         self.entries.truncate(kept);

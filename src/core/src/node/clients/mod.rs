@@ -24,7 +24,6 @@ use crate::consensus::ProposeError;
 use crate::history::query::{Page, Query, Select};
 use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, NodeName, RequestId};
 use crate::planted::stress::{Rare, is_provoked};
-use crate::planted::{Fault, is_planted};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::time::Mono;
@@ -96,7 +95,7 @@ impl Clients {
         let changes_cluster = request.changes_cluster();
         let (mut stage, mut rest) = (Stage::Waiting, None);
         let mut executions = |job, select, consistency, role| {
-            if consistency == Consistency::Stale || is_planted(Fault::OldListOfExecutions) {
+            if consistency == Consistency::Stale {
                 // Any applied state will do.
                 stage = Stage::Applying(LogIndex(0));
             }
@@ -300,9 +299,6 @@ impl Clients {
     /// Returns the requests that can be passed to the leader now, oldest first. Has to be called
     /// without a leader, too.
     pub(super) fn waiting(&mut self, now: Mono, leader: Option<NodeId>) -> Vec<RequestId> {
-        if leader.is_none() && is_planted(Fault::PauseStaysADeadline) {
-            return Vec::new();
-        }
         // Even without a leader, so that a pause that is over no longer counts as a deadline.
         let waiting = self.requests.waiting(now);
         if leader.is_some() { waiting } else { Vec::new() }
@@ -412,10 +408,9 @@ impl Clients {
         // A repeat or a backfill names a revision itself. Only its client can prepare it anew.
         let is_prepared = |what: &What| matches!(what, What::Write { write: Write::Run(_), .. });
         let is_prepared = self.requests.get_mut(request).is_some_and(|it| is_prepared(&it.what));
-        let may_begin_again = !is_prepared && !is_planted(Fault::ConflictOfTheLeader);
         match result {
             // The client has named no revision, so the conflict is not its concern.
-            Ok(applied) if applied.is_overtaken() && may_begin_again => {
+            Ok(applied) if applied.is_overtaken() && !is_prepared => {
                 self.requests.begin_again(request);
             }
             // Only the first entry of the write shows whether it has enabled or disabled the job.

@@ -14,7 +14,6 @@ use crate::id::{Boot, CommandId, JobName, LogIndex, NodeId, RequestId};
 use crate::jobs::access::Role;
 use crate::node::request::{OPEN_MAX, PART_TIMEOUT, REQUEST_TIMEOUT, RequestError, Write};
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Pause before a request is tried again that the leader could not accept yet.
@@ -110,7 +109,7 @@ impl Open {
 
     /// The present attempt has changed nothing. The effect of earlier attempts remains unknown.
     pub(super) fn undo_attempt(&mut self) {
-        self.exposed = self.was_exposed && !is_planted(Fault::RefusalHidesEarlierAttempt);
+        self.exposed = self.was_exposed;
     }
 }
 

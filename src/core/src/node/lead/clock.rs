@@ -27,7 +27,6 @@ use super::proposals::Own;
 use super::{Context, Fresh, Lead};
 use crate::id::NodeId;
 use crate::node::io::Event;
-use crate::planted::{Fault, is_planted};
 use crate::state::command::Command;
 use crate::time::{Mono, Now, Wall};
 
@@ -138,9 +137,6 @@ impl ClusterClock {
         voters: &[NodeId],
         floor: Wall,
     ) -> Option<Wall> {
-        if is_planted(Fault::OwnWallClock) {
-            return Some(now.wall.max(floor));
-        }
         let median = self.median(now, me, voters);
         let mut running = match (self.running, median) {
             (None, None) => return None,
@@ -175,7 +171,7 @@ impl ClusterClock {
         median: Median,
         floor: Wall,
     ) -> i64 {
-        if median.agreed || floor == Wall::EPOCH || is_planted(Fault::MinoritySetsClock) {
+        if median.agreed || floor == Wall::EPOCH {
             return median.offset;
         }
         let mut offsets: Vec<i64> =
@@ -241,14 +237,6 @@ impl ClusterClock {
 
     /// Returns the lower median of the voters' offsets, if those of a quorum are known.
     fn median(&self, now: Now, me: NodeId, voters: &[NodeId]) -> Option<Median> {
-        let known: Vec<NodeId>;
-        let voters = match is_planted(Fault::ClocksOfAgentsCount) {
-            true => {
-                known = self.samples.keys().copied().chain([me]).collect();
-                &known
-            }
-            false => voters,
-        };
         let mut offsets: Vec<i64> =
             voters.iter().filter_map(|id| self.offset_of(now, me, *id)).collect();
         let quorum = voters.len() / 2 + 1;

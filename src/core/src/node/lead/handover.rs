@@ -11,7 +11,6 @@ use crate::id::{NodeId, NodeName};
 use crate::node::io::Event;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::request::RequestError;
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Pause before a leader whose clock is off tries again to hand over leadership.
@@ -37,8 +36,9 @@ impl Lead {
 
     /// Hands over leadership to the best other voter, if this node is the leader.
     pub(in crate::node) fn hand_over(&mut self, context: &Context<'_>) {
-        let is_due = self.is_elected() && !is_planted(Fault::StopWithoutHandOver);
-        if let (true, Some(to)) = (is_due, successor(context)) {
+        if self.is_elected()
+            && let Some(to) = successor(context)
+        {
             self.transfer(to);
         }
     }

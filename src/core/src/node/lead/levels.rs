@@ -3,7 +3,6 @@
 use super::proposals::Own;
 use super::{Context, Lead};
 use crate::node::request::RequestError;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::Command;
 use crate::state::level::Level;
@@ -41,9 +40,6 @@ pub(super) fn awaits_level(context: &Context<'_>, command: &Command) -> bool {
 fn common_level(context: &Context<'_>) -> Option<Level> {
     let mut common = None;
     for id in context.raft().members.keys() {
-        if is_planted(Fault::AbsentServerNotAsked) && context.peers.hello_of(*id).is_none() {
-            continue;
-        }
         let hello = context.peers.hello_of(*id).filter(|hello| !hello.holds_level)?;
         common = Some(common.unwrap_or(hello.level).min(hello.level));
     }

@@ -69,7 +69,6 @@ use crate::dispatch::leader::Leader;
 use crate::dispatch::message::Message as Dispatch;
 use crate::id::{CommandId, LogIndex, NodeId, Term};
 use crate::membership::autopilot::Step;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::delivery::DeliveryResult;
 use crate::time::{Mono, Now, Wall};
@@ -338,12 +337,7 @@ impl Lead {
     }
 
     /// Handles the answer of Raft to [`LeadEffect::ReadIndex`].
-    pub(super) fn on_read_index_known(
-        &mut self,
-        raft: &Status,
-        number: u64,
-        index: Option<LogIndex>,
-    ) {
+    pub(super) fn on_read_index_known(&mut self, number: u64, index: Option<LogIndex>) {
         if number == READ_FRESH {
             if let Some(leading) = &mut self.leading
                 && matches!(leading.stage, Fresh::Asking | Fresh::At(_))
@@ -356,10 +350,6 @@ impl Lead {
             return;
         }
         let Some((from, id)) = self.reads.remove(&number) else { return };
-        let index = match is_planted(Fault::ReadBeforeFirstCommit) {
-            true => index.and(raft.committed),
-            false => index,
-        };
         self.send(from, Message::ReadIndexIs { id, index });
     }
 
@@ -422,10 +412,7 @@ impl Lead {
                 self.effects.push_back(LeadEffect::ReadIndex(READ_FRESH));
             }
             Fresh::At(index) => {
-                let tail = leading.tail.filter(|_| !is_planted(Fault::LeadsBeforeItsOwnTail));
-                if context.raft().applied < tail.max(Some(index))
-                    && !is_planted(Fault::ReadBeforeFirstCommit)
-                {
+                if context.raft().applied < leading.tail.max(Some(index)) {
                     return;
                 }
                 let since = Now { mono: context.now.mono + self.skipped, wall };

@@ -20,7 +20,6 @@ use crate::node::io::{Event, Output};
 use crate::node::peers::Peers;
 use crate::node::peers::message::Hello;
 use crate::node::storage::weight_of;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::{Command, Placement};
 use crate::state::delivery::DeliveryResult;
@@ -87,9 +86,7 @@ impl Lead {
         else {
             return;
         };
-        let results = told.extract_if(.., |result| {
-            !pending.deletes_rule(&result.rule) || is_planted(Fault::ResultBehindADeletion)
-        });
+        let results = told.extract_if(.., |result| !pending.deletes_rule(&result.rule));
         let commands: Vec<Command> =
             results.filter_map(|result| leader.on_delivery(context.state, result)).collect();
         for command in commands {
@@ -152,13 +149,6 @@ impl Lead {
         for (to, execution, reason) in step.cancels {
             self.send_dispatch(to, Dispatch::Cancel { term, execution, reason });
         }
-        if is_planted(Fault::NoticeForgottenWhenSent) {
-            for telling in &step.tellings {
-                let (rule, upto) = (telling.name.clone(), telling.upto);
-                let told = Command::Told { rule, upto, refusal: String::new() };
-                self.propose_own(wall, told, Own::Told);
-            }
-        }
         step.tellings.iter().for_each(|message| self.unanswered.on_sent(now.mono, message));
         let tellings = step.tellings.into_iter().map(|telling| Output::Tell(Box::new(telling)));
         self.effects.extend(tellings.map(LeadEffect::Output));
@@ -216,7 +206,6 @@ impl Lead {
         // Its node was away when it was cancelled. This is repeated with each report of its start.
         if let Some(reason) = context.state.cancel_of_lost(execution).filter(|_| !has_ended)
             && context.peers.get(from).is_none_or(|peer| peer.hello.level >= Level::RULES)
-            && !is_planted(Fault::CancelForgottenWhenLost)
         {
             let (term, reason) = (context.raft().term, reason.clone());
             self.send_dispatch(from, Dispatch::Cancel { term, execution, reason });

@@ -63,7 +63,7 @@ impl Bench {
     fn lead() -> Self {
         let mut bench = Self::start();
         bench.raft.applied = Some(LogIndex(5));
-        bench.lead.on_read_index_known(&bench.raft, READ_FRESH, Some(LogIndex(5)));
+        bench.lead.on_read_index_known(READ_FRESH, Some(LogIndex(5)));
         while bench.lead.is_due(bench.now.mono) {
             bench.ask(Lead::run);
             bench.effects();
@@ -124,7 +124,7 @@ impl Bench {
 fn a_leader_acts_when_its_state_has_everything_that_was_acknowledged() {
     let mut bench = Bench::start();
     assert!(matches!(bench.effects()[..], [LeadEffect::ReadIndex(READ_FRESH)]));
-    bench.lead.on_read_index_known(&bench.raft, READ_FRESH, Some(LogIndex(4)));
+    bench.lead.on_read_index_known(READ_FRESH, Some(LogIndex(4)));
     bench.raft.applied = Some(LogIndex(4));
     bench.ask(Lead::run);
     assert!(!bench.ask(Lead::leads), "its own log had more entries at the start of the term");
@@ -191,7 +191,7 @@ fn the_only_voter_is_not_let_go() {
 fn new_cluster_lets_reads_and_newer_writes_wait_until_it_has_its_level() {
     let mut bench = Bench::start();
     bench.raft.applied = Some(LogIndex(5));
-    bench.lead.on_read_index_known(&bench.raft, READ_FRESH, Some(LogIndex(5)));
+    bench.lead.on_read_index_known(READ_FRESH, Some(LogIndex(5)));
     bench.ask(Lead::run);
     // The founding is proposed, and not applied.
     while bench.lead.poll_effect().is_some() {}

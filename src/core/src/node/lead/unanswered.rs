@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::dispatch::leader::OutgoingMessage;
-use crate::planted::{Fault, is_planted};
 use crate::state::delivery::{DeliveryResult, NoticeId};
 use crate::time::Mono;
 
@@ -47,7 +46,7 @@ impl Unanswered {
         let new = Alike { count: 0, last, is_mixed: false, error: String::new(), until: now };
         let alike = self.0.entry(key).or_insert(new);
         alike.count += 1;
-        alike.is_mixed |= alike.last != last && !is_planted(Fault::ResultOfAnEarlierTerm);
+        alike.is_mixed |= alike.last != last;
         alike.until = now + EXPECTED_FOR;
     }
 

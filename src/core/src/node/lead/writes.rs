@@ -34,7 +34,6 @@ use crate::node::peers::Peer;
 use crate::node::peers::message::{Message, Refusal};
 use crate::node::problems;
 use crate::node::request::{RequestError, RunOptions, Write};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::acknowledgements::{Acknowledge, JOBS_MAX, NOTE_LEN_MAX};
 use crate::state::claim::{Asked, Claim, Plan};
@@ -440,9 +439,6 @@ fn next_of(
     stamp: Wall,
     anchor: Wall,
 ) -> Result<Option<Wall>, String> {
-    let moved = is_planted(Fault::NextInAnotherZone)
-        .then(|| JobSpec { timezone: Default::default(), ..spec.clone() });
-    let spec = moved.as_ref().unwrap_or(spec);
     timing::first_after(state, spec, stamp, anchor)
         .map_err(|error| format!("can't parse job schedule: {error}"))
 }

@@ -15,7 +15,6 @@ use super::links::{ENTRY, LinkEvent};
 use super::message::Message;
 use crate::id::NodeId;
 use crate::node::io::ANY_SERVER;
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// How long an agent keeps a connection through which it has no leader: this long, and up to half
@@ -69,10 +68,7 @@ impl Peers {
     /// Ends all sessions of this agent if they have led to no leader for too long.
     pub(super) fn leave_dead_end(&mut self) -> Vec<LinkEvent> {
         let has_leader = self.leader().is_some_and(|leader| self.is_linked(leader));
-        if has_leader
-            || self.linked().next().is_none()
-            || is_planted(Fault::AgentStaysWithItsServer)
-        {
+        if has_leader || self.linked().next().is_none() {
             self.dial_out.leaves_at = None;
             return Vec::new();
         }

@@ -16,7 +16,6 @@ use super::{Peer, Peers};
 use crate::consensus::Trust;
 use crate::id::NodeId;
 use crate::node::ailment::{Ailment, HEALTHY_WITHIN};
-use crate::planted::{Fault, is_planted};
 use crate::state::level::Level;
 use crate::time::Mono;
 
@@ -91,7 +90,7 @@ impl Peers {
         let Some(watch) = watch else { return };
         let mut unreached = Vec::new();
         for (id, missing) in &mut self.missing_sessions.0 {
-            if watch.silent.contains(id) || is_planted(Fault::CutOffVoterCounts) {
+            if watch.silent.contains(id) {
                 missing.since = self.now;
             } else if self.raft.voters.contains(id) && self.now >= missing.since + HEALTHY_WITHIN {
                 unreached.push(*id);

@@ -16,7 +16,6 @@ use crate::consensus::{Trust, Waiting};
 use crate::id::{NodeId, Term};
 use crate::node::io::Event;
 use crate::node::replica::Replica;
-use crate::planted::{Fault, is_planted};
 use crate::quorum;
 use crate::time::Mono;
 
@@ -353,9 +352,10 @@ impl Peers {
             ));
         }
         // Only servers are told when such a server votes again.
-        let is_told = self.config.is_server() || is_planted(Fault::AgentKeepsADoubt);
-        for (_, peer) in self.linked().filter(|_| is_told) {
-            if peer.hello.standing.trust == Trust::InDoubt {
+        if self.config.is_server() {
+            for (_, peer) in
+                self.linked().filter(|(_, it)| it.hello.standing.trust == Trust::InDoubt)
+            {
                 let name = &peer.hello.name;
                 texts.push(format!(
                     "server {name} cut off the end of its log after a crash, and does not vote yet"

@@ -39,7 +39,6 @@ use crate::node::io::{DialId, Identity, Output};
 use crate::node::replica::Known;
 use crate::node::storage::{Met, remember};
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
 
@@ -202,7 +201,7 @@ impl Links {
     pub(super) fn expel(&mut self, now: Mono, access: Arc<Access>) -> Vec<LinkEvent> {
         let before = std::mem::replace(&mut self.access, access);
         // Most changes concern tokens only, and there may be thousands of sessions.
-        if before.expelled.ptr_eq(&self.access.expelled) || is_planted(Fault::ExpelledAgentStays) {
+        if before.expelled.ptr_eq(&self.access.expelled) {
             return Vec::new();
         }
         let sessions = self.sessions.iter();
@@ -319,7 +318,6 @@ impl Links {
             // Another node has answered at the old address, and that session may never end.
             if let (true, DialState::Connected(session)) = (dial.has_moved, &dial.state)
                 && self.sessions.get(session).and_then(|it| it.peer).is_some_and(|it| it != id)
-                && !is_planted(Fault::OldAddressDialledOnce)
             {
                 dial.state = DialState::Waiting(now);
             }

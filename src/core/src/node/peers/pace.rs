@@ -19,7 +19,6 @@ use std::time::Duration;
 use super::message::Stamp;
 use crate::consensus::{MULTIPLIER_MAX, Role, Status};
 use crate::id::{SessionId, Term};
-use crate::planted::{Fault, is_planted};
 use crate::time::Mono;
 
 /// Round trip that a factor of 1 allows: two thirds of the time in which a heartbeat has to be
@@ -117,16 +116,14 @@ impl Pace {
             (self.used, self.announced) = ((1, now), 1);
             return least;
         }
-        if !is_planted(Fault::DistanceIgnored) {
-            let trip = self.round_trip(now);
-            self.measured = self.measured.clamp(steps(trip, RAISE_ABOVE), steps(trip, LOWER_BELOW));
-        }
+        let trip = self.round_trip(now);
+        self.measured = self.measured.clamp(steps(trip, RAISE_ABOVE), steps(trip, LOWER_BELOW));
         self.elections.count(now, raft, self.used.0.max(least));
         let own = self.measured.max(self.elections.needed);
         let heard = self.paths.values().filter_map(|path| path.heard);
         let heard = heard.filter(|(_, at)| now <= *at + AGE_MAX).map(|(stamp, _)| stamp.multiplier);
         let needed = heard.fold(own, u32::max).min(MULTIPLIER_MAX);
-        let may_fall = now >= self.used.1 + HOLD && !is_planted(Fault::TimeoutsStayLong);
+        let may_fall = now >= self.used.1 + HOLD;
         if needed >= self.used.0 || may_fall {
             self.used = (needed, now);
         }
@@ -144,7 +141,7 @@ impl Elections {
         if raft.role == Role::Candidate && raft.term > self.last.0 {
             self.last = (raft.term, now);
             self.count += 1;
-            if self.count > ELECTIONS && !is_planted(Fault::ElectionsNeverSlowDown) {
+            if self.count > ELECTIONS {
                 (self.count, self.needed) = (1, multiplier * 2);
             }
         }

@@ -9,7 +9,6 @@ use super::Peers;
 use crate::consensus::{Ballot, Message};
 use crate::id::{NodeId, Term};
 use crate::node::replica::Replica;
-use crate::planted::{Fault, is_planted};
 use crate::quorum;
 use crate::time::Mono;
 
@@ -62,8 +61,6 @@ impl Peers {
         let others =
             voters.iter().filter(|id| **id != leader && (**id == me || self.is_linked(**id)));
         let can_vote = voters.contains(&me) && !self.me().disk_full && self.raft.doubt.is_none();
-        can_vote
-            && (is_asked || others.count() >= quorum::size(voters.len()))
-            && !is_planted(Fault::StalledLeaderFollowed)
+        can_vote && (is_asked || others.count() >= quorum::size(voters.len()))
     }
 }

@@ -13,7 +13,6 @@ use crate::jobs;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::node::io::Event;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::Applied;
@@ -40,10 +39,7 @@ pub(in crate::node) struct Outcome {
 impl Outcome {
     /// Returns the changes of executions and jobs by the log entry `index`, for operators.
     pub(in crate::node) fn events(&self, index: LogIndex) -> Vec<Event> {
-        let mut events = Vec::new();
-        if !is_planted(Fault::StartNotReported) {
-            events.extend(self.started.iter().map(|record| Event::RunStarted(Arc::clone(record))));
-        }
+        let mut events: Vec<Event> = self.started.iter().cloned().map(Event::RunStarted).collect();
         events.extend(self.saved.iter().cloned().map(Event::JobStored));
         let mut forgotten = Vec::new();
         for change in &self.changes {

@@ -24,7 +24,6 @@ use crate::id::{LogIndex, RequestId};
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, RunResult};
 use crate::node::io::{Event, Output};
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 
 /// Maximum number of bytes of changes on their way to the store before a leader waits for it.
 pub(crate) const BACKLOG_MAX: u64 = 64 << 20;
@@ -135,10 +134,7 @@ impl HistoryQueue {
         let most = (limit(Limit::BacklogBytes, BACKLOG_MAX) / CHANGE_OVERHEAD).max(1);
         let excess = self.records.saturating_sub(most / UNPACED_PART).min(most);
         let [excess, most] = [excess, most].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
-        match is_planted(Fault::HistoryStopsAndGoes) {
-            true => Duration::ZERO,
-            false => CLAIM_TIME_MAX * excess / most,
-        }
+        CLAIM_TIME_MAX * excess / most
     }
 
     /// Returns whether there is room for this many bytes of results that a leader has proposed or

@@ -10,7 +10,6 @@ use crate::dispatch::agent;
 use crate::id::{ClusterId, WriteId};
 use crate::node::io::Output;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 
 /// A group of records that nothing waits for is written once it has this many.
 const LAZY_LEN_MAX: usize = 256;
@@ -48,7 +47,6 @@ impl After {
     /// it is started a second time.
     fn is_final(&self) -> bool {
         matches!(self, Self::Agent(agent::Fact::Starting { .. }))
-            && !is_planted(Fault::StartNotSealed)
     }
 }
 

@@ -10,7 +10,6 @@ use crate::jobs::options::steps::{
 };
 use crate::jobs::run_values::Precision;
 use crate::jobs::text_ends::head;
-use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The reason of steps and elements that a cancel keeps from running.
@@ -60,7 +59,7 @@ impl WorkflowRun {
     /// Returns whether a cancel of the run applies to a step.
     #[doc(hidden)]
     pub fn is_cancelled(&self, step: &Step) -> bool {
-        let is_spared = step.run_on == StepRunOn::Always && !is_planted(Fault::CancelSkipsAlways);
+        let is_spared = step.run_on == StepRunOn::Always;
         self.cancels > u32::from(is_spared)
     }
 
@@ -80,8 +79,7 @@ impl WorkflowRun {
                 .iter()
                 .all(|(it, is)| it.run_on == StepRunOn::Always || is.status.has_ended());
         }
-        let ended = || self.parents(step, at).map(|(_, _, progress)| progress.status.has_ended());
-        ended().all(|it| it) || (is_planted(Fault::StepAfterItsFirstParent) && ended().any(|it| it))
+        self.parents(step, at).all(|(_, _, progress)| progress.status.has_ended())
     }
 
     fn decide(
@@ -206,7 +204,6 @@ impl WorkflowRun {
         let count = |status| self.steps[at].parts.iter().filter(|it| it.status == status).count();
         let (active, pending) = (count(StepStatus::Active), count(StepStatus::Pending));
         let most = step.at_once.unwrap_or(ELEMENTS_AT_ONCE).max(1) as usize;
-        let most = most + usize::from(is_planted(Fault::ElementTooMany));
         let is_cancelled = self.is_cancelled(step);
         let room = if is_cancelled { pending } else { most.saturating_sub(active).min(pending) };
         if room == 0 && active > 0 {

@@ -21,7 +21,6 @@ use crate::id::{JobName, NodeId};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::{Job, JobSpec};
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::{Mono, Now, Wall};
 
@@ -173,9 +172,6 @@ impl Leader {
     /// Replaces the backlog by a new count. If a node has got room, the jobs that wait follow at
     /// once.
     pub(super) fn recount(&mut self, now: Now, backlog: Backlog, step: &mut Step) {
-        if is_planted(Fault::OverloadNeverEnds) {
-            return;
-        }
         let (before, most) = (&self.backlog, limit(Limit::Unstarted, UNSTARTED_MAX));
         let has_room = |(team, nodes): (&String, &BTreeMap<NodeId, usize>)| {
             nodes.iter().any(|(node, count)| *count >= most && backlog.of(team, *node) < most)

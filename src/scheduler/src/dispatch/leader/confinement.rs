@@ -12,7 +12,6 @@ use crate::id::JobName;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
 use crate::jobs::workflow_run::StepStatus;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 
 /// How long a node keeps the files of steps for later ones, beside the time for approvals.
@@ -30,7 +29,7 @@ pub(super) fn of(
         return Err(format!("{} does not run this job any more", node.name));
     }
     let is_confined = state.is_confined(spec) || execution.course.is_confined;
-    if !is_confined || is_planted(Fault::TeamJobUnconfined) {
+    if !is_confined {
         return Ok(None);
     }
     old_levels::check_confinement(node)?;

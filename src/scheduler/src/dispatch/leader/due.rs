@@ -25,12 +25,10 @@ use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::late_times::{SPANS_MAX, Span};
 use crate::jobs::options::{CatchUp, Misfire};
 use crate::planted::stress::{Limit, limit, spend};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{Reason, WaitKind, deadline};
 use crate::state::claim::{Claim, Plan};
 use crate::state::level::Level;
-use crate::state::pauses::Pause;
 use crate::time::{Now, TICK, Wall};
 
 /// Maximum number of jobs with calendars, or with due times of more than [`LONG_SPAN`], to handle
@@ -125,9 +123,7 @@ impl Leader {
         }
         self.pace.on_batch(now.mono, claims.len());
         step.claims = claims;
-        if let Some(due) = state.next_due_after(now.wall)
-            && !is_planted(Fault::WakeForgotten)
-        {
+        if let Some(due) = state.next_due_after(now.wall) {
             wake_at(step, now.mono + due.saturating_since(now.wall));
         }
     }
@@ -183,8 +179,7 @@ impl Leader {
             // log.
             return None;
         }
-        let asked = job.next.filter(|next| *next <= job.cursor);
-        let asked = asked.filter(|_| !is_settled || is_planted(Fault::PausedJobCannotChange));
+        let asked = if is_settled { None } else { job.next.filter(|next| *next <= job.cursor) };
         if let Some(claimed) = under_way.map(|(_, last)| *last).or(asked) {
             // The proposed claims are in the log before the change. They are complete if nothing
             // was due since.
@@ -220,11 +215,7 @@ impl Leader {
     ) -> Option<Span> {
         debug_assert!(state.level() >= Level::LATE, "older servers cannot read these claims");
         spend(1);
-        let mut first = job.next.filter(|due| *due <= now.wall)?;
-        let begun = shown_at(now, self.since);
-        if first < begun && is_planted(Fault::WindowLost) {
-            first = self.schedules.next_after(state, job, begun).filter(|due| *due <= now.wall)?;
-        }
+        let first = job.next.filter(|due| *due <= now.wall)?;
         if first <= job.cursor {
             // `next` is no scheduled time here. It only asks the leader to calculate the next one.
             let next = self.schedules.next_after(state, job, job.cursor);
@@ -232,10 +223,7 @@ impl Leader {
             claims.push(claim(job, first, next, plan));
             return None;
         }
-        let pause = state.pauses().at(&job.spec, first);
-        let is_known =
-            |pause: &&Pause| pause.from >= begun || !is_planted(Fault::PauseIgnoredByTheNextLeader);
-        if let Some(pause) = pause.filter(is_known) {
+        if let Some(pause) = state.pauses().at(&job.spec, first) {
             let until = pause.until.map_or(now.wall, |until| now.wall.min(until - TICK));
             let (span, next) = self.schedules.span(state, job, first, until);
             let (reason, Span { last, count, .. }) = (pause.explain(), span);
@@ -320,9 +308,7 @@ impl Leader {
             return None;
         }
         // The claim that made it late was already proposed when the pause came into the log.
-        if let Some(pause) = state.pauses().at(&job.spec, oldest.first)
-            && !is_planted(Fault::PutOffBeforeItsPause)
-        {
+        if let Some(pause) = state.pauses().at(&job.spec, oldest.first) {
             let until = pause.until.map_or(now.wall, |until| until - TICK);
             let (span, next) = self.part(state, job, oldest, until);
             return Some(claim(job, oldest.first, next, Why::Skipped(pause.explain()).plan(span)));
@@ -349,8 +335,7 @@ impl Leader {
             let (span, next) = self.part(state, job, oldest, until);
             return Some(claim(job, oldest.first, next, why.plan(span)));
         }
-        let is_open = (is_due_again || newer.contains(&job.spec.name))
-            && !is_planted(Fault::MoreLateThanTheMax);
+        let is_open = is_due_again || newer.contains(&job.spec.name);
         if rule.max.is_some() && is_open {
             // After that decision more times may be late, and then this one may not run any more.
             return None;
@@ -404,8 +389,7 @@ impl Leader {
         step: &mut Step,
     ) -> Option<Claim> {
         let oldest = *job.late.spans.first()?;
-        let planted = is_planted(Fault::HalfAMinuteForANode).then_some(Duration::from_secs(30));
-        let wait = job.spec.rules().node_wait.or(planted)?;
+        let wait = job.spec.rules().node_wait?;
         // If a node was available until now, the late times have not waited for one yet.
         let since = if job.late.reason.is_empty() { now.mono } else { self.since };
         let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
@@ -466,9 +450,7 @@ impl Rule {
             return Some(Why::Skipped(Reason::DueAgain("concurrency", how.as_str()).to_string()));
         }
         let text = Reason::DueAgain("misfire", self.policy.as_str()).to_string();
-        let runs_all = self.policy == CatchUp::All
-            || (self.policy == CatchUp::Latest && is_planted(Fault::MisfireLatestRunsAll));
-        (!runs_all).then_some(Why::Missed(text))
+        (self.policy != CatchUp::All).then_some(Why::Missed(text))
     }
 }
 

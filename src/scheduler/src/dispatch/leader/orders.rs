@@ -19,7 +19,6 @@ use crate::jobs::execution::{Execution, Outcome, Phase, Target};
 use crate::jobs::job::Job;
 use crate::jobs::options::Keeps;
 use crate::planted::stress::{Limit, Rare, is_provoked, limit, spend};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Hold};
 use crate::time::{Mono, Now};
@@ -68,7 +67,7 @@ impl Leader {
         self.silent_since.retain(|node, _| !pass.sessions.contains_key(node));
         self.order_scan.placing.extend(step.placements.iter().map(|it| it.execution));
         let placed = std::mem::take(&mut self.order_scan.placed);
-        if now.mono >= self.order_scan.all_at || is_planted(Fault::BacklogScannedInEachStep) {
+        if now.mono >= self.order_scan.all_at {
             return self.order_all(now, state, pass, step);
         }
         wake_at(step, self.order_scan.all_at);
@@ -159,8 +158,7 @@ impl Leader {
             wake_at(step, now.mono + execution.not_before.saturating_since(now.wall));
             return;
         }
-        let later = || state.job(&execution.job).filter(|_| is_planted(Fault::RetryOfALaterJob));
-        let Some(job) = state.job_of(execution).or_else(|| later().cloned()) else {
+        let Some(job) = state.job_of(execution) else {
             self.give_up(execution.id, "its job was deleted before it started", step);
             return;
         };

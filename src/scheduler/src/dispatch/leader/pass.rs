@@ -1,7 +1,6 @@
 //! Proposes the steps in which a changed setting reaches the jobs of a large cluster.
 
 use super::{Leader, Step};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::Command;
 use crate::time::Now;
@@ -26,6 +25,6 @@ impl Leader {
     /// The proposed step is applied, or the log did not accept it.
     #[doc(hidden)]
     pub fn on_passed(&mut self) {
-        self.is_passing &= is_planted(Fault::PassStandsStill);
+        self.is_passing = false;
     }
 }

@@ -1,7 +1,6 @@
 //! Ends [pauses](crate::state::pauses) whose time is over.
 
-use super::{Leader, Step, shown_at, wake_at};
-use crate::planted::{Fault, is_planted};
+use super::{Leader, Step, wake_at};
 use crate::state::State;
 use crate::state::command::{ClusterRule, Command};
 use crate::time::Now;
@@ -16,10 +15,7 @@ impl Leader {
         if let Some(end) = state.pauses().next_end(now.wall) {
             wake_at(step, now.mono + end.saturating_since(now.wall));
         }
-        let mut over = state.pauses().over(now.wall, state.next_due());
-        if is_planted(Fault::PauseEndForgotten) {
-            over.retain(|pause| pause.from >= shown_at(now, self.since));
-        }
+        let over = state.pauses().over(now.wall, state.next_due());
         self.is_ending_pauses = !over.is_empty();
         let scopes = over.into_iter().map(|pause| pause.scope.clone()).collect();
         self.is_ending_pauses.then_some(Command::Rule(ClusterRule::EndPauses { scopes }))

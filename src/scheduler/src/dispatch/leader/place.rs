@@ -17,10 +17,9 @@ use super::{
 };
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
-use crate::jobs::execution::{Execution, Phase, Target, Trigger};
+use crate::jobs::execution::{Execution, Phase, Target};
 use crate::jobs::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{
     AdmissionView, Hold, Reason, WaitKind, begins_workflow, deadline, needs_room_at_once,
@@ -150,13 +149,6 @@ impl Leader {
                 break;
             }
             let Some(job) = &state.job_of(record) else { continue };
-            let is_of_before = record.claimed_at < super::shown_at(now, self.since);
-            if is_of_before
-                && record.trigger == Trigger::Parent
-                && is_planted(Fault::ChildForgottenByTheNextLeader)
-            {
-                continue;
-            }
             if record.not_before > now.wall {
                 wake_at(step, now.mono + record.not_before.saturating_since(now.wall));
                 continue;
@@ -334,7 +326,7 @@ impl Leader {
         step: &mut Step,
     ) -> Option<String> {
         if let Some(wait) = job.spec.rules().node_wait {
-            if now.mono >= since + wait || is_planted(Fault::NodeWaitCutShort) {
+            if now.mono >= since + wait {
                 return Some(node_wait_expired(wait, &no_node(job, record, nodes)));
             }
             wake_at(step, since + wait);
@@ -362,9 +354,6 @@ impl Leader {
     ) -> Option<Mono> {
         if !record.is_retry() {
             return None;
-        }
-        if is_planted(Fault::RetryGivesWayAtOnce) {
-            return Some(since);
         }
         let is_alone =
             job.spec.concurrency != Concurrency::Allow && record.node_of_lost().is_some();
@@ -458,10 +447,7 @@ impl Leader {
         if *known != session {
             (*known, *since) = (session, now.mono);
         }
-        let at = match is_planted(Fault::RetryBesideTheLostOne) {
-            true => *since,
-            false => *since + HEARD_AFTER,
-        };
+        let at = *since + HEARD_AFTER;
         if now.mono < at {
             wake_at(step, at);
         }

@@ -13,7 +13,6 @@ use crate::id::{LogIndex, NodeId};
 use crate::jobs::execution::Target;
 use crate::jobs::job::Job;
 use crate::jobs::node_tags::fits;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::level::Level;
 
@@ -49,8 +48,7 @@ impl Room {
 
     /// Returns whether an execution with this many slots can start on a node now.
     pub(super) fn has(&self, state: &State, node: &NodeView, slots: u32) -> bool {
-        let more = u32::from(is_planted(Fault::SlotTooMany));
-        let after = || self.used(state, node).saturating_add(slots).saturating_sub(more);
+        let after = || self.used(state, node).saturating_add(slots);
         node.limits.max_runs.is_none_or(|max| !self.reserved.contains(&node.id) && after() <= max)
     }
 
@@ -64,15 +62,12 @@ impl Room {
 
     /// Keeps later runs from a node, so that it gets room for one that waits.
     pub(super) fn reserve(&mut self, node: &NodeView) {
-        if !is_planted(Fault::LargeRunStarves) {
-            self.reserved.insert(node.id);
-        }
+        self.reserved.insert(node.id);
     }
 
     /// Sorts nodes so that the best for a job comes first. Equal ones keep their order.
     pub(super) fn sort(&self, state: &State, job: &Job, nodes: &mut [&NodeView]) {
         let (rules, slots) = (job.spec.rules(), job.spec.slots());
-        let is_sticky = rules.sticky && !is_planted(Fault::StickyIgnored);
         nodes.sort_by_cached_key(|node| {
             let used = self.used(state, node);
             let free = Reverse(node.limits.max_runs.unwrap_or(u32::MAX).saturating_sub(used));
@@ -82,12 +77,11 @@ impl Room {
             }
             let after = u64::from(used.saturating_add(slots)) << 32;
             let load = node.limits.max_runs.map_or(0, |max| after / u64::from(max.max(1)));
-            let is_blind = is_planted(Fault::BusyNodeChosen);
             Suitability::Free {
-                is_not_the_last: !(is_sticky && job.recent.nodes.contains(&node.name)),
+                is_not_the_last: !(rules.sticky && job.recent.nodes.contains(&node.name)),
                 is_not_preferred: !fits(&rules.prefer, &node.tags),
-                load: if is_blind { 0 } else { load },
-                free: if is_blind { Reverse(0) } else { free },
+                load,
+                free,
             }
         });
     }
@@ -98,9 +92,7 @@ impl Room {
 pub(super) fn keep_usable(found: &mut Vec<&NodeView>, slots: u32, count: usize) {
     found.retain(|node| node.limits.can_hold(slots));
     let is_sound = |node: &&NodeView| !node.limits.is_avoided;
-    if found.iter().copied().filter(is_sound).count() >= count
-        && !is_planted(Fault::BrokenNodeChosen)
-    {
+    if found.iter().copied().filter(is_sound).count() >= count {
         found.retain(is_sound);
     }
 }
@@ -128,7 +120,7 @@ impl Leader {
             if state.level() >= Level::FLEET {
                 room.sort(state, job, &mut found);
             }
-            found.truncate(count + usize::from(is_planted(Fault::OneNodeTooMany)));
+            found.truncate(count);
             found.sort_by_key(|node| node.id);
         }
         found

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use super::{Leader, Step, wake_at};
 use crate::jobs::notifications::{Notice, Notify};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::Command;
 use crate::state::delivery::{DeliveryResult, NoticeId, SentMessage};
@@ -164,15 +163,14 @@ impl Leader {
     /// Handles the delivery result for the notices of `rule` before the number `upto`. Returns
     /// whether it belongs into the log: it does not if the rule was deleted meanwhile.
     pub(super) fn on_told(&mut self, state: &State, rule: &str, upto: u64) -> bool {
-        let is_current = match self.telling.get_mut(rule).filter(|flight| flight.upto == upto) {
+        match self.telling.get_mut(rule).filter(|flight| flight.upto == upto) {
             Some(flight) => {
                 flight.has_result = true;
                 !flight.is_orphan(state.outlet(rule))
             }
             // The message has been sent again, or will be.
             None => false,
-        };
-        is_current || is_planted(Fault::ResultForADeletedRule)
+        }
     }
 
     /// Sends the notices that wait, one message of each rule at a time. The next message of a rule

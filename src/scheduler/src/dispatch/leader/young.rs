@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::{Leader, NodeView, matching};
 use crate::id::NodeName;
 use crate::jobs::job::JobSpec;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::{Mono, Now, Wall};
 
@@ -31,7 +30,7 @@ impl Leader {
     ) -> Option<Mono> {
         let affordable = now.mono + (deadline - MARGIN).saturating_since(now.wall);
         let until = affordable.min(self.booted + FOUND_WITHIN);
-        if now.mono >= until || spec.is_workflow() || is_planted(Fault::YoungLeaderChoosesAtOnce) {
+        if now.mono >= until || spec.is_workflow() {
             return None;
         }
         let (found, count) = matching(spec, nodes);

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crate::jobs::definitions::{Definition, DefinitionKind, Item, Key};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 
 /// The owner in whose name items are saved and pruned.
@@ -60,9 +59,7 @@ impl Owner<'_> {
             let key = item.key();
             kinds.contains(&key.kind) && !wanted.contains(&key) && belongs_in_files(item)
         };
-        state.items().filter(is_extra).partition(|item| {
-            owners.contains(item.owner()) || is_planted(Fault::PruneIgnoresOwners)
-        })
+        state.items().filter(is_extra).partition(|item| owners.contains(item.owner()))
     }
 }
 

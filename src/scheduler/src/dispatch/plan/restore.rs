@@ -16,7 +16,6 @@ use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::{Counts, JobStatus};
 use crate::jobs::teams::Teams;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::Wall;
 
@@ -223,9 +222,8 @@ fn edit_of(state: &State, SavedJob { spec, counts, anchor, .. }: &SavedJob) -> O
     if state.job(&spec.name).is_some_and(|job| job.spec == *spec && !is_behind(job)) {
         return None;
     }
-    let anchor = anchor.filter(|_| !is_planted(Fault::RestoreRestartsIntervals));
     let mut progress = Progress::default();
-    (progress.counts, progress.anchor) = (*counts, anchor);
+    (progress.counts, progress.anchor) = (*counts, *anchor);
     let progress = Some(progress).filter(|it| *it != Progress::default()).map(Box::new);
     Some(Edit { before: state.item(&after.definition), after, progress })
 }

@@ -10,7 +10,6 @@ use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::job::Job;
 use crate::jobs::lineage::Lineage;
 use crate::jobs::options::RunOn;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::joins::{End, Ending, Join};
 use crate::time::{TICK, Wall};
@@ -136,9 +135,6 @@ impl<'a> Timetable<'a> {
     fn unpaused(&self, job: &Job) -> Option<Wall> {
         let mut at = self.from + TICK;
         while let Some(pause) = self.state.pauses().at(&job.spec, at) {
-            if is_planted(Fault::PlanIgnoresPauses) {
-                break;
-            }
             at = pause.until?;
         }
         Some(at - TICK)

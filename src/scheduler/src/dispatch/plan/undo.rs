@@ -15,7 +15,6 @@ use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::access::Role;
 use crate::jobs::definitions::{Definition, Item, Key};
 use crate::jobs::secrets::Secret;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::time::Wall;
 
@@ -98,8 +97,7 @@ impl Past {
     /// # Errors
     /// If the audit log does not have the changes, or not whole.
     pub fn read(&mut self, page: Vec<Arc<AuditEntry>>) -> Result<(), String> {
-        let is_cut = is_planted(Fault::UndoReadsOnePage) && !self.items.is_empty();
-        if page.is_empty() || is_cut {
+        if page.is_empty() {
             // The log deletes entries only when the changes after them have nearly filled it.
             let is_oldest = self.before.is_some_and(|it| self.changes == Changes::One(it.claim));
             let (count, len) = self.read[usize::from(is_oldest)];

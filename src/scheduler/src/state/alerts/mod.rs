@@ -20,7 +20,6 @@ use crate::jobs::job::Job;
 use crate::jobs::lineage::Rename;
 use crate::jobs::notifications::{Notice, Notify};
 use crate::jobs::recent::Acknowledgement;
-use crate::planted::{Fault, is_planted};
 use crate::state::collections::{only, readers};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::delivery::DeliveryResult;
@@ -81,9 +80,6 @@ impl Alerts {
             // The new rule may have another address.
             outlet.trouble = None;
             outlet.dropped_at = None;
-            if is_planted(Fault::NoticesDroppedWithAChange) {
-                outlet.waiting.clear();
-            }
             return Ok(());
         }
         if self.outlets.len() >= RULES_MAX {
@@ -192,10 +188,5 @@ impl Alerts {
     /// Adds an ended execution to the totals.
     pub(crate) fn count_end(&mut self, record: &Execution) {
         self.totals.count(record);
-    }
-
-    /// Only for the planted fault `TotalThatFalls`.
-    pub(crate) fn uncount_lost(&mut self) {
-        self.totals.lost = self.totals.lost.saturating_sub(1);
     }
 }

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::jobs::notifications::{Notice, Notify};
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, shortened};
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -204,9 +203,7 @@ impl NotificationQueue {
         let after = self.last.map(|last| (last + gap, gap));
         let again = self.trouble.as_ref().map(|trouble| (trouble.next, PAUSE_MAX));
         // An instant that is further ahead was said by clocks that have been put right since.
-        let waits = |(at, most): &(Wall, Duration)| {
-            *at <= now + *most || is_planted(Fault::NoticeWaitsForAWrongClock)
-        };
+        let waits = |(at, most): &(Wall, Duration)| *at <= now + *most;
         let all = [Some(first), after, again].into_iter().flatten().filter(waits);
         Some(all.map(|(at, _)| at).max().unwrap_or(now))
     }
@@ -247,9 +244,7 @@ impl NotificationQueue {
                 self.dropped_at = Some(notice.at);
                 self.drop_reason.clear();
             }
-            if !is_planted(Fault::FullQueueNotCounted) {
-                self.dropped = self.dropped.saturating_add(1);
-            }
+            self.dropped = self.dropped.saturating_add(1);
         }
         self.waiting.push_back(notice);
     }
@@ -292,7 +287,7 @@ impl NotificationQueue {
             for error in &message.errors {
                 if error.is_final {
                     self.give_up(now, notices.len(), &error.to_string());
-                } else if !is_planted(Fault::DeferredRecipientForgotten) {
+                } else {
                     room -= self.defer(now, &notices, error, room);
                 }
             }

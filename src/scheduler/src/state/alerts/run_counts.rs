@@ -7,7 +7,6 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::jobs::execution::Outcome;
-use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The number of days that are kept: the most that Dkron shows, and one for today.
@@ -62,9 +61,7 @@ impl DailyCounts {
 
     /// Moves an execution that was counted as lost at `lost_at` to its real result.
     pub(crate) fn correct(&mut self, lost_at: Wall, outcome: Outcome, at: Wall) {
-        if let Some(day) = self.0.get_mut(&number(lost_at))
-            && !is_planted(Fault::LostStaysInItsDay)
-        {
+        if let Some(day) = self.0.get_mut(&number(lost_at)) {
             day.failed = day.failed.saturating_sub(1);
         }
         self.count(outcome, at);

@@ -16,7 +16,6 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::JobStatus;
 use crate::jobs::text_ends::{error_line, head, last_line};
-use crate::planted::{Fault, is_planted};
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
 
@@ -177,9 +176,6 @@ impl JobProblem {
         };
         self.since = self.since.min(earlier.since);
         self.count = self.count.saturating_add(earlier.count);
-        if is_planted(Fault::ProblemStaysRecovered) {
-            self.recovered_at = earlier.recovered_at;
-        }
         *earlier = self;
     }
 

@@ -19,7 +19,6 @@ use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::notifications::Occasion;
 use crate::jobs::run_details::RunRequest;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::run_command::BackfillChange;
@@ -167,8 +166,7 @@ impl State {
             if is_full || backfill.status != BackfillStatus::Running {
                 return;
             }
-            let stays = is_planted(Fault::BackfillRunsATimeTwice) && backfill.reached.is_none();
-            backfill.position += usize::from(!stays);
+            backfill.position += 1;
             backfill.reached = Some(time);
             if self.open_of(job).any(|other| other.time() == time) {
                 backfill.left_out += 1;

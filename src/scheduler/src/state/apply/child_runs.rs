@@ -21,7 +21,6 @@ use crate::jobs::options::RunOn;
 use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values::Values;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::Admission;
 use crate::state::command_result::{Fate, Rows};
@@ -66,10 +65,8 @@ impl State {
         for child in &others {
             self.flows.edit_join(child, |join| join.amend(end.run));
         }
-        if !is_planted(Fault::LateSuccessStartsNoChild) {
-            self.flows.reopen(&row.job, &again, &end.lineage.origins, &self.catalog);
-            turn.ends.extend(again.into_iter().map(|child| (child, end.clone())));
-        }
+        self.flows.reopen(&row.job, &again, &end.lineage.origins, &self.catalog);
+        turn.ends.extend(again.into_iter().map(|child| (child, end.clone())));
     }
 
     /// Notes that a waiting run has ended before it got a node. For a child that is a failure,
@@ -242,19 +239,18 @@ impl State {
         self.update_times(child);
         let Some(job) = self.job(child).cloned() else { return };
         let Decision { refusal, after, lineage, if_skipped } = decision;
-        let inherited = Some(Arc::clone(&lineage)).filter(|_| !is_planted(Fault::TimeNotInherited));
         let rules = job.spec.rules();
         let request = turn.results.get(&after).filter(|_| rules.parents.len() == 1).map(|inputs| {
             let (params, inputs) =
                 (rules.params.with_defaults(Values::new()), Values::clone(inputs));
             Arc::new(RunRequest::new(params, inputs))
         });
-        let cause = Cause { after: Some(after), lineage: inherited, request };
+        let cause = Cause { after: Some(after), lineage: Some(Arc::clone(&lineage)), request };
         let record = match refusal {
             Some(reason) => Some(turn.pass_child(&job, cause, &reason)),
             None => self.start_child(turn, &job, cause),
         };
-        if let Some(record) = record.filter(|_| !is_planted(Fault::SkipNotPassedOn)) {
+        if let Some(record) = record {
             let end = self.flows.end(child, record, if_skipped, lineage);
             self.pass_on(turn, &end);
         }
@@ -331,9 +327,6 @@ impl State {
         } else if let Admission::Skip(hold) = self.admit_run(turn, job) {
             hold.to_string()
         } else {
-            if is_planted(Fault::ChildOpenedTwice) {
-                self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause.clone());
-            }
             let rows = self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause);
             return (rows.fate == Fate::Ends).then_some(rows.first);
         };

@@ -16,7 +16,6 @@ use super::turn::Turn;
 use crate::id::JobName;
 use crate::jobs::job::Job;
 use crate::planted::stress::spend;
-use crate::planted::{Fault, is_planted};
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::catalog::job_times::{asked_anew, depends_on, is_interval, moved, put_back};
@@ -84,7 +83,7 @@ impl State {
             return Err(Reject::OlderZoneRules);
         }
         let changed = self.replace_zones(update, turn.stamp);
-        if !changed.is_empty() && !is_planted(Fault::ZoneRulesKeepNextTimes) {
+        if !changed.is_empty() {
             self.begin_retiming(turn, turn.stamp, Times::Zones(changed));
         }
         Ok(Applied::SettingsChanged)
@@ -122,8 +121,7 @@ impl State {
             return;
         }
         if let Command::Claim(claims) = command {
-            let claims = claims.iter().filter(|_| !is_planted(Fault::FormerTimeBeforeThePass));
-            claims.for_each(|claim| self.update_times(&claim.job));
+            claims.iter().for_each(|claim| self.update_times(&claim.job));
         } else if let Command::Run(command) = command {
             self.update_times(command.job());
         } else if let Command::PutJob { spec, .. } = command {

@@ -9,7 +9,6 @@ use imbl::OrdMap;
 
 use crate::jobs::job::Job;
 use crate::jobs::pause_scope::Scope;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::capacity::pauses::{Pause, Pauses, scopes_of};
 use crate::state::level::Level;
@@ -19,7 +18,7 @@ impl State {
     /// Limits the number of ended pauses, after one may have ended.
     pub(super) fn trim_pauses(&mut self) {
         let Some(pause) = self.capacity.change_pauses(Pauses::take_surplus) else { return };
-        if self.level < Level::NO_SILENT_LIMITS || is_planted(Fault::EndedPauseForgotten) {
+        if self.level < Level::NO_SILENT_LIMITS {
             return;
         }
         // A job that a pass has not reached may get an earlier time.

@@ -14,7 +14,6 @@ use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, Outcome, RunResult};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::text_ends::{head, tail};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command_result::{Applied, REASON_LEN_MAX, Reject};
 use crate::state::level::Level;
@@ -116,8 +115,7 @@ impl State {
         if self.level >= Level::RULES && record.course.step.is_none() {
             self.change_tally(&record.job, |tally| tally.count(record.outcome, turn.stamp));
         }
-        let retries = job.spec.retries.saturating_sub(is_planted(Fault::LastRetryLeftOut).into());
-        let again = record.attempt <= retries && self.may_try_again(&job, &record);
+        let again = record.attempt <= job.spec.retries && self.may_try_again(&job, &record);
         let retry = again.then(|| self.open_retry(turn, &job, &record));
         let ended = if retry.is_none() { self.leave_group(&record) } else { None };
         if record.outcome == Outcome::Lost {

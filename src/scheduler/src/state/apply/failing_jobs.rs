@@ -7,7 +7,6 @@ use crate::jobs::node_tags::node_count;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::JobStatus;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::reasons::Reason;
 
@@ -32,7 +31,7 @@ impl State {
         job: &mut Job,
         record: &Execution,
     ) -> bool {
-        let is_good = job.status == JobStatus::Success && !is_planted(Fault::FailuresAddUp);
+        let is_good = job.status == JobStatus::Success;
         let Some(most) = job.spec.rules().pause_after_failures.filter(|_| !is_good) else {
             if job.recent.failures > 0 {
                 job.recent.edit(|recent| recent.failures = 0);

@@ -18,7 +18,6 @@ use crate::jobs::late_times::Span;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::JobStatus;
 use crate::jobs::served_times::Served;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::{Counts, Timing};
 use crate::state::command_result::{Applied, Reject};
@@ -183,9 +182,7 @@ impl State {
         job.error_count = job.error_count.max(counts.errors);
         job.last_success = job.last_success.max(counts.last_success);
         job.last_error = job.last_error.max(counts.last_error);
-        let is_free = job.status == JobStatus::Untriggered
-            || (counts.status != JobStatus::Untriggered && is_planted(Fault::StatusFromElsewhere));
-        if self.level >= Level::LOST && is_free {
+        if self.level >= Level::LOST && job.status == JobStatus::Untriggered {
             job.status = counts.status;
         }
         let job = Arc::new(job);

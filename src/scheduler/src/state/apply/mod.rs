@@ -46,7 +46,6 @@ use crate::id::{LogIndex, NodeName};
 use crate::jobs::access::{Rank, Role};
 use crate::jobs::job::Job;
 use crate::planted::stress::spend;
-use crate::planted::{Fault, is_planted};
 use crate::state::command::{Command, Stamped};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -91,9 +90,9 @@ impl State {
     /// client asked for it, its role is checked before, and the audit log gets an entry afterwards.
     fn carry_out_for(&mut self, turn: &mut Turn, entry: &Stamped) -> Applied {
         let by = entry.by.as_ref().filter(|_| self.level >= Level::ACCESS);
-        let is_checked =
-            self.level >= Level::TRANSACTIONS && !is_planted(Fault::RoleCheckedOnlyBeforeTheLog);
-        if let Some(by) = by.filter(|_| is_checked) {
+        if self.level >= Level::TRANSACTIONS
+            && let Some(by) = by
+        {
             match self.authorize(by, entry.command.action(), turn.stamp) {
                 Ok(role) => turn.role = Some(role).filter(|it| *it != Role::whole(Rank::Admin)),
                 Err(denial) => return Applied::Rejected(Reject::Denied(denial)),
@@ -189,8 +188,7 @@ impl State {
         match answer {
             StoredResult::Put { created } => {
                 let Command::PutJob { spec, .. } = command else { return Applied::Repeated };
-                let is_same =
-                    |job: &&Arc<Job>| job.spec == *spec || is_planted(Fault::LaterValueAnswered);
+                let is_same = |job: &&Arc<Job>| job.spec == *spec;
                 let job = self.job(&spec.name).filter(is_same).cloned();
                 job.map_or(Applied::Repeated, |job| Applied::Put { job, created })
             }

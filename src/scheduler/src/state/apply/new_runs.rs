@@ -17,7 +17,6 @@ use crate::jobs::job::Job;
 use crate::jobs::run_details::RunRequest;
 use crate::jobs::text_ends::head;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{Admission, AdmissionView};
 use crate::state::capacity::limits::OPEN_PER_JOB_MAX;
@@ -74,7 +73,7 @@ impl State {
             self.writes.count_delivery(&claim.job, count);
         }
         // A request whose run was skipped can be sent again.
-        if !id.is_empty() && rows.fate != Fate::Ends && !is_planted(Fault::RequestIdForgotten) {
+        if !id.is_empty() && rows.fate != Fate::Ends {
             let is_long = *is_hook && self.level() >= Level::HOOK_EVENTS;
             let lasts = if is_long { DELIVERY_REMEMBERED_FOR } else { REMEMBERED_FOR };
             self.writes.remember_request(key, rows.first, turn.stamp, lasts);

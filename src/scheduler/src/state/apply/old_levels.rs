@@ -12,7 +12,6 @@ use crate::jobs::lineage::Lineage;
 use crate::jobs::options::RunOn;
 use crate::jobs::run_status::Group;
 use crate::jobs::served_times::Served;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::Timing;
 use crate::state::command_result::{Applied, Reject};
@@ -127,9 +126,7 @@ impl State {
         for child in children {
             let Some(job) = self.job(&child).cloned() else { continue };
             let rules = job.spec.rules();
-            if rules.run_on == RunOn::Success
-                && !is_planted(Fault::LateSuccessStartsNoChild)
-                && self.flows.meet(&job.spec, parent, Some(group.id))
+            if rules.run_on == RunOn::Success && self.flows.meet(&job.spec, parent, Some(group.id))
             {
                 self.start_child(turn, &job, cause.clone());
             }

@@ -13,7 +13,6 @@ use crate::jobs::execution::Execution;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::lineage::Rename;
 use crate::jobs::pause_scope::Scope;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::catalog::job_times::asked_anew;
 use crate::state::command_result::Reject;
@@ -49,9 +48,7 @@ impl State {
         }
         self.flows.rename(rename);
         self.rename_in_settings(rename, &others);
-        if !is_planted(Fault::RenameEndsThePause) {
-            self.capacity.change_pauses(|pauses| pauses.rename(rename));
-        }
+        self.capacity.change_pauses(|pauses| pauses.rename(rename));
         if let Some(owner) = self.writes.set_owner(pause(from).key(), "") {
             self.writes.set_owner(pause(to).key(), &owner);
         }

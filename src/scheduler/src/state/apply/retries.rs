@@ -20,7 +20,6 @@ use crate::jobs::execution::{Execution, Outcome, Recovery, RunResult, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::options::RetryOn;
 use crate::jobs::run_status::JobStatus;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::level::Level;
 use crate::state::runs::count_late_success;
@@ -32,13 +31,11 @@ impl State {
         if self.level < Level::LOST {
             return retries_before_lost(record);
         }
-        let never_lost =
-            job.spec.rules().retry.never_lost && !is_planted(Fault::LostRunAlwaysRetried);
         match record.outcome {
             Outcome::Failed => record.node.is_some() && !record.is_spare(),
-            Outcome::Cancelled if is_planted(Fault::CancelledRunRetried) => record.node.is_some(),
             Outcome::Lost => {
-                let is_final = never_lost || record.course.cancelled.is_some();
+                let is_final =
+                    job.spec.rules().retry.never_lost || record.course.cancelled.is_some();
                 !is_final && !record.is_spare()
             }
             Outcome::Claimed
@@ -81,8 +78,7 @@ impl State {
         }
         let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES
-            && job.spec.tags.iter().any(|(_, value)| value.contains(':'))
-            && !is_planted(Fault::RetryTiedToItsNode);
+            && job.spec.tags.iter().any(|(_, value)| value.contains(':'));
         if on == RetryOn::Same && !is_lost && may_move {
             record.course.prefers = before.node.as_ref().map(|node| node.id);
             record.outcome = Outcome::Waiting;
@@ -108,7 +104,7 @@ impl State {
     /// Returns the lost attempts of a job whose retries wait, as they are remembered when its
     /// history is deleted: see [`without_history`].
     pub(super) fn awaited_lost(&self, job: &Job) -> Vec<Arc<Execution>> {
-        if self.level < Level::AWAITED_LOST || is_planted(Fault::HistoryTakesTheLostOne) {
+        if self.level < Level::AWAITED_LOST {
             return Vec::new();
         }
         let waiting = self.open_of(job).filter(|record| record.outcome == Outcome::Waiting);
@@ -137,15 +133,10 @@ impl State {
         self.capacity.spend_output(&mut record, turn.stamp);
         let Some(job) = self.job(&record.job).cloned() else { return };
         let mut job = (*job).clone();
-        if !is_planted(Fault::FoundAgainStaysAnError) {
-            job.error_count = job.error_count.saturating_sub(1);
-        }
+        job.error_count = job.error_count.saturating_sub(1);
         count(&mut job, record.outcome, turn.stamp);
         if self.level >= Level::RULES {
             self.change_tally(&record.job, |it| it.correct(lost_at, record.outcome, turn.stamp));
-        }
-        if is_planted(Fault::TotalThatFalls) {
-            self.alerts.uncount_lost();
         }
         let first = record.first_lost();
         let later = self.open_of(&job).find(|other| other.first_lost() == first).map(|it| it.id);
@@ -174,8 +165,7 @@ impl State {
             job.status = group.status();
         }
         // A run that still counts as failed on another node was announced already.
-        let is_quiet =
-            self.level >= Level::QUIET_CORRECTIONS && !is_planted(Fault::SuccessAnnouncedAsFailure);
+        let is_quiet = self.level >= Level::QUIET_CORRECTIONS;
         if job.status != before && (job.status == JobStatus::Success || !is_quiet) {
             self.notice_end(turn.stamp, &job, before, &record);
         }

@@ -23,7 +23,6 @@ use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values;
 use crate::jobs::run_values::{Precision, Values};
 use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::Admission;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -158,7 +157,7 @@ fn result_of(run: &WorkflowRun) -> RunResult {
     let mut failures = run.failures();
     let reason = match (failures.next(), failures.count()) {
         // A repeat from another step keeps those that were blocked, for example by a cancel.
-        (None, _) if run.cancels == 0 && !is_planted(Fault::BlockedStepHidden) => {
+        (None, _) if run.cancels == 0 => {
             let blocked = run.iter().find(|(_, it)| it.status == StepStatus::Blocked);
             let say = |name| format!("step {name} has not run: repeat the run from that step");
             blocked.map(|(step, _)| say(&step.name)).unwrap_or_default()
@@ -276,7 +275,7 @@ impl State {
             self.edit_run(turn, step.run, |run| {
                 match (&record.node, record.outcome) {
                     // The attempt that has succeeded first has given the results.
-                    _ if record.is_spare() && !is_planted(Fault::LaterAttemptGivesResults) => {}
+                    _ if record.is_spare() => {}
                     (Some(node), Outcome::Succeeded) => run.on_success(part, &node.name, &results),
                     (_, outcome) if is_last && outcome != Outcome::Succeeded => {
                         run.on_failure(part, &record.reason);

@@ -10,7 +10,6 @@ use crate::id::LogIndex;
 use crate::jobs::access::Role;
 use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::execution::Trigger;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Reject};
@@ -48,7 +47,7 @@ impl State {
         debug_assert!(turn.changes.is_empty(), "a rollback would drop earlier changes");
         let before = self.clone();
         let result = edit(self, turn);
-        if result.is_err() && !is_planted(Fault::BatchSavedInPart) {
+        if result.is_err() {
             *self = before;
             turn.changes.clear();
             turn.edits.clear();
@@ -90,9 +89,7 @@ impl State {
 
     /// Returns whether the job or setting of an edit is as its client saw it.
     pub(super) fn meets_condition(&self, edit: &Edit) -> bool {
-        let is_secret = matches!(edit.before.definition, Definition::Secret(..));
         self.item(&edit.before.definition) == edit.before
-            || (is_secret && is_planted(Fault::RekeyOverwritesASecret))
     }
 
     /// Carries out one edit, if the role of the client allows it.

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::id::ExecutionId;
 use crate::jobs::job::JobSpec;
 use crate::jobs::teams::Teams;
-use crate::planted::{Fault, is_planted};
 use crate::state::collections::Counters;
 
 /// The most open executions of one job. When it is reached, scheduled times are skipped until some
@@ -113,10 +112,9 @@ impl Limits {
         if self.max.is_empty() || self.held.contains_key(&run) {
             return None;
         }
-        let more = u32::from(is_planted(Fault::LimitOffByOne));
         let mut limits = self.of(spec).into_iter();
         limits
-            .find(|(label, max)| self.count(label) >= max.saturating_add(more))
+            .find(|(label, max)| self.count(label) >= *max)
             .map(|(label, max)| Reached { label, max })
     }
 
@@ -151,7 +149,6 @@ impl Limits {
     /// Returns how many more runs with this label may start now.
     pub(crate) fn room(&self, label: &str) -> u32 {
         let max = self.max.get(label).copied().unwrap_or(u32::MAX);
-        let max = max.saturating_add(u32::from(is_planted(Fault::LimitOffByOne)));
         max.saturating_sub(self.count(label))
     }
 

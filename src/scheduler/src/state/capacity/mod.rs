@@ -21,7 +21,6 @@ use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::nodes::KnownNode;
-use crate::planted::{Fault, is_planted};
 use crate::state::collections::{Counters, readers};
 use crate::time::Wall;
 
@@ -150,9 +149,7 @@ impl Capacity {
     /// Adapts pauses and nodes to a clock that was set to `to`.
     pub(crate) fn set_clock(&mut self, to: Wall, moved: impl Fn(Wall) -> Wall) {
         self.known_nodes.move_times(moved);
-        if !is_planted(Fault::PauseStaysAhead) {
-            self.pauses.put_back(to);
-        }
+        self.pauses.put_back(to);
     }
 
     /// Keeps the limits and pauses of only some labels and jobs, for the view of a role.

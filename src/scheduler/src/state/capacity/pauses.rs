@@ -22,7 +22,6 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::lineage::Rename;
 use crate::jobs::pause_scope::Scope;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::time::Wall;
 
 /// The most pauses that can be in force at once.
@@ -255,8 +254,7 @@ impl Pauses {
     /// Ends a pause, now or at its own end if that has passed. Returns false if there was none.
     pub(crate) fn end(&mut self, scope: &Scope, now: Wall) -> bool {
         let Some(pause) = self.remove(scope) else { return false };
-        let end = pause.until.filter(|_| !is_planted(Fault::PauseEndsWithItsEntry));
-        let until = end.map_or(now, |end| end.min(now));
+        let until = pause.until.map_or(now, |end| end.min(now));
         self.past.push_back(Pause { until: Some(until), ..pause });
         true
     }

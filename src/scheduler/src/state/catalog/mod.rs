@@ -23,7 +23,6 @@ use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Misfire;
 use crate::jobs::run_status::JobStatus;
-use crate::planted::{Fault, is_planted};
 use crate::schedule::Zones;
 use crate::state::capacity::pauses::Pauses;
 use crate::state::collections::{Counters, only, readers};
@@ -100,7 +99,6 @@ impl Catalog {
         self.timetable.division != Division::Exact
             && !pauses.is_empty()
             && self.jobs.get(name).is_some_and(|job| pauses.of_job(&job.spec).is_some())
-            && !is_planted(Fault::PauseWaitsForItsPass)
     }
 
     /// Lists a job or takes it off the list, after its pauses have changed.

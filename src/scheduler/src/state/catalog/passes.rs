@@ -22,7 +22,6 @@ use super::timetable::Division;
 use crate::id::{JobName, Revision};
 use crate::jobs::job::Job;
 use crate::planted::stress::{Limit, limit, spend};
-use crate::planted::{Fault, is_planted};
 use crate::state::capacity::pauses::Pauses;
 use crate::state::level::Level;
 use crate::time::Wall;
@@ -110,9 +109,7 @@ impl Catalog {
     }
 
     pub(crate) fn needs_steps(&self, level: Level) -> bool {
-        level >= Level::PASSES
-            && self.jobs.len() > limit(Limit::PassJobs, PASS_JOBS_MAX)
-            && !is_planted(Fault::AllJobsInOneStep)
+        level >= Level::PASSES && self.jobs.len() > limit(Limit::PassJobs, PASS_JOBS_MAX)
     }
 
     /// Leaves it to the pass to give new times to the jobs that are older than `revision`.

@@ -19,7 +19,6 @@ use crate::id::{ExecutionId, JobName};
 use crate::jobs::lineage::{Lineage, Origins, Rename};
 use crate::jobs::options::RunOn;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::reasons::Reason;
 use crate::time::Wall;
 
@@ -289,12 +288,7 @@ impl Join {
             let is_any = |Held { end, key, .. }: &Held| {
                 key.is_empty() && (end.is_skip() || end.lineage.time >= time)
             };
-            let fits = |held: &Held| {
-                key.is_empty()
-                    || is_any(held)
-                    || is_same_run(&key, &held.key)
-                    || is_planted(Fault::JoinMixesRuns)
-            };
+            let fits = |held: &Held| key.is_empty() || is_any(held) || is_same_run(&key, &held.key);
             let is_it = |held: &Held| held.end.job == **parent && counts(held) && fits(held);
             let at = self.ends.iter().rposition(is_it)?;
             add_newer(&mut key, &self.ends[at].key);

@@ -16,7 +16,6 @@ use crate::jobs::execution::Target;
 use crate::jobs::job::JobSpec;
 use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::nodes::{KnownNode, NodeLimits};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::lack_among;
 use crate::state::capacity::run_queues::Need;
@@ -84,8 +83,7 @@ impl State {
 
     /// Returns whether a node has this many free slots.
     pub(crate) fn has_room(&self, target: &Target, slots: u32) -> bool {
-        let more = u32::from(is_planted(Fault::SlotTooMany));
-        let after = self.slots_in_use(target.id).saturating_add(slots).saturating_sub(more);
+        let after = self.slots_in_use(target.id).saturating_add(slots);
         self.limits_of_target(target).can_hold(after)
     }
 
@@ -99,7 +97,6 @@ impl State {
             Need::Node(id) => *id == target.id,
         };
         let mut lanes = self.capacity.queues().queues.keys();
-        self.has_room(target, slots)
-            && (!lanes.any(|lane| wants_it(&lane.need)) || is_planted(Fault::NewRunJumpsTheQueue))
+        self.has_room(target, slots) && !lanes.any(|lane| wants_it(&lane.need))
     }
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use crate::id::JobName;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 pub use crate::state::alerts::RULES_MAX;
 use crate::state::alerts::outlet::NotificationQueue;
@@ -21,6 +20,6 @@ impl State {
 
     /// Returns whether a rule may hear of a job. That of a team hears only of the team's jobs.
     pub(crate) fn may_tell(&self, rule: &str, job: &JobName) -> bool {
-        !self.teams().is_foreign(rule, job.as_str()) || is_planted(Fault::RuleHearsOfAllTeams)
+        !self.teams().is_foreign(rule, job.as_str())
     }
 }

@@ -13,7 +13,6 @@ use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::Misfire;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::admission::{WaitKind, deadline};
 use crate::state::capacity::run_queues::Lane;
@@ -47,12 +46,10 @@ impl Ranking<'_> {
         let half = deadline(self.state, own, WaitKind::Open, self.grace) / 2;
         let ready = self.state.open_execution(id).map(|it| it.ready_at());
         ready.is_some_and(|at| self.now.saturating_since(at) >= half)
-            && !is_planted(Fault::LowPriorityStarves)
     }
 
     fn of(&self, lane: &Lane, id: ExecutionId) -> Rank {
-        let is_raised = lane.priority < self.highest
-            && (self.has_waited_long(lane, id) || is_planted(Fault::PriorityIgnored));
+        let is_raised = lane.priority < self.highest && self.has_waited_long(lane, id);
         // A retry is as old as its run, so it does not get in line for slots a second time.
         let is_retry = lane.are_retries && self.state.has_limited_nodes();
         let run = is_retry.then(|| self.state.open_execution(id)).flatten().map(|it| it.group);
@@ -128,7 +125,6 @@ impl State {
         // First the team that has gone longest without a place in a shared limit that has room.
         let last_turn = |(name, team): &(&String, TeamQueues<'_>)| {
             let spent = self.capacity.accounts().spent.get(*name);
-            let spent = spent.filter(|_| !is_planted(Fault::TeamsTakeNoTurns));
             let labels = team.firsts.values().flat_map(|(lane, _)| lane.labels.iter());
             let open = labels.filter(|it| self.is_shared(it) && self.limits().room(it) > 0);
             let turn = open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min();

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::id::JobName;
 use crate::planted::stress::{Limit, limit};
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 pub use crate::state::capacity::team_accounts::Usage;
 use crate::state::capacity::team_accounts::minute_of;
@@ -32,10 +31,8 @@ impl State {
     pub(crate) fn room_of(&self, team: &str, now: Wall) -> [u32; 2] {
         let quotas = self.teams().get(team).map(|team| team.quotas).unwrap_or_default();
         let used = self.usage(team, now);
-        let more = u32::from(is_planted(Fault::QuotaOffByOne));
-        [(quotas.runs, used.runs), (quotas.runs_per_minute, used.runs_this_minute)].map(
-            |(most, used)| most.map_or(u32::MAX, |it| it.saturating_add(more).saturating_sub(used)),
-        )
+        [(quotas.runs, used.runs), (quotas.runs_per_minute, used.runs_this_minute)]
+            .map(|(most, used)| most.map_or(u32::MAX, |it| it.saturating_sub(used)))
     }
 
     /// Returns how many runs of its team are ahead of a new run of a job, if it has quotas of runs.

@@ -12,7 +12,6 @@ use crate::jobs::definitions::DefinitionKind;
 use crate::jobs::job::JobSpec;
 use crate::jobs::notifications::Notify;
 use crate::jobs::wildcard::matches;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 use crate::state::alerts::RULES_MAX;
 use crate::state::capacity::limits::LIMITS_MAX;
@@ -42,8 +41,7 @@ impl State {
     /// Checks that a restricted role may save a job.
     pub(super) fn check_save(&self, role: &Role, spec: &JobSpec) -> Result<(), Denial> {
         if !role.covers(spec) {
-            let is_told = is_planted(Fault::TakenNameTold) && self.job(&spec.name).is_some();
-            return Err(if is_told { Denial::Hidden } else { Denial::NotCovered });
+            return Err(Denial::NotCovered);
         }
         self.check_commands(role, &spec.name, spec.secret_names())?;
         let known = self.catalog.parents_of(&spec.name);

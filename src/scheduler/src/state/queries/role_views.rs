@@ -13,7 +13,6 @@ use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::options::Rules;
 use crate::jobs::pause_scope::Scope;
-use crate::planted::{Fault, is_planted};
 use crate::state::alerts::Alerts;
 use crate::state::alerts::run_counts::DailyCounts;
 use crate::state::capacity::Capacity;
@@ -69,7 +68,6 @@ impl State {
             _ if !role.is_of_teams() => !is_owned || self.lies_in_team(role, name),
             DefinitionKind::Notification => rank == Some(Rank::Admin),
             DefinitionKind::Secret => rank >= Some(Rank::Editor),
-            DefinitionKind::Calendar if is_planted(Fault::CalendarsOfAllTeamsListed) => true,
             DefinitionKind::Timezone
             | DefinitionKind::Misfire
             | DefinitionKind::Calendar
@@ -167,9 +165,6 @@ impl State {
         for spent in spent.values() {
             tally.add(&spent.days);
             totals.add(&spent.totals);
-        }
-        if is_planted(Fault::RunsOfAllTeamsCounted) {
-            (tally, totals) = (self.tally().clone(), *self.totals());
         }
         // Also for a viewer, whose plans and explanations need to know that they exist.
         let secrets = only(self.security.secrets(), |name| is_own(name));

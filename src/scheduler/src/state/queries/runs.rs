@@ -7,7 +7,6 @@ use crate::jobs::backfill::Backfill;
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::workflow_run::WorkflowRun;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 
 impl State {
@@ -38,11 +37,6 @@ impl State {
         let job = self.job(&record.job).filter(|job| job.created == record.job_created)?;
         let Some(step) = &record.course.step else { return Some(Arc::clone(job)) };
         let run = self.workflow_run(step.run).filter(|run| run.round == step.round)?;
-        if is_planted(Fault::ActiveRunTakesNewSteps)
-            && let Some(new) = job.spec.rules().steps.all().get(step.position)
-        {
-            return Some(Arc::new(job.of_step(new, &run.inherited)));
-        }
         Some(Arc::new(job.of_step(run.step(step.position)?.0, &run.inherited)))
     }
 

@@ -8,7 +8,6 @@ use crate::executors::secret_refs::names;
 use crate::id::JobName;
 use crate::jobs::secrets::Secret;
 use crate::jobs::wildcard::matches;
-use crate::planted::{Fault, is_planted};
 use crate::state::State;
 pub use crate::state::security::SECRETS_MAX;
 
@@ -31,15 +30,13 @@ impl State {
     ) -> BTreeMap<String, Vec<u8>> {
         let may_use = |secret: &&Arc<Secret>| {
             let is_it = |pattern: &String| matches(pattern, job.as_str());
-            secret.jobs.is_empty()
-                || secret.jobs.iter().any(is_it)
-                || (secret.jobs.len() == 1 && is_planted(Fault::SecretForEveryJob))
+            secret.jobs.is_empty() || secret.jobs.iter().any(is_it)
         };
         let found = texts.flat_map(names).filter_map(|name| {
-            let is_foreign = self.teams().is_foreign(name, job.as_str());
-            let secret = self.secret(name).filter(may_use).filter(|it| it.is_for_jobs());
-            let secret =
-                secret.filter(|_| !is_foreign || is_planted(Fault::SecretOfAnotherTeam))?;
+            if self.teams().is_foreign(name, job.as_str()) {
+                return None;
+            }
+            let secret = self.secret(name).filter(may_use).filter(|it| it.is_for_jobs())?;
             Some((name.to_owned(), secret.sealed.clone()))
         });
         found.collect()

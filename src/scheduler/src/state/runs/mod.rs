@@ -13,7 +13,6 @@ use crate::jobs::execution::{Execution, Outcome, Recovery};
 use crate::jobs::job::Job;
 use crate::jobs::lineage::Lineage;
 use crate::jobs::run_status::Group;
-use crate::planted::{Fault, is_planted};
 use crate::state::collections::readers;
 use crate::time::Wall;
 
@@ -145,9 +144,7 @@ impl Runs {
     pub(crate) fn move_times(&mut self, moved: impl Fn(Wall) -> Wall) {
         for id in self.open.keys().copied().collect::<Vec<_>>() {
             self.edit(id, |record| {
-                if record.attempt == 1 || !is_planted(Fault::RetryWaitsForTheOldClock) {
-                    record.not_before = moved(record.not_before);
-                }
+                record.not_before = moved(record.not_before);
                 record.started_at = record.started_at.map(&moved);
             });
         }

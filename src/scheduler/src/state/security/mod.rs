@@ -10,7 +10,6 @@ use crate::jobs::access::{Access, AccessChange, TOKENS_MAX};
 use crate::jobs::definitions::Definition;
 use crate::jobs::secrets::Secret;
 use crate::jobs::teams::{TEAMS_MAX, Team};
-use crate::planted::{Fault, is_planted};
 use crate::state::collections::readers;
 use crate::state::command_result::Reject;
 
@@ -62,9 +61,7 @@ impl Security {
             }
             AccessChange::DropRole { name } => {
                 access.roles.get(name).ok_or(Reject::RuleNotFound)?;
-                if access.tokens.values().any(|token| token.role == *name)
-                    && !is_planted(Fault::RoleInUseDeleted)
-                {
+                if access.tokens.values().any(|token| token.role == *name) {
                     return Err(Reject::RoleInUse);
                 }
             }

@@ -16,7 +16,6 @@ use super::Writes;
 use crate::collections::persistent_map;
 use crate::id::CommandId;
 use crate::jobs::definitions::Edit;
-use crate::planted::{Fault, is_planted};
 use crate::state::command::{Command, Timing};
 use crate::state::command_properties::ChangedTimes;
 use crate::state::command_result::Reject;
@@ -64,7 +63,7 @@ impl Writes {
         now: Wall,
     ) -> Result<Option<Vec<Edits>>, Reject> {
         let mut parts = self.staged.open.remove(&part.transaction).unwrap_or_default().parts;
-        if parts.len() != part.number as usize && !is_planted(Fault::CommitWithoutDroppedParts) {
+        if parts.len() != part.number as usize {
             return Err(Reject::PartsDropped);
         }
         if part.is_last {

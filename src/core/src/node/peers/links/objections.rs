@@ -7,7 +7,6 @@ use crate::node::io::Identity;
 use crate::node::peers::message::{Hello, Message};
 use crate::node::replica::{Admitted, Known};
 use crate::node::storage::Met;
-use crate::planted::{Fault, is_planted};
 
 /// The reason why a node is refused.
 #[derive(Debug)]
@@ -108,7 +107,7 @@ impl Links {
                 // An agent that dials out has no address that would tell it from a copy.
                 && (peer.hello.peer_addr != hello.peer_addr || hello.dials_out)
         });
-        twin.filter(|_| !is_planted(Fault::CopyAccepted)).map(|peer| {
+        twin.map(|peer| {
             let at = &peer.hello.peer_addr;
             format!("{} runs at {at}: this is a copy of its data directory", hello.name)
         })
