@@ -163,7 +163,7 @@ impl Workshop {
             .arg(&self.dir)
             .arg(format!("--config=patch.crates-io.openraft.path={}", quoted(&openraft)))
             .env("CARGO_BUILD_BUILD_DIR", self.workspace.join(shared))
-            // Cargo keeps the results of each wrapper apart, so no edited crate replaces a real one.
+            // Cargo keeps the results of each wrapper apart: no edited crate replaces a real one.
             .env("RUSTC_WORKSPACE_WRAPPER", "env");
         // As in a release: a checker has to find the fault, and an assertion would come first.
         for profile in ["profile.test", "profile.test.package.openraft"] {

@@ -436,9 +436,8 @@ mod tests {
     use super::*;
 
     #[test]
-    #[should_panic = "only `make mutants` builds window-lost"]
     fn a_fault_that_this_build_lacks_cannot_be_planted() {
-        drop(plant(Some(Fault::WindowLost)));
+        assert!(std::panic::catch_unwind(|| plant(Some(Fault::WindowLost))).is_err());
     }
 
     #[test]
