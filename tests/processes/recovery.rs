@@ -213,6 +213,7 @@ fn a_server_with_a_damaged_log_is_refused_repaired_and_comes_back_as_a_new_one()
     assert!(said.contains("DAMAGED") && said.contains("segment 1, byte"), "{said}");
     let said = expect(0, &["log", "inspect", &dir]);
     assert!(said.contains(&format!("To repair it: cronclave log repair {dir}")), "{said}");
+    assert!(said.contains("A single server needs a backup"), "{said}");
     let said = expect(0, &["log", "inspect", "--json", &dir]);
     let seen: Value = serde_json::from_str(&said).unwrap_or_else(|e| panic!("{e}: {said}"));
     assert_eq!(seen["damage"][0]["segment"], 1, "{said}");

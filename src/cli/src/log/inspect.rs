@@ -97,7 +97,15 @@ fn fail_if_damaged(inspection: &Inspection) -> Result<(), ExitError> {
     let (Some(first), Some(repair)) = (inspection.damage.first(), &inspection.repair) else {
         return Ok(());
     };
-    Err(ExitError::Damaged(format!("{}. To repair it: {repair}", first.describe())))
+    Err(ExitError::Damaged(format!("{}. {}", first.describe(), advice(repair, &inspection.path))))
+}
+
+fn advice(repair: &str, dir: &str) -> String {
+    format!(
+        "To repair it: {repair}\nThat fetches all data from the other servers. A single server \
+         needs a backup instead, or continues with what is left after `cronclave raft recover \
+         {dir} --unsafe`"
+    )
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -294,7 +302,7 @@ fn troubles(inspection: &Inspection) -> String {
     }
     match &inspection.repair {
         Some(repair) => {
-            let _ = writeln!(text, "\nTo repair it: {repair}");
+            let _ = writeln!(text, "\n{}", advice(repair, &inspection.path));
         }
         None => text.push_str("\nNothing is damaged.\n"),
     }
