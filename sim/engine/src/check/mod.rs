@@ -47,7 +47,7 @@
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
 //! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
-//! `dialling out`, `cluster clock` and `failed syncs`.
+//! `dialling out`, `cluster clock`, `failed syncs` and `stops`.
 
 mod applied_entry;
 mod checkers;

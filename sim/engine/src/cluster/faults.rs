@@ -137,6 +137,7 @@ impl Sim {
 
     fn stop(&mut self, host: usize) {
         self.time_planned_stop(host);
+        self.note_stop(host, DRAIN);
         if let Some(host) = &mut self.machines[host].host {
             host.stops = Some(AfterStop::StayDown);
         }
@@ -452,6 +453,7 @@ impl Sim {
     }
 
     fn leave(&mut self, host: usize) {
+        self.node_checks.has_leavers = true;
         if self.machines[host].host.is_some() {
             self.see_leave(host);
             self.health.calm_leave = self.calm_since().map(|_| (host, self.steps_done));
@@ -461,6 +463,7 @@ impl Sim {
     }
 
     fn remove(&mut self, host: usize) {
+        self.node_checks.has_leavers = true;
         let runs = |&other: &usize| {
             other != host && self.options.is_server(other) && self.machines[other].host.is_some()
         };

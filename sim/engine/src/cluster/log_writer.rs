@@ -59,6 +59,7 @@ impl Sim {
     pub(super) fn persist(&mut self, index: usize, write: WriteId, records: Vec<Record>) {
         let records = self.layer.records(records);
         self.tell_removals(index, &records);
+        self.check_stop(index, &records);
         if self.layer.completes_early() {
             self.give(index, Input::Persisted { write });
         }

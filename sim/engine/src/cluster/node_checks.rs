@@ -5,12 +5,17 @@
 //!   a wrong time, whatever the clocks of agents show.
 //! - `failed syncs`: what a node reads at its start is on the disk before the node relies on it,
 //!   also if a failed sync has left it only in memory.
+//! - `stops`: the stop of a node fails no execution before its drain timeout is over.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cronclave_core::codec::record::Recovered;
+use cronclave_core::codec::record::{Record, Recovered};
+use cronclave_core::dispatch::agent::NODE_STOPPED;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::node::{end_in, order_in};
 use cronclave_core::state::level::Level;
-use cronclave_core::time::Wall;
+use cronclave_core::time::{Mono, Wall};
 
 use super::Sim;
 use super::machine::host_name;
@@ -27,6 +32,12 @@ pub(super) struct NodeChecks {
     pub(super) had_wrong_clock: bool,
     /// The latest time that the cluster's clock has shown.
     clock: Wall,
+    /// The end of the drain timeout by the node's clock, for each machine and life with a stop.
+    drains: BTreeMap<(usize, u64), Mono>,
+    /// The executions that have no result yet, with the life of the node that has accepted them.
+    accepted: BTreeSet<(ExecutionId, u64)>,
+    /// Whether a node was asked to leave. Its drain timeout begins at a time that is not known.
+    pub(super) has_leavers: bool,
 }
 
 impl Sim {
@@ -59,6 +70,30 @@ impl Sim {
             let text =
                 format!("the cluster's clock shows {stamp}, but those of all servers {wall}");
             self.violated("cluster clock", &text);
+        }
+    }
+
+    /// The node on `host` is told to stop, and may wait this long for its executions.
+    pub(super) fn note_stop(&mut self, host: usize, drain: Duration) {
+        let machine = &self.machines[host];
+        let until = machine.clock.now(self.now).mono + drain;
+        self.node_checks.drains.entry((host, machine.life)).or_insert(until);
+    }
+
+    /// Checks the results among the records that the node on `host` writes.
+    pub(super) fn check_stop(&mut self, host: usize, records: &[Record]) {
+        let (life, now) = (self.machines[host].life, self.machines[host].clock.now(self.now).mono);
+        for record in records {
+            let (Record::Local(bytes), checks) = (record, &mut self.node_checks) else { continue };
+            checks.accepted.extend(order_in(record).map(|(id, _)| (id, life)));
+            let ended = end_in(record).filter(|id| checks.accepted.remove(&(*id, life)));
+            let has_time = checks.drains.get(&(host, life)).is_some_and(|until| now < *until);
+            if let Some(id) = ended.filter(|_| has_time && !checks.has_leavers)
+                && String::from_utf8_lossy(bytes).contains(NODE_STOPPED)
+            {
+                let name = host_name(host);
+                self.violated("stops", &format!("{name} fails {id} before its drain timeout"));
+            }
         }
     }
 
