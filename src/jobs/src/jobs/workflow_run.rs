@@ -13,18 +13,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, NodeName, Revision};
 use crate::jobs::options::steps::{Inherited, Source, Step, StepRunOn, Steps};
-use crate::jobs::run_details::RunTimes;
-use crate::jobs::run_details::StepExecution;
+use crate::jobs::run_details::{RunTimes, StepExecution};
 use crate::jobs::run_values::{self, Datum, Values};
 use crate::jobs::text_ends::head;
 use crate::time::Wall;
 
 mod decisions;
+mod error;
 mod repeat;
 #[cfg(test)]
 mod tests;
 
 pub use decisions::Event;
+pub use error::WorkflowError;
 pub use repeat::{ROUNDS_MAX, RepeatFrom};
 
 /// The most bytes of the results and elements of one run.
@@ -218,20 +219,24 @@ impl WorkflowRun {
     /// # Errors
     /// If there is none, with the reason.
     #[doc(hidden)]
-    pub fn value(&self, source: &Source) -> Result<Datum, String> {
-        let missing = |why: &str| format!("{source} is missing{why}");
+    pub fn value(&self, source: &Source) -> Result<Datum, WorkflowError> {
         let (step, name) = match source {
             Source::Param(name) => {
-                return self.params.get(name).cloned().ok_or_else(|| missing(""));
+                let missing = || WorkflowError::MissingParameter(source.clone());
+                return self.params.get(name).cloned().ok_or_else(missing);
             }
             Source::Result(step, name) => (step, name),
         };
-        let at = self.definition.find(step)?;
-        self.result(at, name).ok_or_else(|| match self.step(at).map(|(_, it)| it.status) {
-            Some(StepStatus::Failed) => missing(&format!(": {step} has failed")),
-            Some(StepStatus::LeftOut) => missing(&format!(": {step} was left out")),
-            Some(StepStatus::Blocked) => missing(&format!(": {step} was blocked")),
-            Some(_) | None => missing(&format!(": {step} has not given it")),
+        let at = self.definition.find(step).map_err(WorkflowError::UnknownStep)?;
+        self.result(at, name).ok_or_else(|| WorkflowError::MissingResult {
+            value: source.clone(),
+            step: step.clone(),
+            ending: match self.step(at).map(|(_, it)| it.status) {
+                Some(StepStatus::Failed) => "has failed",
+                Some(StepStatus::LeftOut) => "was left out",
+                Some(StepStatus::Blocked) => "was blocked",
+                Some(_) | None => "has not given it",
+            },
         })
     }
 
@@ -291,24 +296,21 @@ impl WorkflowRun {
     /// # Errors
     /// If one is missing, or they are too large.
     #[doc(hidden)]
-    pub fn declared(&self, at: usize, given: &Values) -> Result<Values, String> {
+    pub fn declared(&self, at: usize, given: &Values) -> Result<Values, WorkflowError> {
         let names = self.step(at).into_iter().flat_map(|(step, _)| step.results.keys());
         let take = |name: &String| match given.get(name) {
             Some(datum) => Ok((name.clone(), datum.clone())),
-            None => Err(format!("it has not given its result {name}")),
+            None => Err(WorkflowError::ResultNotGiven(name.clone())),
         };
         let results: Values = names.map(take).collect::<Result<_, _>>()?;
-        run_values::check_results(&results)?;
+        run_values::check_results(&results).map_err(WorkflowError::InvalidResults)?;
         self.check_room(run_values::len_of(&results)).map(|()| results)
     }
 
-    fn check_room(&self, more: usize) -> Result<(), String> {
+    fn check_room(&self, more: usize) -> Result<(), WorkflowError> {
         match self.results_len.saturating_add(more) {
             0..=RUN_RESULTS_LEN_MAX => Ok(()),
-            _ => Err(format!(
-                "the results and elements of the run would have more than {} MiB",
-                RUN_RESULTS_LEN_MAX >> 20
-            )),
+            _ => Err(WorkflowError::TooLarge { max: RUN_RESULTS_LEN_MAX }),
         }
     }
 

@@ -61,7 +61,9 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
             let results = match &steps.all()[at] {
                 step if run.is_cancelled(step) => Err("cancelled".to_owned()),
                 _ if fails => Err("invented failure".to_owned()),
-                step => run.declared(at, &results_of(steps.all(), step, &given)?),
+                step => {
+                    run.declared(at, &results_of(steps.all(), step, &given)?).map_err(String::from)
+                }
             };
             match &results {
                 Ok(results) => run.on_success((at, part), &node, results),

@@ -278,9 +278,11 @@ impl Leader {
         nodes: &[NodeView],
     ) -> Result<Claim, String> {
         self.claim_manual_in(&State::default(), stamp, job, nodes)
+            .ok_or_else(|| no_node_for(&job.spec, nodes))
     }
 
-    /// As [`Self::claim_manual`], on the nodes that have the most room in `state`.
+    /// As [`Self::claim_manual`], on the nodes that have the most room in `state`. If there is none,
+    /// [`no_node_for`] says why.
     #[doc(hidden)]
     pub fn claim_manual_in(
         &mut self,
@@ -288,10 +290,9 @@ impl Leader {
         stamp: Wall,
         job: &Job,
         nodes: &[NodeView],
-    ) -> Result<Claim, String> {
-        let targets =
-            self.choose_for(state, job, nodes).ok_or_else(|| no_node_for(&job.spec, nodes))?;
-        Ok(Claim {
+    ) -> Option<Claim> {
+        let targets = self.choose_for(state, job, nodes)?;
+        Some(Claim {
             job: job.spec.name.clone(),
             revision: job.revision,
             trigger: Trigger::Manual,
@@ -371,7 +372,7 @@ fn with_tags<'a>(
 }
 
 /// Returns why none of `nodes` can run a job.
-fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
+pub fn no_node_for(spec: &JobSpec, nodes: &[NodeView]) -> String {
     let found = matching(spec, nodes).0;
     if !found.iter().any(|node| node.limits.can_hold(spec.slots()))
         && let Some(largest) = found.iter().filter_map(|node| node.limits.max_runs).max()

@@ -75,7 +75,8 @@ pub fn plan(
         }
     };
     let next = WorkflowRun::new(definition, run.times.clone(), params);
-    let round = Arc::new(run.repeated(next, from).map_err(RepeatError::Impossible)?);
+    let round =
+        Arc::new(run.repeated(next, from).map_err(|it| RepeatError::Impossible(it.into()))?);
     let mut record = Execution { output: Arc::from(""), ..record.clone() };
     record.course.workflow = None;
     let read_at = state.applied().unwrap_or_default();

@@ -95,7 +95,9 @@ impl Known<'_> {
             (Subject::Param(name), _) => {
                 self.params.get(&name).cloned().ok_or(format!("the parameter {name} is missing"))
             }
-            (Subject::Result { step, name }, Some(run)) => run.value(&Source::Result(step, name)),
+            (Subject::Result { step, name }, Some(run)) => {
+                Ok(run.value(&Source::Result(step, name))?)
+            }
             (Subject::Result { .. }, None) => Err("only steps can refer to results".to_owned()),
             (other, _) => Err(format!("{other:?} has no value")),
         }

@@ -1,9 +1,9 @@
 //! What a leader writes to the replicated state about the cluster itself: its id, its default time
 //! zone, its level, the notification rules of the configuration, and the nodes that have joined.
 
-use cronclave_scheduler::dispatch::plan::owners::FROM_SETTINGS;
-
 use std::collections::BTreeMap;
+
+use cronclave_scheduler::dispatch::plan::owners::FROM_SETTINGS;
 
 use super::proposals::Own;
 use super::{Context, Lead};

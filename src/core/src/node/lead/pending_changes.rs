@@ -1,8 +1,8 @@
 //! Changes that are in the leader's log and not yet in its state: [`PendingChanges`].
 
-use cronclave_scheduler::state::command_properties::ChangedTimes;
-
 use std::collections::{BTreeMap, BTreeSet};
+
+use cronclave_scheduler::state::command_properties::ChangedTimes;
 
 use crate::id::{CommandId, JobName};
 use crate::state::State;

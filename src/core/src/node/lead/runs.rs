@@ -2,10 +2,10 @@
 //! [`dispatch`](crate::dispatch::leader), proposes what this returns, and records the reports of
 //! the nodes.
 
-use cronclave_scheduler::state::node_table::KnownNodes;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use cronclave_scheduler::state::node_table::KnownNodes;
 
 use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading, Look};

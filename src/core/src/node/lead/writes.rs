@@ -9,12 +9,12 @@
 //! - An execution that waited gets its nodes by the definition that its job has at that time. While
 //!   a change of the job is in the log and not applied, the execution continues to wait.
 
-use cronclave_scheduler::dispatch::leader::{fits, in_entries};
-use cronclave_scheduler::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+use cronclave_scheduler::dispatch::leader::{fits, in_entries, no_node_for};
+use cronclave_scheduler::dispatch::plan::edits::{old_names, with_timings, with_timings_after};
 
 use super::known_nodes::node_command;
 use super::levels::{awaits_level, check_level};
@@ -265,7 +265,8 @@ impl Lead {
             Write::Batch(edits) => with_timings(state, edits, stamp).map(Command::Batch),
             Write::Part(part) => {
                 let staged = state.staged_before(part).map(|(edit, _)| edit);
-                let edits = with_timings_after(state, staged, &part.edits, stamp)?;
+                let edits = with_timings_after(state, staged, &part.edits, stamp)
+                    .map_err(|error| error.to_string())?;
                 Ok(Command::Transaction(part.with(edits)))
             }
             Write::Run(command) => Ok(Command::Run(command.clone())),
@@ -301,7 +302,9 @@ impl Lead {
             return Err("this node is no longer the leader".into());
         };
         let mut claim = match job {
-            Some(job) => leader.claim_manual_in(context.state, stamp, job, &nodes)?,
+            Some(job) => leader
+                .claim_manual_in(context.state, stamp, job, &nodes)
+                .ok_or_else(|| no_node_for(&job.spec, &nodes))?,
             // The job may exist in a newer state than this one, so the log decides whether there is
             // one.
             None => Claim {

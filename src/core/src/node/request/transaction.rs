@@ -1,9 +1,9 @@
 //! A change of any size, as a client hands it to a server: [`Transaction`].
 
-use cronclave_scheduler::state::transactions::PARTS_MAX;
-
 use std::collections::VecDeque;
 use std::time::Duration;
+
+use cronclave_scheduler::state::transactions::PARTS_MAX;
 
 use super::{Write, old_levels};
 use crate::dispatch::plan::edits::Plan;

@@ -13,10 +13,10 @@
 //! - The changes that are output before a snapshot or a read cover every entry that is applied by
 //!   then.
 
-use cronclave_jobs::jobs::run_values::len_of;
-
 use std::collections::VecDeque;
 use std::time::Duration;
+
+use cronclave_jobs::jobs::run_values::len_of;
 
 use crate::history::change::Change;
 use crate::history::query::Query;

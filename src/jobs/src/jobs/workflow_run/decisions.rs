@@ -196,7 +196,8 @@ impl WorkflowRun {
         }
         let parts = items.into_iter().map(|item| Part { item: Some(item), ..Part::default() });
         let parts: Vec<Part> = parts.collect();
-        self.check_room(parts.iter().map(Part::len).sum()).map(|()| parts)
+        self.check_room(parts.iter().map(Part::len).sum())?;
+        Ok(parts)
     }
 
     /// Begins the parts of an active step that have their turn, or ends the step.

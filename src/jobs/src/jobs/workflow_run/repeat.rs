@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::decisions::reads;
-use super::{Part, StepProgress, StepStatus, WorkflowRun};
+use super::{Part, StepProgress, StepStatus, WorkflowError, WorkflowRun};
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 
 /// The most rounds of one run.
@@ -31,17 +31,20 @@ impl WorkflowRun {
     /// # Errors
     /// If nothing would run, or a step would lack a value.
     #[doc(hidden)]
-    pub fn repeated(&self, mut next: Self, from: &RepeatFrom) -> Result<Self, String> {
+    pub fn repeated(&self, mut next: Self, from: &RepeatFrom) -> Result<Self, WorkflowError> {
         if self.round >= ROUNDS_MAX {
-            return Err(format!("the run has had {ROUNDS_MAX} rounds, which is the maximum"));
+            return Err(WorkflowError::TooManyRounds(ROUNDS_MAX));
         }
         let definition = next.definition.clone();
         let steps = definition.all();
         let earlier = |at: usize| self.step(self.definition.find(&steps[at].name).ok()?);
         let before: Vec<BTreeSet<usize>> =
             (0..steps.len()).map(|at| definition.before(at)).collect();
-        let chosen =
-            if let RepeatFrom::Step(name) = from { Some(definition.find(name)?) } else { None };
+        let chosen = if let RepeatFrom::Step(name) = from {
+            Some(definition.find(name).map_err(WorkflowError::UnknownStep)?)
+        } else {
+            None
+        };
         let is_first = |at: &usize| match (earlier(*at).map(|(_, it)| it.status), from) {
             (_, RepeatFrom::Start) | (None | Some(StepStatus::Pending | StepStatus::Active), _) => {
                 true
@@ -53,7 +56,7 @@ impl WorkflowRun {
         };
         let firsts: BTreeSet<usize> = (0..steps.len()).filter(is_first).collect();
         if firsts.is_empty() {
-            return Err("no step has failed: choose a step to repeat from, or all steps".to_owned());
+            return Err(WorkflowError::NothingFailed);
         }
         let follows = |at: usize| !before[at].is_disjoint(&firsts);
         let runs = |at: usize| {
@@ -96,17 +99,15 @@ impl WorkflowRun {
     }
 
     /// Checks that the kept steps have given in `earlier` what the pending ones read.
-    fn check_kept(&self, earlier: &Self) -> Result<(), String> {
+    fn check_kept(&self, earlier: &Self) -> Result<(), WorkflowError> {
         for (step, _) in self.iter().filter(|(_, it)| it.status == StepStatus::Pending) {
             let is_single = |at: &usize| !self.definition.has_many_nodes(*at, &self.inherited);
             if let Some((other, _)) =
                 step.same_node_as.filter(is_single).and_then(|at| self.step(at))
                 && self.nodes_for(step).len() > 1
             {
-                let (name, other) = (&step.name, &other.name);
-                return Err(format!(
-                    "step {name} needs one node, but {other} ran on several: repeat from {other}"
-                ));
+                let (step, other) = (step.name.clone(), other.name.clone());
+                return Err(WorkflowError::SeveralNodes { step, other });
             }
             let compared = step.conditions.iter().map(|it| (it.source.clone(), it.or.is_some()));
             let list = match &step.for_each {
@@ -123,10 +124,8 @@ impl WorkflowRun {
                     Err(_) => has_default,
                 };
                 if is_kept && !is_same() {
-                    let name = &step.name;
-                    return Err(format!(
-                        "step {name} needs {source}, which this run lacks: repeat from {giver}"
-                    ));
+                    let (step, giver) = (step.name.clone(), giver.clone());
+                    return Err(WorkflowError::ResultNotKept { step, value: source, giver });
                 }
             }
         }

@@ -10,6 +10,7 @@ use crate::jobs::access::{Denial, Role};
 use crate::jobs::definitions::{Definition, Edit, Item, Key};
 use crate::jobs::job::JobSpec;
 use crate::jobs::pause_scope::Scope;
+use crate::schedule::ScheduleError;
 use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::Reject;
@@ -197,7 +198,19 @@ pub fn with_timings(
     edits: &[Edit],
     stamp: Wall,
 ) -> Result<Vec<(Edit, Timing)>, String> {
-    with_timings_after(state, std::iter::empty(), edits, stamp)
+    with_timings_after(state, std::iter::empty(), edits, stamp).map_err(|error| error.to_string())
+}
+
+/// Why an edit has no first scheduled time.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TimingError {
+    /// The schedule of a job is not valid.
+    #[error("can't parse the schedule of {0}: {1}")]
+    Schedule(JobName, ScheduleError),
+    /// The new default time zone is not known.
+    #[error(transparent)]
+    Zone(ScheduleError),
 }
 
 /// As [`with_timings`], for edits that follow the `staged` ones.
@@ -206,7 +219,7 @@ pub fn with_timings_after<'a>(
     staged: impl Iterator<Item = &'a Edit> + Clone,
     edits: &'a [Edit],
     stamp: Wall,
-) -> Result<Vec<(Edit, Timing)>, String> {
+) -> Result<Vec<(Edit, Timing)>, TimingError> {
     // Renames, the time zone and the calendars come before the first job that is saved.
     let is_early = |edit: &&Edit| edit.after.job().is_none() || edit.renames().is_some();
     let all = staged.take_while(is_early).chain(edits);
@@ -219,9 +232,9 @@ pub fn with_timings_after<'a>(
             let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
             timing.anchor = kept.or(restored.map(|anchor| anchor.min(stamp))).unwrap_or(stamp);
             timing.next = first_after(&calendars, spec, stamp, timing.anchor)
-                .map_err(|error| format!("can't parse the schedule of {}: {error}", spec.name))?;
+                .map_err(|error| TimingError::Schedule(spec.name.clone(), error))?;
         } else if let Definition::Timezone(zone) = &edit.after.definition {
-            state.zones().get(zone).map_err(|error| error.to_string())?;
+            state.zones().get(zone).map_err(TimingError::Zone)?;
         }
         Ok((edit.clone(), timing))
     });

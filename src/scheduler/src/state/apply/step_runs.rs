@@ -239,6 +239,7 @@ impl State {
             Some(step) if self.awaits_part(record) => {
                 let run = self.workflow_run(step.run);
                 run.map_or(Ok(Values::new()), |run| run.declared(step.position, &result.results))
+                    .map_err(String::from)
             }
             Some(_) | None => {
                 run_values::check_results(&result.results).map(|()| result.results.clone())

@@ -1,8 +1,8 @@
 //! Problems that come from the fixed limits of a cluster.
 
-use cronclave_scheduler::state::{NODE_COUNT_MAX, State};
-
 use std::collections::{BTreeMap, BTreeSet};
+
+use cronclave_scheduler::state::{NODE_COUNT_MAX, State};
 
 use super::{Found, Known, LATE_AFTER, Severity, count_of, names};
 use crate::id::{JobName, NodeId, NodeName};

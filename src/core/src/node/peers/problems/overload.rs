@@ -1,9 +1,9 @@
 //! The problem that more runs are due than the cluster can start.
 
-use cronclave_scheduler::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
-
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+use cronclave_scheduler::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
 
 use super::{Found, Known, Severity, names};
 use crate::id::{JobName, NodeName};

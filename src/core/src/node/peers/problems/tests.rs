@@ -1,9 +1,9 @@
 //! Tests that each problem is found, and that a cluster that works as it was set up has none.
 
-use cronclave_scheduler::state::NODE_COUNT_MAX;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use cronclave_scheduler::state::NODE_COUNT_MAX;
 
 use super::*;
 use crate::collections::string_map::StringMap;

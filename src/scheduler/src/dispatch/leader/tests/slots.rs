@@ -53,7 +53,9 @@ impl Bench {
 
     fn ask(&mut self, job: &str) -> Result<Claim, String> {
         let job = self.state.jobs().find(|it| it.spec.name.as_str() == job).ok_or("no job")?;
-        self.leader.claim_manual_in(&self.state, self.now.wall, job, &self.nodes)
+        self.leader
+            .claim_manual_in(&self.state, self.now.wall, job, &self.nodes)
+            .ok_or_else(|| no_node_for(&job.spec, &self.nodes))
     }
 
     fn start(&mut self, jobs: &[&str]) {

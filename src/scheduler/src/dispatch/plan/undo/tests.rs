@@ -1,9 +1,9 @@
 //! Tests of the limits of the audit log.
 
+use std::sync::Arc;
+
 use cronclave_history::memory_backend::MemoryBackend;
 use cronclave_history::store::{DEEDS_LEN_MAX, Store};
-
-use std::sync::Arc;
 
 use crate::dispatch::plan::undo::{Changes, Past};
 use crate::history::audit_entry::{Act, AuditEntry, Author};
