@@ -366,6 +366,9 @@ impl From<Fault> for Detection {
             Fault::StartNotSealed => by(&["run ledger", "settles"])
                 .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 6..=6),
             Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
+            Fault::StopFailsAcceptedOrder => {
+                by(&["stops"]).plan("corpus/stop-while-an-order-is-synced").seen_in(CRONCLAVE)
+            }
             Fault::StopWithoutHandOver => by(&["failover"]).plan("scenarios/leaders_are_stopped"),
             Fault::YoungLeaderChoosesAtOnce => {
                 by(&["targets"]).plan("scenarios/servers_return_to_their_agents").seen_in(CRONCLAVE)

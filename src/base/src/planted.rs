@@ -342,6 +342,8 @@ faults! {
         StepAfterItsFirstParent = "step-after-its-first-parent",
         /// A leader that is asked to stop does not hand over its leadership.
         StopWithoutHandOver = "stop-without-hand-over",
+        /// A node that is told to stop fails an order that it is still syncing.
+        StopFailsAcceptedOrder = "stop-fails-accepted-order",
         /// A lost execution that has succeeded announces the failure of its run once more.
         SuccessAnnouncedAsFailure = "success-announced-as-failure",
         /// A torn record is read as if its checksum were right.
