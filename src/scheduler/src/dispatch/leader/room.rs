@@ -1,6 +1,6 @@
 //! Chooses among the matching nodes by their room: [`Room`].
 //!
-//! The leader only proposes. The [state](crate::state::node_slots) checks the slots again when the
+//! The leader only proposes. The state checks the slots again when the
 //! entry is applied, so a choice that is out of date makes a run wait, and never exceeds a limit.
 
 use std::cmp::Reverse;

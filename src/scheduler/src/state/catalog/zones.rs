@@ -1,4 +1,4 @@
-//! The time zone rules as data of the cluster. See [`Zones`] for what an update does to a zone.
+//! The time zone rules as data of the cluster. See `Zones` for what an update does to a zone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
