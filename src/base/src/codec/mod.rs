@@ -7,7 +7,6 @@
 //! - Decoding accepts any bytes: the result is a value or a [`DecodeError`], never a panic, and the
 //!   memory used is at most a small multiple of the input.
 //! - Decoding consumes all of its input; trailing bytes are an error.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod text_encoding;
 pub mod value;

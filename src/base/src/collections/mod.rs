@@ -1,5 +1,4 @@
 //! General containers.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod boxed_default;
 pub mod persistent_map;

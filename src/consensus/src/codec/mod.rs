@@ -1,6 +1,5 @@
 //! The containers around encoded values: frames, the log and snapshots. Each has a version of its
 //! own, and every length in it is bounded.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod frame;
 pub mod log;

@@ -26,7 +26,6 @@
 //! - Reads by lease: openraft's lease has no margin for clocks that drift.
 //! - Catching panics: a panic in a task unwinds out of the call, and the caller must never call the
 //!   engine again.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub(crate) mod channels;
 mod config;

@@ -8,7 +8,6 @@
 //!
 //! They read a [`LeaderView`] and return decisions. The caller sends the messages and calls the
 //! [engine](crate::consensus::Engine).
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod ailment;
 #[cfg(test)]

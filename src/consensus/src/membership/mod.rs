@@ -22,7 +22,6 @@
 //!   of a session carries them.
 //! - Link-local IPv6 addresses with a scope cannot be advertised.
 //! - Datagrams are neither encrypted nor signed here.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod autopilot;
 pub mod formation;

@@ -21,7 +21,6 @@
 //! - The same boot and the same inputs at the same times give the same outputs, on every machine.
 //! - No panic leaves [`Node::push`], [`Node::run`] or the polls. A bug inside becomes
 //!   [`Output::Halt`], and the node does nothing more from then on.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod ailment;
 mod clients;

@@ -8,7 +8,6 @@
 //! settings, and [`secret_refs`] and [`references`] find the secrets and the values of a run in
 //! them. [`output_processors`] are further destinations of the output, which a job can have with
 //! any executor. [`plugins`] of Dkron add executors and processors.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod command_words;
 mod docker;

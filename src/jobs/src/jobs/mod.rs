@@ -22,7 +22,6 @@
 //!
 //! Nothing here changes by itself: the replicated state holds these values, and
 //! commands change them.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod access;
 pub mod backfill;

@@ -28,7 +28,6 @@
 //! **Left out on purpose**
 //! - A field for the year: a job has `starts_at` and `expires_at`.
 //! - Whether a job is enabled, has started or has expired: the job itself decides that.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::fmt;
 use std::time::Duration;

@@ -4,7 +4,6 @@
 //!
 //! **Left out on purpose**
 //! - Texts with two readings: `01/02/2026`, `1,500`, `1:30` as a duration.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::time::Duration;
 

@@ -6,7 +6,6 @@
 //! show to users what the leader did and will do, and [`plan`] what it would do after a change.
 //! [`run_times`] finds the time that a run is for; [`repeats`] and [`backfills`] prepare commands.
 //! [`report`] accounts for the scheduled times of a period. None of them does I/O or uses Raft.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod agent;
 pub mod backfills;

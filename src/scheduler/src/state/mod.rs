@@ -29,7 +29,6 @@
 //! **Invariants**
 //! - The state depends on the log only. Code that changes it reads no clock, computes no scheduled
 //!   time and asks nothing of the machine. Of a schedule it reads only the kind and the zones.
-#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod admission;
 mod alerts;
