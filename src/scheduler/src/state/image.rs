@@ -1,9 +1,11 @@
 //! The state as it is written to a snapshot: [`Image`].
 
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::codec::value::pieces::{PieceReader, Put, write_with_list};
 use crate::id::{ClusterId, ExecutionId, JobName, LogIndex, NodeName};
 use crate::jobs::access::Access;
 use crate::jobs::backfill::Backfill;
@@ -41,13 +43,12 @@ use crate::state::{NodeRecord, State};
 use crate::time::Wall;
 
 /// The fields of an [`Image`] before its jobs.
-pub(crate) type Head =
-    (Option<LogIndex>, Wall, Option<ClusterId>, String, Vec<(NodeName, NodeRecord)>);
+type Head = (Option<LogIndex>, Wall, Option<ClusterId>, String, Vec<(NodeName, NodeRecord)>);
 
 /// The state as it is written to a snapshot. It has plain lists, because the decoders of the
 /// persistent maps trust the length that the input claims.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Image {
+struct Image {
     applied: Option<LogIndex>,
     last_stamp: Wall,
     cluster: Option<ClusterId>,
@@ -114,7 +115,7 @@ pub(crate) struct Image {
 
 impl Image {
     /// Returns the image of a state, with an empty list of jobs.
-    pub(crate) fn without_jobs(state: &State) -> Self {
+    fn without_jobs(state: &State) -> Self {
         let State { catalog, runs, capacity, flows, security, alerts, writes, .. } = state;
         Self {
             applied: state.applied,
@@ -157,17 +158,15 @@ impl Image {
     }
 
     /// Returns the fields before the jobs.
-    pub(crate) fn head(&self) -> Head {
+    fn head(&self) -> Head {
         (self.applied, self.last_stamp, self.cluster, self.timezone.clone(), self.nodes.clone())
     }
 
     /// Returns the state, with its indexes. `shared` has the values that the jobs share.
     fn into_state(self, shared: SharedValues) -> State {
         let (zones, counts) = ((self.timezone, self.zones), (self.tally.into(), self.totals));
-        let (limits, requests) = (
-            self.limits.for_teams(&self.access.teams),
-            (self.dedup, self.staged, self.request_ids),
-        );
+        let limits = self.limits.for_teams(&self.access.teams);
+        let requests = (self.dedup, self.staged, self.request_ids);
         let mut state = State {
             applied: self.applied,
             last_stamp: self.last_stamp,
@@ -213,22 +212,25 @@ impl<'de> Deserialize<'de> for State {
     }
 }
 
-/// The jobs of an image that are read one by one.
-#[derive(Default)]
-pub(crate) struct ReadJobs {
-    jobs: Vec<Arc<Job>>,
-    shared: SharedValues,
-}
-
-impl ReadJobs {
-    pub(crate) fn push(&mut self, mut job: Job) {
-        self.shared.share(Arc::make_mut(&mut job.spec));
-        self.jobs.push(Arc::new(job));
+/// A snapshot in pieces, so that its encoded jobs are never in memory together.
+impl State {
+    /// Passes the encoded state to `put`, in pieces.
+    #[doc(hidden)]
+    pub fn write_pieces(&self, put: Put<'_>) -> io::Result<()> {
+        let image = Image::without_jobs(self);
+        write_with_list(&image, &image.head(), || self.jobs(), put)
     }
 
-    /// Returns the state of `image` with these jobs.
-    pub(crate) fn into_state(mut self, mut image: Image) -> State {
-        self.jobs.append(&mut image.jobs);
-        Image { jobs: self.jobs, ..image }.into_state(self.shared)
+    /// Reads an encoded state to the end of `source`.
+    #[doc(hidden)]
+    pub fn read_pieces(source: &mut dyn Read) -> io::Result<Self> {
+        let (mut jobs, mut shared) = (Vec::new(), SharedValues::default());
+        let add = |mut job: Job| {
+            shared.share(Arc::make_mut(&mut job.spec));
+            jobs.push(Arc::new(job));
+        };
+        let mut image = PieceReader::new(source).read_with_list::<Image, Head, _>(add)?;
+        jobs.append(&mut image.jobs);
+        Ok(Image { jobs, ..image }.into_state(shared))
     }
 }

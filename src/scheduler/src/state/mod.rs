@@ -22,7 +22,7 @@
 //! | `apply` | the application of one log entry: all changes that combine parts |
 //! | [`admission`], `reasons`, `node_turns` | whether a run may start, and why it waits |
 //! | [`cluster_state`], `queries` | the state, and all other questions that it answers |
-//! | `image`, `pieces`, [`saved_rules`] | the state in a snapshot; settings in a backup |
+//! | `image`, [`saved_rules`] | the state in a snapshot; settings in a backup |
 //! | `check`, `invariants` | the invariants between the parts; the error of all checks |
 //! | `collections` | what the parts have in common |
 //!
@@ -44,13 +44,12 @@ pub mod command_properties;
 pub mod command_result;
 pub mod delivery;
 mod flows;
-pub(crate) mod image;
+mod image;
 mod invariants;
 pub mod level;
 pub mod moved_runs;
 mod node_turns;
 pub mod parts;
-mod pieces;
 mod queries;
 mod reasons;
 pub mod run_command;
