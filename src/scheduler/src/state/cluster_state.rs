@@ -190,14 +190,14 @@ impl State {
 
     /// Returns the open executions that have a node, in the order of their ids.
     pub fn assigned(&self) -> impl Iterator<Item = &Arc<Execution>> {
-        self.runs.assigned().iter().filter_map(|id| self.runs.open().get(id))
+        self.runs.assigned().iter().filter_map(|id| self.open_execution(*id))
     }
 
     /// Returns those of the [assigned](Self::assigned) executions that were created after `id`.
     pub(crate) fn assigned_after(&self, id: ExecutionId) -> impl Iterator<Item = &Arc<Execution>> {
         let later =
             self.runs.assigned().range::<_, ExecutionId>((Bound::Excluded(id), Bound::Unbounded));
-        later.filter_map(|id| self.runs.open().get(id))
+        later.filter_map(|id| self.open_execution(*id))
     }
 
     /// Returns the number of open executions.
@@ -224,7 +224,7 @@ impl State {
 
     /// Returns the node of an execution that is open or was given up as lost, if it has one.
     pub fn node_of(&self, id: ExecutionId) -> Option<NodeId> {
-        let record = self.runs.open().get(&id).or_else(|| self.runs.lost().get(&id))?;
+        let record = self.open_execution(id).or_else(|| self.runs.lost().get(&id))?;
         record.node.as_ref().map(|target| target.id)
     }
 
@@ -233,7 +233,7 @@ impl State {
     pub fn open_of(&self, job: &Job) -> impl Iterator<Item = &Arc<Execution>> {
         let created = job.created;
         let rows =
-            self.runs.open_by_job().of(&job.spec.name).filter_map(|id| self.runs.open().get(&id));
+            self.runs.open_by_job().of(&job.spec.name).filter_map(|id| self.open_execution(id));
         rows.filter(move |record| record.job_created == created)
     }
 

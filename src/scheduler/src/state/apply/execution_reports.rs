@@ -30,7 +30,7 @@ impl State {
         at: Wall,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
-        let Some(record) = self.runs.open().get(&id) else {
+        let Some(record) = self.open_execution(id) else {
             self.find_again(id, Outcome::Running);
             return Ok(Applied::Started);
         };

@@ -95,7 +95,7 @@ impl State {
             change(&mut execution).then(|| Arc::new(execution))
         };
         for id in self.runs.open_by_job().of(job).collect::<Vec<ExecutionId>>() {
-            if let Some(execution) = changed(self.runs.open().get(&id)) {
+            if let Some(execution) = changed(self.open_execution(id)) {
                 self.remove_open(turn, id);
                 self.store_open(execution);
             }

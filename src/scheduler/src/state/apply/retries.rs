@@ -145,7 +145,7 @@ impl State {
             self.runs.spare_others(&job, first);
         }
         if let Some(later) = later {
-            let later = self.runs.open().get(&later).cloned();
+            let later = self.open_execution(later).cloned();
             let waits = later.filter(|it| is_success && it.outcome == Outcome::Waiting);
             let ended = waits.and_then(|later| {
                 let reason = format!("attempt {} has succeeded after all", record.id);

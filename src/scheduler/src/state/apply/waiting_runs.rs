@@ -85,7 +85,7 @@ impl State {
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
     /// changes. `at` is the number of the placement in its entry.
     fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
-        let Some(record) = self.runs.open().get(&placement.execution).cloned() else { return };
+        let Some(record) = self.open_execution(placement.execution).cloned() else { return };
         let position = ExecutionId { claim: turn.index, slot: at };
         if record.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
             return self.give_slots(turn, record, position);

@@ -56,8 +56,8 @@ impl Capacity {
         nodes: Vec<Arc<KnownNode>>,
         spent: OrdMap<String, Spent>,
     ) -> Self {
-        let (accounts, mut known_nodes) =
-            (Accounts { spent, held: OrdMap::new() }, KnownNodes::default());
+        let accounts = Accounts { spent, held: OrdMap::new() };
+        let mut known_nodes = KnownNodes::default();
         nodes.into_iter().for_each(|node| known_nodes.store(Arc::unwrap_or_clone(node)));
         Self { limits, pauses, known_nodes, accounts, ..Self::default() }
     }
@@ -107,8 +107,7 @@ impl Capacity {
             }
             self.queues.insert_apart(record, rule);
         } else if record.course.is_forced || record.course.in_turn.is_some() {
-            let rule = rule().without_limits();
-            self.queues.insert_apart(record, rule);
+            self.queues.insert_apart(record, rule().without_limits());
         } else {
             self.queues.insert(record, rule);
         }

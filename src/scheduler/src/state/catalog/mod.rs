@@ -180,7 +180,6 @@ impl Catalog {
     /// Saves or deletes a calendar. Returns whether that changes the scheduled times of jobs.
     pub(crate) fn set_calendar(
         &mut self,
-
         name: &str,
         days: Option<&Arc<Calendar>>,
     ) -> Result<bool, Reject> {

@@ -56,9 +56,8 @@ impl State {
         for node in self.known_nodes() {
             let audience = node.profile.audience(self.teams());
             if role.teams.iter().any(|it| audience.serves(Some(&it.team))) {
-                let avoided = node.avoided.clone().filter(|_| audience.team().is_some());
                 let mut node = KnownNode::clone(node);
-                node.avoided = avoided;
+                node.avoided = node.avoided.filter(|_| audience.team().is_some());
                 seen.push(Arc::new(node));
             }
         }

@@ -99,8 +99,7 @@ impl State {
     }
 
     fn seen_by_names(&self, role: &Role, own: &Self) -> Self {
-        let shows =
-            |job: &JobName| own.job(job).is_some() || !self.catalog.jobs().contains_key(job);
+        let shows = |job: &JobName| own.job(job).is_some() || self.job(job).is_none();
         let mut state = self.clone();
         for job in self.runs.open_by_job().jobs().filter(|job| !shows(job)) {
             self.runs.open_by_job().of(job).for_each(|id| drop(state.take_open(id)));
@@ -151,7 +150,7 @@ impl State {
         let has_label = |label: &str| shows(DefinitionKind::Limit, label);
         let is_own = |name: &str| role.rank_for_name(name).is_some();
         let is_member = |team: &str| role.rank_in(team).is_some();
-        let is_own_run = |run| self.runs.open().get(&run).is_some_and(|it| is_own(it.job.as_str()));
+        let is_own_run = |run| self.open_execution(run).is_some_and(|it| is_own(it.job.as_str()));
         let is_there = |key: &Key| match (key.kind, key.name.strip_prefix("job ")) {
             (DefinitionKind::Pause, Some(job)) => is_own(job),
             _ => self.shows_setting(role, key),

@@ -12,12 +12,12 @@ use crate::state::State;
 impl State {
     /// Returns the executions that wait for a node, oldest first.
     pub fn waiting(&self) -> impl Iterator<Item = &Arc<Execution>> {
-        self.runs.waiting().iter().filter_map(|id| self.runs.open().get(id))
+        self.runs.waiting().iter().filter_map(|id| self.open_execution(*id))
     }
 
     /// Returns the open executions that should start or end by a certain time.
     pub fn expecting(&self) -> impl Iterator<Item = &Arc<Execution>> {
-        self.runs.expecting().iter().filter_map(|id| self.runs.open().get(id))
+        self.runs.expecting().iter().filter_map(|id| self.open_execution(*id))
     }
 
     /// Returns the oldest run of a job, if all its open executions wait in the job's queue.
@@ -28,7 +28,7 @@ impl State {
 
     /// Returns the progress of the run with this id, if it is an open run of a workflow.
     pub fn workflow_run(&self, run: ExecutionId) -> Option<&Arc<WorkflowRun>> {
-        self.runs.open().get(&run)?.course.workflow.as_ref()
+        self.open_execution(run)?.course.workflow.as_ref()
     }
 
     /// Returns the job of an execution; `None` if it was deleted. For a step that is a job with the
