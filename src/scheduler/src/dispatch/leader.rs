@@ -281,8 +281,8 @@ impl Leader {
             .ok_or_else(|| no_node_for(&job.spec, nodes))
     }
 
-    /// As [`Self::claim_manual`], on the nodes that have the most room in `state`. If there is none,
-    /// [`no_node_for`] says why.
+    /// As [`Self::claim_manual`], on the nodes that have the most room in `state`. If there is
+    /// none, [`no_node_for`] says why.
     #[doc(hidden)]
     pub fn claim_manual_in(
         &mut self,
