@@ -6,14 +6,16 @@ use cronclave_core::id::JobName;
 use cronclave_core::jobs::definitions::{Definition, Item};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
+use cronclave_scheduler::admission::ReasonKind;
 
-/// The end of the reason that the core gives to such a pause.
-const MARK: &str = "(pause_after_failures)";
+fn is_after_failures(reason: &str) -> bool {
+    ReasonKind::of(reason) == Some(ReasonKind::FailurePause)
+}
 
 /// Returns whether an item is such a pause, and has no owner.
 pub(super) fn is_one(item: &Item) -> bool {
     let it = &item.definition;
-    matches!(it, Definition::Pause(Scope::Job(_), Some(pause)) if pause.reason.ends_with(MARK))
+    matches!(it, Definition::Pause(Scope::Job(_), Some(pause)) if is_after_failures(&pause.reason))
         && item.owner().is_empty()
 }
 
@@ -21,5 +23,5 @@ pub(super) fn is_one(item: &Item) -> bool {
 pub(super) fn notice(state: &State, job: &JobName) -> Option<String> {
     let reason = &state.pauses().get(&Scope::Job(job.clone()))?.reason;
     let remedy = "to let it run again: cronclave resume --job";
-    reason.ends_with(MARK).then(|| format!("it stays paused, since {reason}; {remedy} {job}"))
+    is_after_failures(reason).then(|| format!("it stays paused, since {reason}; {remedy} {job}"))
 }

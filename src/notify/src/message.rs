@@ -7,6 +7,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::notifications::{Notice, Occasion};
 use cronclave_core::time::Wall;
 use cronclave_net::url::{below, escape};
+use cronclave_scheduler::admission::ReasonKind;
 use gotmpl::Value;
 use serde_json::json;
 
@@ -134,7 +135,7 @@ impl Message {
     pub(super) fn reason(&self) -> Option<&str> {
         let [notice] = self.notices.as_slice() else { return None };
         // The headline of a pause says that already.
-        let rest = notice.reason.strip_prefix("the job is paused, since ");
+        let rest = ReasonKind::cause_of_pause(&notice.reason);
         let rest = rest.filter(|_| notice.occasion == Occasion::Paused);
         Some(rest.unwrap_or(&notice.reason)).filter(|reason| !reason.is_empty())
     }

@@ -7,6 +7,7 @@ use cronclave_core::id::JobName;
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::admission::ReasonKind;
 use serde::Serialize;
 
 use super::backup::{Backup, Job};
@@ -261,11 +262,7 @@ impl Case<'_> {
         if self.kind != Kind::Missed {
             return String::new();
         }
-        if self
-            .all
-            .iter()
-            .any(|it| it.reason.contains("misfire_max") || it.reason.contains("due again"))
-        {
+        if self.all.iter().any(|it| ReasonKind::of(&it.reason) == Some(ReasonKind::Superseded)) {
             return ", or set misfire: all without misfire_max".to_owned();
         }
         let options = match self.job.spec.rules().node_wait {

@@ -12,6 +12,7 @@ use cronclave_core::jobs::late_times::Span;
 use cronclave_core::jobs::options::RunOn;
 use cronclave_core::schedule::ClockChange;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::admission::ReasonKind;
 use serde::{Serialize, Serializer};
 
 use super::backup::{Backup, Job};
@@ -332,6 +333,7 @@ impl<'a> Finder<'a> {
     fn result(&self, row: &Execution) -> Option<(Kind, Cause)> {
         let (job, end) = (self.job_of(row), self.scenario.to);
         let node = || self.host_of(row).map_or(Cause::Unknown, Cause::Node);
+        let is = |kind| ReasonKind::of(&row.reason) == Some(kind);
         match row.outcome {
             Outcome::Lost => Some((Kind::Lost, node())),
             // The period ends before the leader has given up the node.
@@ -339,7 +341,9 @@ impl<'a> Finder<'a> {
                 Some((Kind::Lost, node()))
             }
             // It has waited for slots on its node for too long, or the node is too small.
-            Outcome::Failed if row.attempt == 1 && row.reason.contains("max-runs") => {
+            Outcome::Failed
+                if row.attempt == 1 && (is(ReasonKind::Slots) || is(ReasonKind::TooLarge)) =>
+            {
                 let hosts = Vec::from_iter(self.host_of(row));
                 let is_small = |&it: &usize| self.backup.nodes[it].max_runs < Some(row.slots());
                 let cause = if hosts.iter().any(is_small) { Cause::TooLarge } else { Cause::Slots };
@@ -360,15 +364,15 @@ impl<'a> Finder<'a> {
             Outcome::Cancelled | Outcome::Skipped if row.course.step.is_some() => None,
             Outcome::Missed => Some((Kind::Missed, self.delay(row))),
             Outcome::Cancelled => Some((Kind::Replaced, Cause::EarlierRun)),
-            Outcome::Skipped if row.reason.contains(" paused at ") => None,
-            Outcome::Skipped if row.reason.starts_with("concurrency forbid: execution") => {
+            Outcome::Skipped if is(ReasonKind::Paused) => None,
+            Outcome::Skipped if is(ReasonKind::EarlierRun) => {
                 Some((Kind::Skipped, Cause::EarlierRun))
             }
             Outcome::Skipped if row.trigger == Trigger::Parent => {
                 let is_passed_on =
                     row.course.after.is_some_and(|it| self.unsuccessful.contains(&it))
                         && job.spec.rules().run_on != RunOn::Failure;
-                let has_failed = is_passed_on || row.reason.ends_with("runs on success");
+                let has_failed = is_passed_on || is(ReasonKind::ParentFailed);
                 (has_failed && !job.spec.disabled).then_some((Kind::Skipped, Cause::Parent))
             }
             Outcome::Skipped => Some((Kind::Skipped, self.delay(row))),
