@@ -13,6 +13,7 @@ use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::schedule::format_go_duration;
 use crate::state::State;
+use crate::state::admission::AdmissionView;
 use crate::time::{TICK, Wall};
 
 /// Delays up to this length are not mentioned.
@@ -49,7 +50,8 @@ pub fn explain(
         None => row.due == at || row.time() == at,
     };
     let of_rows = |is_due, rows: Vec<Arc<Execution>>| {
-        let texts: Vec<String> = rows.iter().map(|row| row_text(state, job, row)).collect();
+        let view = &mut AdmissionView::new(state, now);
+        let texts: Vec<String> = rows.iter().map(|row| row_text(view, job, row)).collect();
         Explanation { is_due, answer: texts.join("; "), rows }
     };
     let exact: Vec<_> = rows.iter().filter(is_of).cloned().collect();
@@ -80,11 +82,11 @@ pub fn activity(
     silent: &[NodeName],
     now: Wall,
 ) -> Vec<String> {
-    let usual = usual_duration(rows);
+    let (view, usual) = (&mut AdmissionView::new(state, now), usual_duration(rows));
     let mut active = state.open_of(job);
     let mut lines = Vec::new();
     for row in active.by_ref().take(ACTIVE_MAX) {
-        let mut parts = vec![row_text(state, job, row)];
+        let mut parts = vec![row_text(view, job, row)];
         if row.node.as_ref().is_some_and(|node| silent.contains(&node.name)) {
             parts.push("its node does not answer".to_owned());
         }
@@ -101,7 +103,7 @@ pub fn activity(
     }
     lines.extend(awaited_parents(state, job, None).map(|text| format!("now: {text}")));
     let last = rows.iter().find(|row| !row.outcome.is_open());
-    lines.extend(last.map(|row| format!("last, {}: {}", row.time(), row_text(state, job, row))));
+    lines.extend(last.map(|row| format!("last, {}: {}", row.time(), row_text(view, job, row))));
     lines
 }
 
@@ -157,8 +159,11 @@ fn running_for(
     parts
 }
 
-fn row_text(state: &State, job: &Job, row: &Execution) -> String {
+fn row_text(view: &mut AdmissionView<'_>, job: &Job, row: &Execution) -> String {
     let (id, reason) = (row.id, &row.reason);
+    if let Some(reason) = view.reason(row) {
+        return format!("{reason} (execution {id})");
+    }
     let node = row.node.as_ref().map_or("no node", |node| node.name.as_str());
     let on =
         if row.course.workflow.is_some() { "its steps".to_owned() } else { format!("on {node}") };
@@ -168,17 +173,11 @@ fn row_text(state: &State, job: &Job, row: &Execution) -> String {
     match row.outcome {
         Outcome::Succeeded => format!("it ran {on}{late}, and succeeded (execution {id})"),
         Outcome::Running => format!("it runs {on}{late} (execution {id})"),
-        Outcome::Claimed if row.course.awaits_slots => {
-            format!("it waits for free slots on {node} (execution {id})")
+        Outcome::Claimed if row.course.cancelled.is_some() => {
+            format!("it is being cancelled on {node} (execution {id})")
         }
         Outcome::Claimed => format!("it is about to start on {node} (execution {id})"),
-        Outcome::Waiting => {
-            let ready = state.job_of(row).filter(|_| row.not_before <= state.last_stamp());
-            let lacks_room = || state.lack_of_room(&ready?.spec);
-            let kept = state.kept_back(job, row).or_else(lacks_room);
-            let kept = kept.unwrap_or_else(|| "no node is available".to_owned());
-            format!("it waits: {kept} (execution {id})")
-        }
+        Outcome::Waiting => format!("it is about to start (execution {id})"),
         Outcome::Failed => format!("it ran {on}{late}, and failed: {reason} (execution {id})"),
         Outcome::Lost => {
             let is_final = job.spec.retries > 0 && job.spec.rules().retry.never_lost;

@@ -34,6 +34,9 @@ use crate::time::Wall;
 /// Within this time a leader has placed an execution that nothing holds back.
 const PLACED_WITHIN: Duration = Duration::from_secs(1);
 
+/// The most executions whose holds are counted, so that a scrape of the metrics stays short.
+const COUNTED_MAX: usize = 100_000;
+
 /// The decision about a new run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
@@ -102,7 +105,7 @@ impl<'a> AdmissionView<'a> {
 }
 
 /// Open executions.
-impl AdmissionView<'_> {
+impl<'a> AdmissionView<'a> {
     /// Returns why an execution waits. `None` if it is about to start, has started or is cancelled.
     pub fn hold(&mut self, run: &Execution) -> Option<Hold> {
         match run.phase() {
@@ -124,6 +127,29 @@ impl AdmissionView<'_> {
             }
             Phase::Ordered => self.awaits_turn(run).then_some(Hold::NodeTurn),
         }
+    }
+
+    /// Returns the [hold](Self::hold) of an execution as the sentence that users see everywhere.
+    pub fn reason(&mut self, run: &Execution) -> Option<String> {
+        match self.hold(run) {
+            // Its record has the step and the question.
+            Some(Hold::Approval { .. }) => Some(run.reason.clone()),
+            Some(Hold::Slots { node: Some(it) }) => {
+                Some(format!("it waits for free slots on {it}"))
+            }
+            hold => hold.map(|hold| format!("it waits: {hold}")),
+        }
+    }
+
+    /// Returns for each kind of hold the number of executions that have it, and the oldest of them.
+    pub fn count_holds(&mut self) -> BTreeMap<ReasonKind, (usize, &'a Execution)> {
+        let mut counts = BTreeMap::new();
+        for run in self.state.open().filter(|it| it.phase() != Phase::Running).take(COUNTED_MAX) {
+            if let Some(hold) = self.hold(run) {
+                counts.entry(hold.kind()).or_insert((0, &**run)).0 += 1;
+            }
+        }
+        counts
     }
 
     /// Returns the first rule that keeps an execution from getting nodes. `job` is its

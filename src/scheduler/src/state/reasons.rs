@@ -209,6 +209,24 @@ pub enum ReasonKind {
 }
 
 impl ReasonKind {
+    /// The kinds of holds, with their names in the API and the metrics.
+    pub const HOLDS: [(Self, &str); 14] = [
+        (Self::Backoff, "backoff"),
+        (Self::Approval, "approval"),
+        (Self::Paused, "paused"),
+        (Self::EarlierRun, "earlier_run"),
+        (Self::LostAttempt, "lost_attempt"),
+        (Self::Limit, "limit"),
+        (Self::Quota, "quota"),
+        (Self::Queued, "queued"),
+        (Self::ResultsFull, "results_full"),
+        (Self::NodeTurn, "node_turn"),
+        (Self::Slots, "slots"),
+        (Self::TooLarge, "too_large"),
+        (Self::Drained, "drained"),
+        (Self::NoNode, "no_node"),
+    ];
+
     /// The form of each text. The first match counts, so those with words of users come first.
     const FORMS: [(&str, Self); 21] = [
         ("the cluster was paused at *", Self::Paused),
