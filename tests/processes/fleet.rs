@@ -124,6 +124,64 @@ fn waits_for_slots_are_shown_and_a_drain_waits_for_the_executions() {
 }
 
 #[test]
+fn everything_that_waits_shows_one_reason_everywhere() {
+    let cluster = start(1, &[8, 8]);
+    let (long, elsewhere) = (until_there(&cluster, "end"), json!({ "server": "true" }));
+    let step = |name: &str, mut more: Value| {
+        (more["name"], more["executor"]) = (json!(name), json!("shell"));
+        let command = if name == "first" { until_there(&cluster, "go") } else { long.clone() };
+        more["executor_config"] = json!({ "shell": "true", "command": command });
+        more
+    };
+    let steps = json!([
+        step("first", json!({ "tags": { "kind": "agent:1" } })),
+        step("bound", json!({ "parents": "first", "same_node_as": "first" })),
+        step("items", json!({ "for_each": [1, 2], "metadata": { "<db>": "" }, "tags": elsewhere })),
+        { "name": "ask", "executor": "approval" },
+    ]);
+    cluster.put_job(0, &json!({ "name": "flow", "schedule": "@manually", "steps": steps }));
+    let retries = json!({ "retries": 1, "retry_backoff": "30m", "tags": elsewhere });
+    cluster.put_job(0, &job("retry", "false", &retries));
+    cluster.put_job(0, &job("queue", &long, &json!({ "concurrency": "queue", "tags": elsewhere })));
+    says(&cluster, "limit set <db> 1", 0, "");
+    for name in ["flow", "retry", "queue", "queue"] {
+        says(&cluster, &format!("job run {name}"), 0, name);
+    }
+    let first = wait("the first step", || {
+        let busy: Vec<Value> = serde_json::from_str(&cluster.get(0, "/v1/busy")?.text).ok()?;
+        busy.into_iter().find(|it| it["step"] == "first")
+    });
+    let [node, id] = ["node_name", "run"].map(|field| first[field].as_str().unwrap());
+    will_say(&cluster, &format!("node drain {node} --yes"), "is drained");
+    fs::write(cluster.path("go"), "").unwrap();
+
+    let (drained, page) = (format!("it waits: {node} is drained"), format!("/jobs/flow/runs/{id}"));
+    for (job, kind, reason, page) in [
+        ("flow", "drained", &*drained, &*page),
+        ("flow", "limit", "it waits: the limit of 1 run with the label <db> is reached", &page),
+        ("flow", "approval", "step ask waits for an approval", &page),
+        ("retry", "backoff", "it waits: the backoff before its retry ends at", "/jobs/retry"),
+        ("queue", "earlier_run", "it waits: concurrency queue: execution", "/jobs/queue"),
+    ] {
+        will_say(&cluster, "running", reason);
+        says(&cluster, &format!("job explain {job}"), 0, reason);
+        says(&cluster, "status", 0, &format!("waiting ({kind}): 1, first {job}: {reason}"));
+        shows(&cluster, &format!("/v1/jobs/{job}/executions"), reason);
+        shows(&cluster, "/metrics", &format!("cronclave_waiting{{reason=\"{kind}\"}} 1\n"));
+        let html = reason.replace("<db>", "&#60;db&#62;");
+        shows(&cluster, page, &html);
+        shows(&cluster, "/", if kind == "approval" { "Approve ask of flow" } else { &html });
+    }
+    says(&cluster, &format!("run show run-{id}"), 0, "0 of 2 succeeded; it waits: the limit");
+    shows(&cluster, "/metrics", "cronclave_waiting_for_slots 0\n");
+    says(&cluster, &format!("node resume {node}"), 0, "");
+    fs::write(cluster.path("end"), "").unwrap();
+    wait("the end of these waits", || {
+        (run(&cluster, "status").1.matches("waiting (").count() == 2).then_some(())
+    });
+}
+
+#[test]
 fn a_dead_agent_is_remembered_through_a_restart_until_it_is_forgotten() {
     let mut cluster = start(1, &[4]);
     wait("the record of the agent", || {

@@ -19,7 +19,7 @@ use crate::terminal::printable;
 /// The commands that show what a cluster does.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ActivityCommand {
-    /// List the executions that run now, longest first, and those that wait for slots
+    /// List the executions that run now, longest first, and those that wait, with the reason
     Running {
         /// Add all executions that have not started. Without it, JSON and YAML have none of them
         #[arg(long)]
@@ -104,7 +104,7 @@ fn running(asking: &ClusterClient, has_all_waiting: bool) -> Result<(), ExitErro
     let mut all = asking.get(&["v1", "busy"], &query)?;
     let waits = |row: &Value| row["outcome"] == "waiting" || row["outcome"] == "claimed";
     if let Some(rows) = all.as_array_mut().filter(|_| !has_all_waiting) {
-        // Only those that wait for room have a reason.
+        // Those without a reason are about to start.
         rows.retain(|row| !waits(row) || row["reason"] != "");
     }
     let has_reasons = list(&all).iter().any(waits);

@@ -48,6 +48,7 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         "timezone_rules": node["agent"]["tzdata"],
         "slots": slot_counts(members).map(|(used, all)| json!({ "in_use": used, "all": all })),
         "nodes": with_notes(members),
+        "waiting": of_jobs.waiting,
         "problems": problems,
         "job_problems": of_jobs.listed,
         "job_problems_total": of_jobs.total,
@@ -76,7 +77,8 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
             version => format!("time zone rules: {}\n", plain(&version)),
         };
         let problems: String = problems.iter().map(shown).collect();
-        format!("{leads}; {servers}\n{rules}{}{problems}{of_jobs}", status_lines(members))
+        let waiting: String = of_jobs.waiting.iter().map(wait_line).collect();
+        format!("{leads}; {servers}\n{rules}{}{waiting}{problems}{of_jobs}", status_lines(members))
     });
     if leader.is_empty() {
         return Err(ExitError::Environment("the cluster has no leader".to_owned()));
@@ -120,6 +122,13 @@ fn gone(asking: &ClusterClient, voters: &[String]) -> Result<Vec<String>, ExitEr
     let gone = gone.filter(|member| member["statusText"] != "alive");
     let gone = gone.map(|member| text(member, "Name"));
     Ok(gone.filter(|name| voters.contains(name)).collect())
+}
+
+/// Formats the executions that wait for one kind of reason, by the oldest of them.
+fn wait_line(group: &Value) -> String {
+    let [kind, count, job, reason] =
+        ["kind", "count", "job", "reason"].map(|field| plain(&text(group, field)));
+    format!("waiting ({kind}): {count}, first {job}: {reason}\n")
 }
 
 /// Formats a problem with its remedy and the link to its runbook.

@@ -30,6 +30,8 @@ pub(super) struct JobProblems {
     groups_total: u64,
     /// The problems of the cluster, with their acknowledgements.
     of_cluster: Vec<Value>,
+    /// The executions that wait, by the kind of their reason.
+    pub(super) waiting: Vec<Value>,
 }
 
 impl JobProblems {
@@ -52,6 +54,7 @@ impl JobProblems {
             groups: groups.unwrap_or_else(|| listed.iter().map(alone).collect()),
             groups_total: body["groups_total"].as_u64().unwrap_or(total),
             of_cluster: list(&body["cluster"]).to_vec(),
+            waiting: list(&body["waiting"]).to_vec(),
             listed: listed.to_vec(),
             total,
             runbook,

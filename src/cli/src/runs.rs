@@ -209,8 +209,8 @@ fn described(run: &Value) -> String {
 }
 
 fn row_of(step: &Value) -> Vec<String> {
-    let mut executions = list(&step["executions"]).iter().filter(|it| it["round"] == step["round"]);
-    // One that waits for slots on its node has a reason.
+    let executions = list(&step["executions"]).iter().filter(|it| it["round"] == step["round"]);
+    // One that waits on its node has a reason.
     let is_started = |it: &Value| {
         it["outcome"] == "running" || (it["outcome"] == "claimed" && it["reason"] == "")
     };
@@ -227,8 +227,11 @@ fn row_of(step: &Value) -> Vec<String> {
         nodes => nodes.join(","),
     };
     let mut note = note_of(step);
-    if let (Some(last), true) = (executions.next_back(), note.is_empty() && outcome == "waiting") {
-        note = text(last, "reason");
+    let mut waiting =
+        executions.filter(|it| text(it, "finished_at").is_empty() && it["reason"] != "");
+    if let (Some(first), false) = (waiting.next(), step["approval"].is_object()) {
+        note =
+            format!("{note}{}{}", if note.is_empty() { "" } else { "; " }, text(first, "reason"));
     }
     if let Some((end, _)) = note.char_indices().nth(NOTE_LEN_MAX) {
         note.replace_range(end.., "...");

@@ -19,7 +19,7 @@ use super::computing::compute;
 use super::error::{ApiError, refused, rejected};
 use super::job_in_path::named;
 use super::query::{self, Params, invalid};
-use super::{ApiCall, nodes, slot_waits, with_total};
+use super::{ApiCall, nodes, waits, with_total};
 
 /// Maximum number of executions in one answer. `X-Total-Count` has the number of all.
 const ROWS_MAX: usize = 1_000;
@@ -41,7 +41,7 @@ pub(super) async fn list(
     // Long outputs take time to write, so this does not run on a thread that handles the node's
     // messages.
     let work = compute(move || {
-        slot_waits::add_reasons(&view.state, &mut page.rows, asked.api.now());
+        waits::add_reasons(&view.state, &mut page.rows, asked.api.now());
         let views: Vec<_> = page.rows.iter().map(|row| ExecutionView::from(&**row)).collect();
         let total = usize::try_from(page.total).unwrap_or(usize::MAX);
         with_total(asked.answer_read(&views), total)
@@ -63,7 +63,7 @@ pub(super) async fn one(
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
     let mut row = page.rows.into_iter().next().ok_or_else(missing)?;
     if row.outcome.is_open() && row.started_at.is_none() {
-        slot_waits::add_reasons(&asked.api.local_state().await, [&mut row], asked.api.now());
+        waits::add_reasons(&asked.api.local_state().await, [&mut row], asked.api.now());
     }
     Ok(asked.answer_read(&ExecutionView::from(&*row)))
 }
@@ -135,7 +135,7 @@ pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     let mut rows: Vec<Arc<Execution>> = rows.cloned().collect();
     let work = compute(move || {
         rows.sort_by_key(|row| (row.outcome != Outcome::Running, row.started_at, row.id));
-        slot_waits::add_reasons(&view.state, &mut rows, asked.api.now());
+        waits::add_reasons(&view.state, &mut rows, asked.api.now());
         let views: Vec<_> = rows.iter().map(|row| ExecutionView::from(&**row)).collect();
         with_total(asked.answer_read(&views), views.len())
     });

@@ -87,7 +87,6 @@ mod schedules;
 mod secrets;
 mod selection;
 mod shared_reads;
-mod slot_waits;
 mod team_filter;
 mod teams;
 #[cfg(test)]
@@ -97,6 +96,7 @@ mod tokens;
 mod transactions;
 mod value_warnings;
 mod visibility;
+mod waits;
 mod zone_rules;
 
 use std::borrow::Cow;

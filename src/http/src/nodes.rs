@@ -27,7 +27,7 @@ use super::error::ApiError;
 use super::job_warnings::hint;
 use super::query::{Params, invalid};
 use super::rules::REASON_LEN_MAX;
-use super::slot_waits;
+use super::waits;
 
 /// Maximum length of a drain with an end. A longer one is more likely a typing error.
 const DRAIN_MAX: Duration = Duration::from_secs(366 * 86_400);
@@ -150,7 +150,7 @@ pub(super) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
         let (state, is_here) = (&view.state, |row: &&Arc<Execution>| is_on(row, name.as_str()));
         let stranded = stranded_by(state, &members, &name);
         let mut rows: Vec<_> = state.open().filter(is_here).take(LISTED_MAX).cloned().collect();
-        slot_waits::add_reasons(state, &mut rows, now);
+        waits::add_reasons(state, &mut rows, now);
         let answer = DrainAnswer {
             node: name.as_str(),
             dry_run,

@@ -13,11 +13,13 @@ use serde::Serialize;
 
 use super::ApiCall;
 use super::cluster::{fetch_members, fetch_stale, status};
+use super::computing::compute;
 use super::error::ApiError;
 use super::failure_pauses;
 use super::health::ProblemView;
 use super::problem_groups::{self, Group};
 use super::public_url::PublicUrl;
+use super::waits::{self, WaitGroup};
 
 /// Default number of problems of jobs in an answer.
 const LISTED_DEFAULT: usize = 100;
@@ -74,6 +76,8 @@ pub(super) struct ProblemsView {
     groups: Vec<GroupView>,
     /// Number of groups, including those beyond `limit`.
     groups_total: usize,
+    /// The executions that wait, by the kind of their reason. They do not count as problems.
+    waiting: Vec<WaitGroup>,
 }
 
 /// A problem of the cluster, with its acknowledgement.
@@ -232,6 +236,8 @@ pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, Api
     };
     let listed = jobs.iter().take(max).map(|it| problem_groups::Member::new(state, it, now));
     let groups = problem_groups::of_jobs(state, &jobs, now);
+    let copy = state.clone();
+    let waiting = compute(move || waits::groups(&copy, now));
     let view = ProblemsView {
         count,
         cluster: cluster.into_iter().map(with_note).collect(),
@@ -239,6 +245,7 @@ pub(super) async fn show(asked: ApiCall, url: PublicUrl) -> Result<Response, Api
         jobs_total: jobs.len(),
         groups: groups.iter().take(max).map(|it| GroupView::new(state, it)).collect(),
         groups_total: groups.len(),
+        waiting: waiting.await.expect("the state is only ever read"),
     };
     Ok(asked.answer(StatusCode::OK, &view))
 }

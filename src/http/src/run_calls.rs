@@ -28,7 +28,7 @@ use super::job_in_path::{find, named};
 use super::query::invalid;
 use super::run_records::{self, Run};
 use super::run_view::RunView;
-use super::slot_waits;
+use super::waits;
 use super::{ApiCall, selection};
 
 /// Number of runs in a list by default.
@@ -109,11 +109,7 @@ pub(super) async fn list(
     let zone = zone_of(&view.state, &name)?;
     let mut runs = run_records::newest(&asked, &name, skip.saturating_add(count)).await?;
     let work = compute(move || {
-        slot_waits::add_reasons(
-            &view.state,
-            runs.iter_mut().flat_map(Run::all_mut),
-            asked.api.now(),
-        );
+        waits::add_reasons(&view.state, runs.iter_mut().flat_map(Run::all_mut), asked.api.now());
         let views = runs.iter().skip(skip).map(|run| RunView::new(run, &zone));
         asked.answer_read(&views.collect::<Vec<_>>())
     });
@@ -127,7 +123,7 @@ pub(super) async fn one(path: RunPath, mut asked: ApiCall) -> Result<Response, A
     let view = asked.view(ApiCall::deadline()).await?;
     let zone = zone_of(&view.state, &name)?;
     let mut run = run_records::load(&asked, &name, &id).await?;
-    slot_waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
+    waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
     Ok(show(asked, StatusCode::OK, run, zone).await)
 }
 
@@ -140,7 +136,7 @@ pub(super) async fn of_any_job(
     let view = asked.view(ApiCall::deadline()).await?;
     let name = run_records::job_of(&asked, &view.state, &id).await?;
     let mut run = run_records::load(&asked, &name, &id).await?;
-    slot_waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
+    waits::add_reasons(&view.state, run.all_mut(), asked.api.now());
     Ok(show(asked, StatusCode::OK, run, zone_of(&view.state, &name)?).await)
 }
 

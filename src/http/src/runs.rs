@@ -18,6 +18,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Fate, Rows};
 use cronclave_handle::event_feed::{Listener, RunCall};
 use cronclave_net::url::escape;
+use cronclave_scheduler::admission::AdmissionView;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -29,7 +30,7 @@ use super::error::{ApiError, refused, rejected};
 use super::job_in_path::{find, named};
 use super::open_calls::lost_access;
 use super::run_options::Given;
-use super::{ApiCall, X_WARNING, mismatch, run_records, slot_waits};
+use super::{ApiCall, X_WARNING, mismatch, run_records};
 
 /// Maximum number of executions of a job that are searched for those of a run.
 const ROWS_MAX: u64 = 1_000;
@@ -115,13 +116,9 @@ async fn waits(asked: &ApiCall, until: Instant, before: &State, rows: Rows) -> b
         return false;
     }
     let Ok(view) = asked.view(until).await else { return false };
-    let state = &view.state;
-    let is_held = |row: &Arc<Execution>| {
-        let job = state.job_of(row).filter(|_| row.outcome == Outcome::Waiting);
-        job.is_some_and(|job| state.kept_back(&job, row).is_some())
-            || slot_waits::reason(state, row, asked.api.now()).is_some()
-    };
-    rows.count > 0 && rows.ids().all(|id| state.open_execution(id).is_some_and(is_held))
+    let mut admission = AdmissionView::new(&view.state, asked.api.now());
+    let is_held = |id| view.state.open_execution(id).and_then(|it| admission.hold(it)).is_some();
+    rows.count > 0 && rows.ids().all(is_held)
 }
 
 /// Starts a manual run. Returns its executions, or `None` if the result is no longer known.

@@ -88,7 +88,8 @@ pub(super) async fn explain(
     let job = find(&view.state, &name)?;
     let waits = job.late.spans.last().map(|span| span.last);
     let at = at.or(waits).or(job.next).unwrap_or(now);
-    let explained = explain::explain(&view.state, job, &page.rows, at, now);
+    let mut explained = explain::explain(&view.state, job, &page.rows, at, now);
+    super::waits::add_reasons(&view.state, &mut explained.rows, now);
     let next = explain::next_after(&view.state, job, now.max(at));
     let members = fetch_members(&asked, until).await?.into_iter();
     let silent = members.filter(|member| member.status == MemberStatus::Failed);

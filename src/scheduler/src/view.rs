@@ -227,7 +227,7 @@ pub struct ExecutionView<'a> {
     pub time: Wall,
     /// State or result, for example `running` or `succeeded`.
     pub outcome: &'static str,
-    /// Why the execution did not succeed or did not run.
+    /// Why the execution waits, did not succeed or did not run.
     pub reason: &'a str,
     /// The exit code of the process, if it ended by itself.
     pub exit_code: Option<i32>,

@@ -19,6 +19,7 @@ use cronclave_core::node::request::{Member, NodeStatus};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_handle::counters::{Counters, REFUSALS, RUNS};
+use cronclave_scheduler::admission::Phase;
 use procfs::WithCurrentSystemInfo;
 use procfs::process::Process;
 use prometheus_client::collector::Collector;
@@ -266,17 +267,10 @@ impl Metrics {
         let [mut running, mut starting, mut waiting] = [0_usize; 3];
         // The run of a workflow counts once, whatever its steps do.
         for row in state.open().filter(|row| row.course.step.is_none()) {
-            match row.outcome {
-                Outcome::Running => running += 1,
-                Outcome::Waiting => waiting += 1,
-                Outcome::Claimed if row.course.awaits_slots => waiting += 1,
-                Outcome::Claimed
-                | Outcome::Succeeded
-                | Outcome::Failed
-                | Outcome::Lost
-                | Outcome::Cancelled
-                | Outcome::Skipped
-                | Outcome::Missed => starting += 1,
+            match row.phase() {
+                Phase::Running => running += 1,
+                Phase::Waiting | Phase::WaitingForSlots => waiting += 1,
+                Phase::Ordered | Phase::Ended => starting += 1,
             }
         }
         let values = labelled(

@@ -72,6 +72,7 @@ use cronclave_core::node::request::{
 use cronclave_core::state::pauses::Pause;
 use cronclave_core::time::Wall;
 use cronclave_handle::http_auth::AuthError;
+use cronclave_scheduler::admission::AdmissionView;
 
 use self::formatting::Run;
 use self::frame::{Frame, Needs, Paused};
@@ -265,13 +266,17 @@ impl Look {
         })
     }
 
-    /// Returns an execution as pages show it.
-    fn run(&self, row: &Execution) -> Run {
+    /// Returns whether an execution is open on a node that does not answer.
+    fn is_silent(&self, row: &Execution) -> bool {
         let node = row.node.as_ref().filter(|_| row.outcome.is_open());
         let member = node.and_then(|node| self.members.iter().find(|it| it.id == node.id));
-        let is_silent = member.is_some_and(|member| member.status == MemberStatus::Failed);
-        let run = Run { is_silent, ..Run::new(row, self.now) };
-        match crate::slot_waits::reason(&self.view.state, row, self.now) {
+        member.is_some_and(|member| member.status == MemberStatus::Failed)
+    }
+
+    /// Returns an execution as pages show it.
+    fn run(&self, row: &Execution) -> Run {
+        let run = Run { is_silent: self.is_silent(row), ..Run::new(row, self.now) };
+        match AdmissionView::new(&self.view.state, self.now).reason(row) {
             Some(reason) => Run { outcome: "waiting", reason, ..run },
             None => run,
         }
@@ -279,7 +284,7 @@ impl Look {
 
     /// Returns the status of a job in a word or two.
     fn standing(&self, job: &Job) -> &'static str {
-        match self.view.state.open_of(job).any(|row| self.run(row).is_silent) {
+        match self.view.state.open_of(job).any(|row| self.is_silent(row)) {
             true => "node down",
             false => formatting::standing(&self.view.state, job),
         }

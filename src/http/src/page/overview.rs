@@ -1,4 +1,4 @@
-//! The start page: problems, approvals, nodes, running jobs and upcoming runs.
+//! The start page: problems, approvals, nodes, running and waiting jobs, and upcoming runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::workflow_run::StepStatus;
 use cronclave_core::node::problems::{Problem, Voters};
 use cronclave_core::node::request::{Member, MemberStatus, RaftRole};
+use cronclave_scheduler::admission::AdmissionView;
 
 use super::approvals::Approvals;
 use super::backfill_progress::Progress;
@@ -22,7 +23,7 @@ use crate::ApiCall;
 use crate::error::ApiError;
 use crate::problem_groups;
 
-/// Maximum number of running executions that are shown, longest first.
+/// Maximum number of running and of waiting executions that are shown, longest first.
 const RUNNING_MAX: usize = 30;
 
 /// Maximum number of active steps that are named beside a run.
@@ -68,6 +69,8 @@ struct Now<'a> {
     node_count: usize,
     running: Vec<Running>,
     running_count: usize,
+    waiting: Vec<Run>,
+    has_more_waiting: bool,
     due: Vec<Due>,
 }
 
@@ -114,6 +117,9 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         let usual = both.map(|(usual, lasted)| (usual.median, lasted.percent_of(usual.median)));
         running.push(Running { run, steps: active_steps(row), usual });
     }
+    let mut admission = AdmissionView::new(state, look.now);
+    let mut waiting =
+        state.open().filter(|row| !row.is_approval() && admission.hold(row).is_some());
 
     // Scheduled times up to the job's cursor are already processed. Their entries only trigger the
     // search for the next time.
@@ -167,6 +173,8 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         nodes: nodes.iter().take(NODES_MAX).map(|node| Shown::new(&look, node)).collect(),
         running,
         running_count: open.len(),
+        waiting: waiting.by_ref().take(RUNNING_MAX).map(|row| look.run(row)).collect(),
+        has_more_waiting: waiting.next().is_some(),
         due: due.take(DUE_MAX).collect(),
     })
 }

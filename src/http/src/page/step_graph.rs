@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::options::steps::{Step, StepRunOn};
 use cronclave_core::jobs::workflow_run::StepStatus;
 
@@ -43,11 +43,12 @@ impl Mark {
         Self { class, word }
     }
 
-    /// Returns the mark of a running step or element as waiting, if none of its executions has a
-    /// node.
+    /// Returns the mark of a running step or element as waiting, if all its open executions lack a
+    /// node or have another reason to wait.
     pub(super) fn with(self, executions: &[&Execution]) -> Self {
         let mut open = executions.iter().filter(|row| row.outcome.is_open()).peekable();
-        let waits = open.peek().is_some() && open.all(|row| row.outcome == Outcome::Waiting);
+        let waits =
+            open.peek().is_some() && open.all(|row| row.node.is_none() || !row.reason.is_empty());
         match waits && self.class == "running" {
             true => Self { class: "waiting", word: "waiting" },
             false => self,

@@ -132,6 +132,7 @@ impl<'a> Round<'a> {
         let output = last.map(|row| row.id).or(first.filter(|_| own().next().is_none()));
         // The decision of an approval, or the reason for which an execution waits.
         let note = all.last().filter(|_| step.for_each.is_none() && !progress.parts.is_empty());
+        let note = all.iter().find(|row| row.outcome.is_open() && !row.reason.is_empty()).or(note);
         let note = note.map(|row| row.reason.as_str()).filter(|_| progress.reason.is_empty());
         let good = progress.parts.iter().filter(|it| it.status == StepStatus::Succeeded).count();
         let span = progress.began_at.filter(|_| !progress.parts.is_empty());
@@ -194,10 +195,11 @@ pub(super) async fn show(
     look: Look,
     record: Arc<Execution>,
 ) -> Result<Response, ApiError> {
-    let found = history::steps(&asked, &record.job, record.id).await;
+    let mut found = history::steps(&asked, &record.job, record.id).await;
     let runs = history::newest(&asked, &record.job, LOOK_MAX).await;
     aside(move || {
         let (state, job, id) = (&look.view.state, &record.job, record.id);
+        crate::waits::add_reasons(state, &mut found.rows, look.now);
         let (round, run) = (Round::new(&record, &found.rows, look.now), &record.course.workflow);
         let definition = run.as_ref().map_or(&[][..], |run| run.definition.all());
         let rows = step_graph::order(definition).into_iter();

@@ -1,13 +1,11 @@
-//! Metrics of slots, and of the nodes that get no new runs.
+//! Metrics of slots, of waiting executions, and of the nodes that get no new runs.
 
-use std::collections::BTreeMap;
-
-use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::node::request::{Member, MemberStatus};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::admission::{AdmissionView, ReasonKind};
 
-use super::{Kind, LOOKED_AT_MAX, Metrics, Scope};
+use super::{Kind, Metrics, Scope, labelled};
 
 /// Number of nodes with their own metrics: the first ones by name that have `max-runs`.
 const NODES_MAX: usize = 1_000;
@@ -25,31 +23,20 @@ impl Metrics {
         self.add(gauge, "cronclave.node_slots", "The setting max-runs of a node", all);
         let used = limited.map(|(node, _)| value(node, state.slots_in_use(node.id))).collect();
         self.add(gauge, "cronclave.node_slots_in_use", "Slots of a node that are in use", used);
+        let holds = AdmissionView::new(state, now).count_holds();
+        let count = |kind| holds.get(&kind).map_or(0, |(count, _)| *count);
+        let waiting =
+            labelled("reason", ReasonKind::HOLDS.map(|(it, name)| (name, count(it).into())));
+        self.add(gauge, "cronclave.waiting", "Executions that wait, by reason", waiting);
         let help = "Executions that wait for free slots";
-        self.all("cronclave.waiting_for_slots", help, waiting_for_slots(state, now));
+        self.all(
+            "cronclave.waiting_for_slots",
+            help,
+            count(ReasonKind::Slots) + count(ReasonKind::TooLarge),
+        );
         let drained = members.iter().filter(|it| it.work.drain.is_some()).count();
         self.all("cronclave.nodes_drained", "Nodes that are drained", drained);
         let avoided = alive.filter(|it| it.work.avoided.is_some()).count();
         self.all("cronclave.nodes_avoided", "Nodes on which jobs fail to start", avoided);
     }
-}
-
-/// Returns the number of executions that nothing but the slots of their nodes holds back.
-fn waiting_for_slots(state: &State, now: Wall) -> usize {
-    let mut by_tags = BTreeMap::new();
-    let mut lacks_slots = |row: &Execution| {
-        let job = state.job_of(row).filter(|job| !job.spec.is_workflow() && !row.is_approval());
-        let Some(job) = job else { return false };
-        let spec = &job.spec;
-        let key = (state.teams().owner_of(spec.name.as_str()), spec.tags.clone());
-        // The only other lack of room is a drain.
-        let is_full = || state.lack_of_room(spec).is_some_and(|why| why.contains("max-runs"));
-        *by_tags.entry(key).or_insert_with(is_full) && state.kept_back(&job, row).is_none()
-    };
-    let due = state.open().filter(|row| row.started_at.is_none() && row.not_before <= now);
-    due.take(LOOKED_AT_MAX)
-        .filter(|row| {
-            row.course.awaits_slots || (row.outcome == Outcome::Waiting && lacks_slots(row))
-        })
-        .count()
 }
