@@ -6,11 +6,11 @@ use cronclave_scheduler::state::{NODE_COUNT_MAX, State};
 
 use super::{Found, Known, LATE_AFTER, Severity, count_of, names};
 use crate::id::{JobName, NodeId, NodeName};
-use crate::jobs::execution::Outcome;
 use crate::membership::roster::MEMBERS_MAX;
 use crate::node::request::MemberStatus;
 use crate::state::limits::OPEN_PER_JOB_MAX;
 use crate::state::outlet::{KEPT_FOR, WAITING_MAX};
+use cronclave_scheduler::admission::Phase;
 
 const REACHED: (&str, Severity) = ("limit_reached", Severity::Warning);
 
@@ -84,9 +84,8 @@ impl Found {
         let alive: BTreeSet<NodeId> = alive.map(|member| member.id).collect();
         let now = known.right_time();
         let late = state.assigned().filter(|row| {
-            row.outcome == Outcome::Claimed
+            row.phase() == Phase::Ordered
                 && row.course.in_turn.is_none()
-                && !row.course.awaits_slots
                 && now.saturating_since(row.not_before) >= LATE_AFTER
         });
         let nodes = late.filter_map(|row| row.node.as_ref()).filter(|it| alive.contains(&it.id));

@@ -7,11 +7,11 @@ use cronclave_scheduler::dispatch::leader::{CLAIMS_MAX, UNSTARTED_MAX};
 
 use super::{Found, Known, Severity, names};
 use crate::id::{JobName, NodeName};
-use crate::jobs::execution::Outcome;
 use crate::jobs::late_times::Span;
 use crate::node::request::MemberStatus;
 use crate::state::State;
 use crate::time::Wall;
+use cronclave_scheduler::admission::Phase;
 
 /// How late a run has to be. A shorter peak is no problem.
 const LAG_MIN: Duration = Duration::from_secs(10);
@@ -42,9 +42,8 @@ impl Found {
         let mut is_at_work = now.saturating_since(state.last_claim()) <= CLAIMED_WITHIN;
         for record in state.assigned() {
             is_at_work |= now.saturating_since(record.claimed_at) <= CLAIMED_WITHIN;
-            let is_ordered = record.outcome == Outcome::Claimed
+            let is_ordered = record.phase() == Phase::Ordered
                 && record.course.in_turn.is_none()
-                && !record.course.awaits_slots
                 && record.not_before <= now;
             if let Some(node) = record.node.as_ref().filter(|_| is_ordered) {
                 *unstarted.entry(&node.name).or_default() += 1;
