@@ -53,6 +53,7 @@ use crate::check::raft::leader_completeness::LeaderCompleteness;
 use crate::check::raft::log_entries::{Comparison, LogEntries, Mark, Work, hash};
 use crate::check::raft::log_matching::LogMatching;
 use crate::check::raft::membership::Membership;
+use crate::check::runs::deadlines::Deadlines;
 use crate::check::runs::happenings::Happenings;
 use crate::check::runs::job_counters::JobCounters;
 use crate::check::runs::job_rules::JobRules;
@@ -92,6 +93,7 @@ pub struct Checkers {
     ledger: Ledger,
     targets: Targets,
     reasons: Reasons,
+    deadlines: Deadlines,
     job_rules: JobRules,
     service: Service,
     step_runs: StepRuns,
@@ -142,6 +144,7 @@ impl Checkers {
             ledger: Ledger::new(),
             targets: Targets::new(),
             reasons: Reasons::new(),
+            deadlines: Deadlines::new(),
             job_rules: JobRules::new(),
             service: Service::new(),
             step_runs: StepRuns::new(),
@@ -421,6 +424,7 @@ impl Checkers {
             verdicts.extend(self.planned_runs.verdict(judge));
             verdicts.extend(self.transactions.verdicts(judge));
         }
+        verdicts.extend(self.deadlines.verdict(judge));
         if self.has_steps() {
             verdicts.extend([self.ledger.verdict(judge), self.step_runs.verdict(judge)]);
             verdicts.extend(self.has_teams().then(|| self.teams.verdict(judge)));

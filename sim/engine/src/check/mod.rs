@@ -13,6 +13,7 @@
 //! | `run ledger` | a run that starts twice, too early or never; a lost scheduled time or result |
 //! | `service` | a run, a result or a write that takes too long while a quorum is well |
 //! | `targets` | a run on the wrong nodes, on too few or on too many |
+//! | `never too late` | a scheduled run that has waited, and starts after its misfire grace |
 //! | `reasons` | a run that is missed, skipped or late without the reason that it states |
 //! | `chains` | a run of a child job that is lost, repeated or not allowed |
 //! | `workflows` | a job that mixes runs of its workflow, or has no record of one |

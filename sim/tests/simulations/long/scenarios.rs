@@ -62,6 +62,7 @@ scenarios! {
     five_voters_founded_by_three,
     fleet_that_is_full,
     fleet_through_outages,
+    fleet_waits_through_an_outage,
     fleet_with_room,
     fleet_with_steps,
     folder_of_200_jobs,

@@ -6,7 +6,7 @@
 //! | May a waiting execution get nodes? | `rule_hold`, then `place_on` | the leader, `apply` |
 //! | May it take slots on the node that it has? | `hold_on_node`, `slots_hold` | the same |
 //! | Why has it not started? | [`AdmissionView::hold`] | the API, the web UI, the metrics |
-//! | How long may it wait? | `deadline` | the leader |
+//! | How long may it wait? | `deadline`, `Deadline` | the leader |
 //! | What does a stored reason say? | [`ReasonKind::of`] | readers of the history |
 //!
 //! **Invariants**
@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::State;
+use super::level::Level;
 use super::limits::{ALL_RESULTS_LEN_MAX, Reached};
 use super::node_turns::Turns;
 pub(crate) use super::reasons::Reason;
@@ -25,11 +26,12 @@ pub use super::reasons::{Hold, QuotaKind, ReasonKind};
 use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, NodeName};
 pub use crate::jobs::execution::Phase;
-use crate::jobs::execution::{Execution, ExecutionKind, Target};
+use crate::jobs::execution::{Execution, ExecutionKind, Target, Trigger};
 use crate::jobs::job::{Concurrency, Job, JobSpec};
 use crate::jobs::node_tags::node_count;
 use crate::jobs::nodes::KnownNode;
 use crate::jobs::options::{CatchUp, Misfire, ON_TIME};
+use crate::schedule::Schedule;
 use crate::time::Wall;
 
 /// Within this time a leader has placed an execution that nothing holds back.
@@ -332,10 +334,10 @@ pub(crate) fn needs_room_at_once(spec: &JobSpec, nodes: usize) -> bool {
 /// The thing that waits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WaitKind {
-    /// A scheduled time, with the window of `@after` if its schedule has one.
+    /// A scheduled time or its run, with the window of `@after` if its schedule has one.
     Scheduled { window: Option<Duration> },
-    /// An open execution.
-    Open,
+    /// A manual run, a child job, a step or a retry. None of them is late by a schedule.
+    Unscheduled,
 }
 
 /// Returns the longest wait before a start. `own` are the options of the job, and `default` is the
@@ -345,8 +347,48 @@ pub(crate) fn deadline(state: &State, own: Misfire, wait: WaitKind, default: Dur
     grace.unwrap_or(match wait {
         WaitKind::Scheduled { window: Some(window) } => window,
         WaitKind::Scheduled { .. } if policy == Some(CatchUp::None) => ON_TIME,
-        WaitKind::Scheduled { .. } | WaitKind::Open => default,
+        WaitKind::Scheduled { .. } | WaitKind::Unscheduled => default,
     })
+}
+
+/// The end of the misfire grace of an open execution.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline {
+    pub(crate) grace: Duration,
+    pub(crate) from: Wall,
+    /// Whether it must not start afterwards, even if nothing holds it back any more.
+    is_firm: bool,
+}
+
+impl Deadline {
+    /// Returns the deadline of an execution of `job`. A scheduled run keeps the one of its time.
+    pub(crate) fn of(state: &State, job: &Job, run: &Execution, default: Duration) -> Self {
+        let (spec, own) = (&job.spec, job.spec.rules().misfire);
+        // The rerun of a workflow keeps its trigger, but its time is long past.
+        let is_scheduled = run.trigger == Trigger::Schedule && run.kind() == ExecutionKind::Job;
+        if !is_scheduled || state.level() < Level::ONE_DEADLINE {
+            let grace = deadline(state, own, WaitKind::Unscheduled, default);
+            return Self { grace, from: run.ready_at(), is_firm: false };
+        }
+        let has_window = spec.schedule.to_ascii_lowercase().contains("@after");
+        let schedule = has_window.then(|| Schedule::parse_form(&spec.schedule, &spec.name));
+        let window = schedule.and_then(|it| it.ok()?.grace());
+        let grace = deadline(state, own, WaitKind::Scheduled { window }, default);
+        // Neither the turns of its nodes nor a backfill of its job make a run too late.
+        let is_excused = run.course.in_turn.is_some()
+            || (spec.concurrency != Concurrency::Allow && state.backfill_of(&spec.name).is_some());
+        let from = if is_excused { run.ready_at() } else { run.due };
+        Self { grace, from, is_firm: !is_excused }
+    }
+
+    pub(crate) fn at(self) -> Wall {
+        self.from + self.grace
+    }
+
+    /// Returns whether it is too late for a start.
+    pub(crate) fn forbids_start(self, now: Wall) -> bool {
+        self.is_firm && now > self.at()
+    }
 }
 
 impl State {

@@ -11,7 +11,7 @@
 //! | 7 | `f02353d` | none; retries of lost runs, `node_wait`, `managed_by`, status in `Count` |
 //! | 8 | 0.4.0 | `Batch`, timed pauses; `+mon`, `Local`, a `group` per run, more counted errors |
 //! | 9 | 0.5.0 | all from `ZoneRules` on; steps, joins by run, teams, slots and drains |
-//! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers in results |
+//! | 10 | 0.6.0 | none; larger patterns, header filters of hooks, exact numbers, one deadline |
 //!
 //! Servers of different versions work together while a cluster is upgraded. The replicated state
 //! holds the level in force, and a leader proposes no command of a later level. Once all members
@@ -157,6 +157,9 @@ impl Level {
     /// The first level at which a pause by label, a calendar and the default time zone reach the
     /// jobs of a large cluster in steps.
     pub(crate) const PASSES: Self = Self(9);
+
+    /// The first level at which a scheduled run has one deadline, whatever it waits for.
+    pub(crate) const ONE_DEADLINE: Self = Self(10);
 
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(10);

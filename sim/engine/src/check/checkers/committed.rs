@@ -87,6 +87,7 @@ impl Checkers {
         let (command, world) = (&entry.command, (&self.model, &self.steps[..]));
         let happenings = self.happenings.of_entry((before, &made), command, world);
         self.notifications.on_entry(judge, coverage, (before, &made), (command, &happenings));
+        self.deadlines.on_entry(judge, state, entry.stamp);
         self.promises.on_entry(judge, before, &made);
         self.event_streams.on_entry((before, &made), (command, &self.steps));
         if let Command::SetClock { to } = entry.command {

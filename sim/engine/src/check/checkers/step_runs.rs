@@ -24,6 +24,7 @@ impl Checkers {
         let Some((before, (state, changes))) = states else { return };
         self.model.last_stamp = state.last_stamp();
         let applied = AppliedEntry { index, term, state, changes };
+        self.deadlines.on_entry(&mut self.judge, state, entry.stamp);
         self.step_runs.on_entry(&mut self.judge, (before, &applied), entry);
         if self.setup.teams.1 > 0 {
             self.teams.on_entry(&mut self.judge, (before, &applied), entry);

@@ -13,10 +13,14 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::options::{CatchUp, Misfire};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
 /// How late a run may start if no rule says otherwise.
 const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);
+
+/// From this level on, a scheduled run that waits keeps the deadline of its scheduled time.
+pub(crate) const ONE_DEADLINE: Level = Level(10);
 
 /// The same if late runs do not start at all. A change of the leader takes less.
 const ON_TIME: Duration = Duration::from_secs(5);
@@ -180,11 +184,13 @@ impl ClusterRules {
     }
 
     /// Returns how long a waiting run may wait, by the present policy or the one before a recent
-    /// change, whichever is shorter. The policy `none` for late runs does not apply to waiting
-    /// ones.
-    pub(crate) fn patience(&self, spec: &JobSpec, stamp: Wall) -> Duration {
+    /// change, whichever is shorter. The policy `none` applies only to a run that `is_scheduled`.
+    pub(crate) fn patience(&self, spec: &JobSpec, is_scheduled: bool, stamp: Wall) -> Duration {
         let own = spec.rules().misfire.grace;
-        let by = |cluster: Misfire| own.or(cluster.grace).unwrap_or(MISFIRE_GRACE);
+        let by = |cluster: Misfire| match is_scheduled {
+            true => lateness_by(cluster, spec).grace,
+            false => own.or(cluster.grace).unwrap_or(MISFIRE_GRACE),
+        };
         self.recent_misfires(stamp).map(by).fold(by(self.misfire), Duration::min)
     }
 
@@ -212,7 +218,8 @@ impl ClusterRules {
     }
 }
 
-fn lateness_by(cluster: Misfire, spec: &JobSpec) -> Lateness {
+/// Returns the misfire policy of a job in a cluster with this default.
+pub(crate) fn lateness_by(cluster: Misfire, spec: &JobSpec) -> Lateness {
     let own = spec.rules().misfire;
     let policy = own.policy.or(cluster.policy).unwrap_or(CatchUp::All);
     let usual = if policy == CatchUp::None { ON_TIME } else { MISFIRE_GRACE };

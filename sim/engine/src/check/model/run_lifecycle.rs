@@ -4,13 +4,14 @@
 use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Target};
+use cronclave_core::jobs::execution::{Execution, Outcome, RunResult, Target, Trigger};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::Placement;
 use cronclave_core::state::level::Level;
 
+use super::cluster_rules::ONE_DEADLINE;
 use super::executions::{CHANGED, ExpectedExecution};
 use super::job::Job;
 use super::run_counts::Group;
@@ -159,8 +160,10 @@ impl Model {
         let Some((_, others)) = placement.targets.split_first() else {
             let before =
                 row.cause.filter(|_| row.attempt > 1).and_then(|id| self.executions.get(id));
+            let is_scheduled = row.trigger == Trigger::Schedule && self.level >= ONE_DEADLINE;
+            let from = if is_scheduled { row.due } else { row.not_before.max(row.due) };
             let given_up = GivenUp {
-                grace: self.rules.patience(&spec, context.stamp),
+                deadline: from + self.rules.patience(&spec, is_scheduled, context.stamp),
                 is_limited: self.rules.is_limited(&spec),
                 row: row.clone(),
                 spec,

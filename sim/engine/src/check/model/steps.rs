@@ -182,8 +182,8 @@ pub(crate) struct GivenUp {
     pub(crate) reason: String,
     /// The cluster's clock at the decision.
     pub(crate) stamp: Wall,
-    /// The least time that it may wait, by the present rules and those of a moment ago.
-    pub(crate) grace: Duration,
+    /// The earliest end of its grace period, by the present rules and those of a moment ago.
+    pub(crate) deadline: Wall,
     /// Whether a limit applies to the run.
     pub(crate) is_limited: bool,
     /// Whether the clock was set back, so that the length of the wait is unknown.

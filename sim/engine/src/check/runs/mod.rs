@@ -6,6 +6,7 @@
 //! | `service` | what users wait for happens in time while a quorum is well |
 //! | `targets` | the nodes of a run |
 //! | `reasons` | why runs are late, missed or skipped |
+//! | `deadlines` | a scheduled run that has waited starts within its misfire grace |
 //! | `job_rules` | workflows, queues, limits, pauses, cancelled and lost runs |
 //! | `workflow_runs` | a job reads one run of its workflow, and has a record of each |
 //! | `next_run_times` | the next scheduled time that a job shows |
@@ -19,6 +20,7 @@
 //! | `decision_context` | which nodes a leader knew when it decided about a run |
 
 pub(crate) mod clock_changes;
+pub(crate) mod deadlines;
 pub(crate) mod decision_context;
 pub(crate) mod happenings;
 pub(crate) mod job_counters;

@@ -147,7 +147,7 @@ fn wrong_in_giving_up(
         return Some("a node matches");
     }
     if is_past_grace {
-        return (waited < given.grace).then_some("it is still within its grace period");
+        return (*stamp < given.deadline).then_some("it is still within its grace period");
     }
     if reason.contains("node_wait") {
         let Some(wait) = spec.rules().node_wait else { return Some("its job has no node_wait") };

@@ -22,12 +22,12 @@ use crate::jobs::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::admission::{
-    AdmissionView, Hold, Reason, WaitKind, begins_workflow, deadline, needs_room_at_once,
+    AdmissionView, Deadline, Hold, Reason, begins_workflow, needs_room_at_once,
 };
 use crate::state::command::Placement;
 use crate::state::level::Level;
 use crate::state::quotas::until_next_minute;
-use crate::time::{Mono, Now, Wall};
+use crate::time::{Mono, Now};
 
 /// Maximum number of a team's waiting executions to check in one step, of those that no limit holds
 /// back.
@@ -58,20 +58,16 @@ fn pause_after(looks: u32) -> Duration {
     }
 }
 
-/// The end of the misfire grace of an execution.
-#[derive(Clone, Copy)]
-struct Deadline {
-    grace: Duration,
-    at: Wall,
-}
-
 impl Deadline {
     /// Returns whether it has passed. If not, the leader is woken when it has.
     fn has_passed(self, now: Now, step: &mut Step) -> bool {
-        if now.wall <= self.at {
-            wake_at(step, now.mono + self.at.saturating_since(now.wall) + Duration::from_millis(1));
+        if now.wall <= self.at() {
+            wake_at(
+                step,
+                now.mono + self.at().saturating_since(now.wall) + Duration::from_millis(1),
+            );
         }
-        now.wall > self.at
+        now.wall > self.at()
     }
 
     /// Returns the reason for giving the execution up.
@@ -157,6 +153,7 @@ impl Leader {
             let has_turn = !(is_alone && begun.contains(&record.job));
             pass.is_queue_blocked = false;
             let placement = match record.phase() == Phase::WaitingForSlots {
+                true if self.deadline_of(state, job, record).forbids_start(now.wall) => None,
                 true => pass.give_slots(state, record),
                 false => self.place(now, state, job, record, has_turn, &mut pass, step),
             };
@@ -182,9 +179,7 @@ impl Leader {
     }
 
     fn deadline_of(&self, state: &State, job: &Job, record: &Execution) -> Deadline {
-        let (own, default) = (job.spec.rules().misfire, self.patience.misfire_grace);
-        let grace = deadline(state, own, WaitKind::Open, default);
-        Deadline { grace, at: record.ready_at() + grace }
+        Deadline::of(state, job, record, self.patience.misfire_grace)
     }
 
     /// Gives up runs that have waited too long for a limit or for an earlier run of their job. Only
@@ -200,11 +195,13 @@ impl Leader {
             looks += 1;
             let Some(job) = &state.job_of(record) else { continue };
             let deadline = self.deadline_of(state, job, record);
+            // Behind a run with a later deadline, nothing else has looked at it.
+            let queued = deadline.forbids_start(now.wall).then_some(Hold::QueuedBehindOthers);
             if deadline.has_passed(now, step)
                 && !size.is_full(&step.placements)
                 && !placed.contains(&record.id)
                 && !state.waits_for_backfill(job, record)
-                && let Some(hold) = view.rule_hold(job, record)
+                && let Some(hold) = view.rule_hold(job, record).or(queued)
             {
                 step.placements.push(Placement::given_up(record.id, deadline.reason(&hold)));
             }
@@ -240,11 +237,15 @@ impl Leader {
             let is_over = !state.waits_for_backfill(job, record) && deadline.has_passed(now, step);
             return if is_over { give_up(deadline.reason(&hold)) } else { None };
         }
+        let too_late = deadline
+            .forbids_start(now.wall)
+            .then(|| deadline.reason(&"its turn came too late"))
+            .and_then(give_up);
         if begins_workflow(job, record) {
             let begins = Some(Box::new(self.schedules.run_times(state, job, record.time())));
-            return Some(Placement { begins, ..Placement::on(execution, Vec::new()) });
+            return too_late.or(Some(Placement { begins, ..Placement::on(execution, Vec::new()) }));
         }
-        let awaited = self.awaits_nodes(now, state, (&job.spec, deadline.at), nodes);
+        let awaited = self.awaits_nodes(now, state, (&job.spec, deadline.at()), nodes);
         if let Some(until) = awaited.filter(|_| !record.is_retry()) {
             wake_at(step, until);
             return None;
@@ -253,7 +254,7 @@ impl Leader {
         let since = match found {
             Some(targets) if !targets.is_empty() => {
                 self.unplaced.remove(&execution);
-                return Some(Placement::on(execution, targets));
+                return too_late.or(Some(Placement::on(execution, targets)));
             }
             Some(_) => Some(*self.unplaced.entry(execution).or_insert(now.mono)),
             // It has nodes, so the time for `node_wait` begins anew when it has none.

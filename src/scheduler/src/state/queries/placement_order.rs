@@ -12,9 +12,8 @@ use std::time::Duration;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
-use crate::jobs::options::Misfire;
 use crate::state::State;
-use crate::state::admission::{WaitKind, deadline};
+use crate::state::admission::Deadline;
 use crate::state::capacity::run_queues::Lane;
 use crate::time::{TICK, Wall};
 
@@ -41,15 +40,16 @@ struct Ranking<'a> {
 }
 
 impl Ranking<'_> {
-    fn has_waited_long(&self, lane: &Lane, id: ExecutionId) -> bool {
-        let own = Misfire { grace: lane.grace, ..Misfire::default() };
-        let half = deadline(self.state, own, WaitKind::Open, self.grace) / 2;
-        let ready = self.state.open_execution(id).map(|it| it.ready_at());
-        ready.is_some_and(|at| self.now.saturating_since(at) >= half)
+    fn has_waited_long(&self, id: ExecutionId) -> bool {
+        let run = self.state.open_execution(id);
+        let end = run.and_then(|it| {
+            Some(Deadline::of(self.state, self.state.job(&it.job)?, it, self.grace))
+        });
+        end.is_some_and(|end| self.now.saturating_since(end.from) >= end.grace / 2)
     }
 
     fn of(&self, lane: &Lane, id: ExecutionId) -> Rank {
-        let is_raised = lane.priority < self.highest && self.has_waited_long(lane, id);
+        let is_raised = lane.priority < self.highest && self.has_waited_long(id);
         // A retry is as old as its run, so it does not get in line for slots a second time.
         let is_retry = lane.are_retries && self.state.has_limited_nodes();
         let run = is_retry.then(|| self.state.open_execution(id)).flatten().map(|it| it.group);
@@ -130,10 +130,7 @@ impl State {
             let turn = open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min();
             // Among those, the one that has gone longest without slots. Neither may starve a team.
             let is_starved = self.has_limited_nodes()
-                && team
-                    .firsts
-                    .iter()
-                    .any(|(rank, (lane, _))| ranking.has_waited_long(lane, rank.2));
+                && team.firsts.iter().any(|(rank, _)| ranking.has_waited_long(rank.2));
             (!is_starved, turn, spent.map(|it| it.slot_turn).unwrap_or_default())
         };
         let mut teams: Vec<_> = teams.into_iter().collect();

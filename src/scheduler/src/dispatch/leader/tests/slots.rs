@@ -317,3 +317,77 @@ fn execution_that_waits_on_its_node_starts_neither_in_a_pause_nor_after_it_was_g
     bench.change(Command::Place(placements));
     assert!(bench.step().orders.is_empty());
 }
+
+/// Returns a cluster whose only slot is taken, with a run of `j` that was due `late` seconds ago.
+/// It is due at second 1,010.
+fn scheduled_run_waits(level: Level, more: &Value, late: u64) -> Bench {
+    let mut bench = fleet(&[1]);
+    let described = bench.state.known_nodes().map(|it| Arc::clone(&it.profile)).collect();
+    bench.state = State::default();
+    bench.change(Command::Raise { level, by: String::new() });
+    bench.change(Command::Nodes(Box::new(changed!(NodeNews::default(), described = described))));
+    bench.change(Command::Rule(ClusterRule::Limit { label: "db".to_owned(), max: Some(1) }));
+    bench.define("busy", json!({ "metadata": { "db": "1" } }));
+    bench.start(&["busy"]);
+    bench.define("j", more.clone());
+    let spec = JobSpec::clone(&bench.state.jobs().last().unwrap().spec);
+    bench.change(Command::DeleteJob { name: spec.name.clone() });
+    let schedule = more["schedule"].as_str().unwrap_or("@at 1970-01-01T00:16:50Z");
+    bench.put_with(schedule, |it| JobSpec { schedule: it.schedule, ..spec });
+    bench.pass(Duration::from_secs(10 + late));
+    assert_eq!(all_told(&bench.claim()), [("run", 1, 1_010)]);
+    bench
+}
+
+/// Returns the options of jobs that wait for a slot, on their node, and for a limit.
+fn kinds_of_waits(option: &str, value: &str) -> [Value; 3] {
+    [("tags", one_node()), ("tags", json!({})), ("metadata", json!({ "db": "1" }))]
+        .map(|(field, it)| json!({ field: it, option: value }))
+}
+
+#[test]
+fn scheduled_run_has_one_deadline_from_its_scheduled_time_whatever_it_waits_for() {
+    for (level, option, value, last_second) in [
+        (Level::KNOWN, "misfire", "none", 5),
+        (Level::KNOWN, "schedule", "@after 1970-01-01T00:16:50Z <PT1M", 60),
+        (Level::KNOWN, "schedule", "@after 1970-01-01T00:16:50Z <PT2H", 7_200),
+        (Level::KNOWN, "misfire_grace", "30s", 30),
+        (Level(9), "misfire", "none", 3_603),
+    ] {
+        for job in kinds_of_waits(option, value) {
+            let mut bench = scheduled_run_waits(level, &job, 3);
+            for (secs, open) in [(last_second - 3, 2), (1, 1)] {
+                bench.pass(Duration::from_secs(secs));
+                bench.active();
+                assert_eq!(bench.state.open_count(), open, "{job} at level {level}");
+            }
+        }
+    }
+}
+
+#[test]
+fn scheduled_run_does_not_start_after_its_deadline_although_there_is_room_by_then() {
+    for job in kinds_of_waits("misfire", "none") {
+        for (secs, starts) in [(5, true), (6, false)] {
+            let mut bench = scheduled_run_waits(Level::KNOWN, &job, 0);
+            bench.pass(Duration::from_secs(secs));
+            bench.end_first(Outcome::Succeeded);
+            let placements = bench.step().placements;
+            assert_eq!(placements.iter().any(|it| !it.targets.is_empty()), starts, "{job}");
+        }
+    }
+}
+
+#[test]
+fn manual_run_outlasts_misfire_none_and_does_not_hide_a_scheduled_run_behind_it() {
+    let job = json!({ "misfire": "none", "schedule": "@every 10s" });
+    let mut bench = scheduled_run_waits(Level::KNOWN, &job, 0);
+    bench.start(&["j"]);
+    bench.pass(Duration::from_secs(10));
+    bench.claim();
+    assert_eq!(bench.state.waiting().count(), 3);
+    bench.leader.on_placed();
+    bench.pass(Duration::from_secs(6));
+    bench.active();
+    assert_eq!(Vec::from_iter(bench.state.waiting().map(|it| it.trigger)), [Trigger::Manual]);
+}

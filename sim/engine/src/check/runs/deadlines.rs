@@ -1,0 +1,61 @@
+//! The checker `never too late`: a scheduled run that has had to wait starts within its misfire
+//! grace, counted from its scheduled time, or not at all. With `misfire: none` that is 5 seconds.
+//!
+//! It reads the states as users can, and does not ask admission.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::state::State;
+use cronclave_core::time::Wall;
+
+use crate::check::model::cluster_rules::{ONE_DEADLINE, lateness_by};
+use crate::check::violations::{Count, Judge, Verdict};
+
+#[derive(Debug)]
+pub(crate) struct Deadlines {
+    count: Count,
+    /// The longest grace that each waiting run has had. The leader may have decided by any of them.
+    waiting: BTreeMap<ExecutionId, Duration>,
+}
+
+impl Deadlines {
+    pub(crate) fn new() -> Self {
+        Self { count: Count::new("never too late"), waiting: BTreeMap::new() }
+    }
+
+    /// An entry that the leader has decided at `stamp` has led to `state`.
+    pub(crate) fn on_entry(&mut self, judge: &mut Judge, state: &State, stamp: Wall) {
+        let before = std::mem::take(&mut self.waiting);
+        for run in state.open().filter(|run| run.trigger == Trigger::Schedule) {
+            let known = before.get(&run.id).copied();
+            if run.outcome == Outcome::Waiting || run.course.awaits_slots {
+                let grace = grace_of(state, run).unwrap_or(Duration::MAX);
+                self.waiting.insert(run.id, grace.max(known.unwrap_or_default()));
+            } else if let Some(grace) = known {
+                let (late, Execution { id, job, .. }) = (stamp.saturating_since(run.due), &**run);
+                self.count.check(judge, late <= grace, || {
+                    format!("{id} of {job} starts {late:?} late, but may be at most {grace:?} late")
+                });
+            }
+        }
+    }
+
+    /// Returns the verdict, if any run has started after a wait.
+    pub(crate) fn verdict(&self, judge: &Judge) -> Option<Verdict> {
+        Some(self.count.verdict(judge)).filter(|verdict| verdict.comparisons > 0)
+    }
+}
+
+/// Returns how late a waiting run may start. Nothing is promised for a rerun, for the turns of
+/// `at_once`, and beside a backfill.
+fn grace_of(state: &State, run: &Execution) -> Option<Duration> {
+    let job = state.job(&run.job)?;
+    let is_promised = state.level() >= ONE_DEADLINE
+        && run.course.workflow.is_none()
+        && run.course.in_turn.is_none()
+        && state.backfill_of(&run.job).is_none();
+    is_promised.then(|| lateness_by(state.misfire(), &job.spec).grace)
+}
