@@ -366,7 +366,9 @@ impl Deadline {
         let (spec, own) = (&job.spec, job.spec.rules().misfire);
         // The rerun of a workflow keeps its trigger, but its time is long past.
         let is_scheduled = run.trigger == Trigger::Schedule && run.kind() == ExecutionKind::Job;
-        if !is_scheduled || state.level() < Level::ONE_DEADLINE {
+        // If a replacement were missed while the cancelled run ends, neither would do the work.
+        let replaces = spec.concurrency == Concurrency::Replace;
+        if !is_scheduled || replaces || state.level() < Level::ONE_DEADLINE {
             let grace = deadline(state, own, WaitKind::Unscheduled, default);
             return Self { grace, from: run.ready_at(), is_firm: false };
         }

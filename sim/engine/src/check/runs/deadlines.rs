@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 
@@ -50,12 +51,13 @@ impl Deadlines {
 }
 
 /// Returns how late a waiting run may start. Nothing is promised for a rerun, for the turns of
-/// `at_once`, and beside a backfill.
+/// `at_once`, with `concurrency: replace`, and beside a backfill.
 fn grace_of(state: &State, run: &Execution) -> Option<Duration> {
     let job = state.job(&run.job)?;
     let is_promised = state.level() >= ONE_DEADLINE
         && run.course.workflow.is_none()
         && run.course.in_turn.is_none()
+        && job.spec.concurrency != Concurrency::Replace
         && state.backfill_of(&run.job).is_none();
     is_promised.then(|| lateness_by(state.misfire(), &job.spec).grace)
 }

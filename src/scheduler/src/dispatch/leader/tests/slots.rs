@@ -391,3 +391,20 @@ fn manual_run_outlasts_misfire_none_and_does_not_hide_a_scheduled_run_behind_it(
     bench.active();
     assert_eq!(Vec::from_iter(bench.state.waiting().map(|it| it.trigger)), [Trigger::Manual]);
 }
+
+#[test]
+fn replacement_outlasts_misfire_none_while_the_cancelled_run_ends() {
+    let mut bench = fleet(&[0]);
+    bench.define("j", json!({ "misfire": "none", "concurrency": "replace" }));
+    let spec = JobSpec::clone(&bench.state.jobs().last().unwrap().spec);
+    bench.put_with("@every 10s", |it| JobSpec { schedule: it.schedule, ..spec });
+    for _ in 0..2 {
+        bench.pass(Duration::from_secs(10));
+        bench.claim();
+    }
+    bench.pass(Duration::from_secs(8));
+    bench.active();
+    assert_eq!(bench.state.waiting().count(), 1);
+    bench.end_first(Outcome::Failed);
+    assert!(bench.step().placements.iter().any(|it| !it.targets.is_empty()));
+}
