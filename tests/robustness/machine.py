@@ -7,10 +7,9 @@ import signal
 import subprocess
 from pathlib import Path
 
+from disk import Disk
 from network import address, namespace
 from system import Failure, library, wait
-
-from disk import Disk
 
 # Small logs, so that snapshots are frequent. The history keeps every execution.
 SERVER_FLAGS = """--server --http-open --snapshot-after 96KiB --log-max-size 2MiB
