@@ -80,12 +80,15 @@ pub(crate) fn status(is_check: bool, asking: &ClusterClient) -> Result<(), ExitE
         let waiting: String = of_jobs.waiting.iter().map(wait_line).collect();
         format!("{leads}; {servers}\n{rules}{}{waiting}{problems}{of_jobs}", status_lines(members))
     });
+    exit_of_status(&leader, if is_check { problems.len() } else { 0 })
+}
+
+fn exit_of_status(leader: &str, problems: usize) -> Result<(), ExitError> {
     if leader.is_empty() {
         return Err(ExitError::Environment("the cluster has no leader".to_owned()));
     }
-    match problems.len() {
+    match problems {
         0 => Ok(()),
-        _ if !is_check => Ok(()),
         1 => Err(ExitError::Environment("there is 1 problem".to_owned())),
         count => Err(ExitError::Environment(format!("there are {count} problems"))),
     }

@@ -98,6 +98,19 @@ fn active_steps(row: &Execution) -> String {
     names.join(", ")
 }
 
+/// Returns the next scheduled times.
+fn due_soon(look: &Look) -> Vec<Due> {
+    let state = &look.view.state;
+    // Scheduled times up to the job's cursor are already processed. Their entries only trigger the
+    // search for the next time.
+    let due = state.due_until(look.now + AHEAD).filter_map(|(at, name)| {
+        let job = state.job(name).filter(|job| at > job.cursor)?;
+        let is_paused = state.pauses().at(&job.spec, at).is_some();
+        Some(Due { link: link(name), job: name.to_string(), at: Moment(at), is_paused })
+    });
+    due.take(DUE_MAX).collect()
+}
+
 pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let is_long = asked.params.flag("problems");
     let look = Look::at(&asked).await?;
@@ -121,13 +134,6 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let mut waiting =
         state.open().filter(|row| !row.is_approval() && admission.hold(row).is_some());
 
-    // Scheduled times up to the job's cursor are already processed. Their entries only trigger the
-    // search for the next time.
-    let due = state.due_until(look.now + AHEAD).filter_map(|(at, name)| {
-        let job = state.job(name).filter(|job| at > job.cursor)?;
-        let is_paused = state.pauses().at(&job.spec, at).is_some();
-        Some(Due { link: link(name), job: name.to_string(), at: Moment(at), is_paused })
-    });
     let mut nodes: Vec<&Member> =
         look.members.iter().filter(|node| node.status != MemberStatus::Left).collect();
     nodes.sort_by_key(|node| (node.status == MemberStatus::Alive, node.raft == RaftRole::None));
@@ -175,6 +181,6 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         running_count: open.len(),
         waiting: waiting.by_ref().take(RUNNING_MAX).map(|row| look.run(row)).collect(),
         has_more_waiting: waiting.next().is_some(),
-        due: due.take(DUE_MAX).collect(),
+        due: due_soon(&look),
     })
 }
