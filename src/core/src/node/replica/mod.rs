@@ -102,10 +102,10 @@ impl Replica {
         Ok(Self { engine: Some(engine), replayed: raft.last, raft, access: None })
     }
 
-    /// Returns a replica without an engine, with this status.
+    /// Returns this replica with another status.
     #[cfg(test)]
-    pub(super) fn with_status(raft: Status) -> Self {
-        Self { raft: Arc::new(raft), ..Self::default() }
+    pub(super) fn with_status(self, raft: Status) -> Self {
+        Self { raft: Arc::new(raft), ..self }
     }
 
     /// Returns whether this node has a copy of the state.

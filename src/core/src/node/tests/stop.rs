@@ -109,7 +109,9 @@ fn a_stop_runs_what_is_being_journaled_unless_no_time_is_left() {
         bench.node.push(bench.now, Input::Request { id: RequestId(99), request });
         turn(&mut bench);
         while !bench.node.agent.has_unreported() {
-            let (write, _) = bench.writes.pop_front().unwrap();
+            let (write, records) = bench.writes.pop_front().unwrap();
+            bench.disk.write(&records, None).unwrap();
+            bench.disk.finish();
             bench.node.push(bench.now, Input::Persisted { write });
             turn(&mut bench);
         }
