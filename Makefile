@@ -237,7 +237,7 @@ test-exhaustive:
 # the libraries of tests in, so that those are used which `lint` has checked already.
 doc:
 	RUSTDOCFLAGS="--cfg madsim -D warnings -A rustdoc::private-intra-doc-links" \
-	  $(CARGO) doc --locked --no-deps --document-private-items --lib --examples
+	  $(CARGO) doc --locked --workspace --no-deps --document-private-items --lib --examples
 
 # What ships has neither madsim nor planted faults. Cargo unifies features over all packages of a
 # command, so the tree is that of the build in `dist`, which selects the simulator too. With

@@ -1,5 +1,5 @@
 //! Writes and reads a struct in pieces, if one of its fields is a list that is too long to be in
-//! memory twice. The bytes are those of [`write()`](super::write).
+//! memory twice. The bytes are those of [`write()`](super::write()).
 
 use std::io::{self, ErrorKind, Read};
 
