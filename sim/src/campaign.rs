@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use cronclave_sim_engine::check::KnownFailure;
 use cronclave_sim_engine::check::coverage::{Coverage, Situation};
 use cronclave_sim_engine::plan::Options;
 use cronclave_sim_engine::run::Report;
@@ -68,6 +69,8 @@ pub struct Campaign {
     pub comparisons: BTreeMap<String, u64>,
     /// Runs that failed.
     pub failures: Vec<Failure>,
+    /// For each known failure, the number of runs with it and the arguments that repeat one.
+    pub known: BTreeMap<KnownFailure, (u64, String)>,
     /// Number of runs that were repeated in another process, with the same result.
     pub repeated: u64,
     /// Number of runs by a build with debug assertions.
@@ -99,6 +102,9 @@ impl Campaign {
         self.turns += report.counts.turns;
         self.acked += report.counts.acked;
         self.starts += report.counts.starts;
+        for known in report.known.keys() {
+            self.known.entry(*known).or_insert((0, again.to_owned())).0 += 1;
+        }
         if let Some(found) = report.violation() {
             let (checker, text) = (found.checker.clone(), found.text.clone());
             self.failures.push(Failure { again: again.to_owned(), checker, text });
@@ -118,6 +124,9 @@ impl Campaign {
             *self.comparisons.entry(checker.clone()).or_default() += count;
         }
         self.failures.extend(other.failures.iter().cloned());
+        for (known, (runs, again)) in &other.known {
+            self.known.entry(*known).or_insert((0, again.clone())).0 += runs;
+        }
         self.repeated += other.repeated;
         self.with_assertions += other.with_assertions;
         self.in_both_worlds += other.in_both_worlds;
@@ -178,6 +187,10 @@ impl fmt::Display for Campaign {
         writeln!(f, "\nsituations")?;
         for &situation in Situation::ALL {
             writeln!(f, "{:>14}  {}", self.coverage.count(situation), situation.as_str())?;
+        }
+        writeln!(f, "\nruns with known failures")?;
+        for (known, (runs, again)) in &self.known {
+            writeln!(f, "{runs:>14}  {known:?}, as in: {again}")?;
         }
         Ok(())
     }

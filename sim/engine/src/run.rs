@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cronclave_core::time::Mono;
 
+use crate::check::KnownFailure;
 use crate::check::coverage::Coverage;
 use crate::cluster::Sim;
 pub use crate::cluster::{Counts, Detail};
@@ -90,6 +91,8 @@ pub struct Violation {
 pub struct Report {
     /// All violations, the first one first.
     pub violations: Vec<Violation>,
+    /// The known failures that occurred, each with its first violation.
+    pub known: BTreeMap<KnownFailure, String>,
     /// Number of comparisons of each checker.
     pub comparisons: Vec<(String, u64)>,
     /// How often each situation occurred.
@@ -182,6 +185,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     sim.trace_final_states();
     let (counts, hash) = (sim.counts(), sim.hash());
     let coverage = sim.checkers.coverage().clone();
+    let known = sim.checkers.known_failures().clone();
     let (names, states) = (sim.names(), sim.take_states_reached());
     for found in &mut violations {
         let text = words::with_entries(&found.text, |index| sim.checkers.describe_entry(index));
@@ -203,7 +207,18 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     let branches = cronclave_core::planted::branches::take();
     #[cfg(not(feature = "planted-faults"))]
     let branches = BTreeMap::new();
-    Report { violations, comparisons, coverage, states, branches, counts, simulated, hash, story }
+    Report {
+        violations,
+        known,
+        comparisons,
+        coverage,
+        states,
+        branches,
+        counts,
+        simulated,
+        hash,
+        story,
+    }
 }
 
 /// Replaces the ids of nodes by their names.

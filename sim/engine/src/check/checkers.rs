@@ -22,6 +22,7 @@ use cronclave_core::time::{Mono, Wall};
 
 use super::clients::access::AccessRules;
 use super::coverage::{Coverage, Situation};
+use super::known_failures::KnownFailure;
 use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, OpId, Start};
 use super::runs::clock_changes::ClockChanges;
 use super::runs::retention::Retention;
@@ -266,6 +267,11 @@ impl Checkers {
     /// Returns all violations so far.
     pub fn violations(&self) -> &[Violation] {
         &self.judge.violations
+    }
+
+    /// Returns the known failures so far, each with its first violation.
+    pub fn known_failures(&self) -> &BTreeMap<KnownFailure, String> {
+        &self.judge.known
     }
 
     /// Returns how often each situation has occurred.

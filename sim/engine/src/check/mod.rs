@@ -44,6 +44,7 @@
 //! | `step_runs`, `teams`, `fleet` | the checkers of jobs with steps, of teams, and of slots |
 //! | `clients` | checkers of the answers that clients get |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
+//! | `known_failures` | bugs that checkers find, and that are not fixed yet |
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
@@ -55,6 +56,7 @@ mod checkers;
 pub(crate) mod clients;
 pub mod coverage;
 pub(crate) mod fleet;
+mod known_failures;
 mod model;
 pub(crate) mod nodes;
 pub mod observations;
@@ -71,5 +73,6 @@ mod violations;
 
 pub use self::checkers::Checkers;
 pub(crate) use self::checkers::run_records::RunKey;
+pub use self::known_failures::KnownFailure;
 pub use self::setup::Setup;
 pub use self::violations::{Verdict, Violation};

@@ -1,0 +1,12 @@
+//! Bugs of the product that are known and not fixed yet: [`KnownFailure`].
+//!
+//! A checker states its rule in full. If the rule is broken in exactly the circumstances of an
+//! entry, it names the entry, and the run goes on. The fix of a bug deletes its entry.
+
+/// A known bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum KnownFailure {
+    /// A team loses its turns when its runs need both a shared limit and the slots of a node.
+    TeamStarvesAtLimitAndSlots,
+}
