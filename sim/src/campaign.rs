@@ -1,17 +1,20 @@
 //! The totals of many runs: [`Campaign`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use cronclave_sim_engine::check::KnownFailure;
 use cronclave_sim_engine::check::coverage::{Coverage, Situation};
 use cronclave_sim_engine::plan::Options;
-use cronclave_sim_engine::run::Report;
+use cronclave_sim_engine::run::{Report, all_features};
 
-/// With fewer runs than this, not every situation has to occur. Most situations come from scripted
-/// plans, which are a quarter of a hunt.
-pub const SEEDS_FOR_COVERAGE: u64 = 1_000;
+/// With fewer runs than this, not every situation has to occur. Some come only from written
+/// plans, and a hunt of this length runs each of them.
+pub const SEEDS_FOR_COVERAGE: u64 = 6_000;
+
+/// The most pairs of features that are listed.
+const PAIRS_SHOWN: usize = 40;
 
 /// The runs of clusters of one size.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -67,6 +70,10 @@ pub struct Campaign {
     pub coverage: Coverage,
     /// Number of comparisons of each checker.
     pub comparisons: BTreeMap<String, u64>,
+    /// For each feature, those that a run has used together with it.
+    pub met: BTreeMap<&'static str, BTreeSet<&'static str>>,
+    /// The processor time of each run.
+    pub costs: Vec<Duration>,
     /// Runs that failed.
     pub failures: Vec<Failure>,
     /// For each known failure, the number of runs with it and the arguments that repeat one.
@@ -99,6 +106,10 @@ impl Campaign {
         for (checker, count) in &report.comparisons {
             *self.comparisons.entry(checker.clone()).or_default() += count;
         }
+        for feature in &report.features {
+            self.met.entry(feature).or_default().extend(&report.features);
+        }
+        self.costs.push(core);
         self.turns += report.counts.turns;
         self.acked += report.counts.acked;
         self.starts += report.counts.starts;
@@ -127,6 +138,10 @@ impl Campaign {
         for (known, (runs, again)) in &other.known {
             self.known.entry(*known).or_insert((0, again.clone())).0 += runs;
         }
+        for (feature, others) in &other.met {
+            self.met.entry(feature).or_default().extend(others);
+        }
+        self.costs.extend(&other.costs);
         self.repeated += other.repeated;
         self.with_assertions += other.with_assertions;
         self.in_both_worlds += other.in_both_worlds;
@@ -141,8 +156,16 @@ impl Campaign {
         self.sizes.values().map(|size| size.runs).sum()
     }
 
+    /// Returns the pairs of features that no run has used together.
+    pub fn unmet_pairs(&self) -> Vec<String> {
+        let pairs = all_features().flat_map(|a| all_features().map(move |b| (a, b)));
+        let unmet =
+            pairs.filter(|(a, b)| a < b && self.met.get(a).is_none_or(|it| !it.contains(b)));
+        unmet.map(|(a, b)| format!("{a} + {b}")).collect()
+    }
+
     /// Returns why this campaign proves nothing, apart from its failures: checkers without a
-    /// comparison, and situations that never occurred.
+    /// comparison, situations that never occurred, and features that never met.
     pub fn gates(&self) -> Vec<String> {
         let idle = self.comparisons.iter().filter(|(_, count)| **count == 0);
         let mut gates: Vec<String> =
@@ -150,6 +173,7 @@ impl Campaign {
         if self.runs() >= SEEDS_FOR_COVERAGE {
             let missing = self.coverage.missing().into_iter();
             gates.extend(missing.map(|situation| format!("coverage: {}", situation.as_str())));
+            gates.extend(self.unmet_pairs().iter().map(|pair| format!("features: {pair}")));
         }
         gates
     }
@@ -180,6 +204,11 @@ impl fmt::Display for Campaign {
             "under madsim {}, again in another process {}, with assertions {}, in both worlds {}",
             self.in_madsim, self.repeated, self.with_assertions, self.in_both_worlds
         )?;
+        let mut costs = self.costs.clone();
+        costs.sort_unstable();
+        if let Some(longest) = costs.last() {
+            writeln!(f, "median run {:.2?}, longest {longest:.2?}", costs[costs.len() / 2])?;
+        }
         writeln!(f, "\ncomparisons")?;
         for (checker, count) in &self.comparisons {
             writeln!(f, "{count:>14}  {checker}")?;
@@ -192,6 +221,9 @@ impl fmt::Display for Campaign {
         for (known, (runs, again)) in &self.known {
             writeln!(f, "{runs:>14}  {known:?}, as in: {again}")?;
         }
-        Ok(())
+        let (unmet, count) = (self.unmet_pairs(), all_features().count());
+        let pairs = count * (count - 1) / 2;
+        writeln!(f, "\n{} of the {pairs} pairs of {count} features never met", unmet.len())?;
+        unmet.iter().take(PAIRS_SHOWN).try_for_each(|pair| writeln!(f, "    {pair}"))
     }
 }

@@ -11,7 +11,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use cronclave_sim_engine::plan::{Action, Options, Plan, Range, Step, Target};
+use cronclave_sim_engine::plan::{Action, Features, Options, Plan, Range, Step, Target};
 use cronclave_sim_engine::run::{Class, Look, Report, World, run};
 
 /// Limits for the search.
@@ -206,8 +206,10 @@ impl Shrinker {
             |options, _| options.crowd = 0,
             |options, _| options.stock = (options.stock / 10).max(options.crowd),
             |options, _| options.stock = options.crowd,
-            |options, _| options.variety = 0,
-            |options, _| options.rules = 0,
+            |options, quiet| options.features = quiet.features.clone(),
+            |options, _| options.max_runs.clear(),
+            |options, _| options.dial_out = 0,
+            |options, _| options.live_restore = false,
             |options, quiet| options.history = quiet.history,
             |options, quiet| options.leave_drain = quiet.leave_drain,
             |options, quiet| options.snapshot_kb = quiet.snapshot_kb,
@@ -220,6 +222,14 @@ impl Shrinker {
             let mut plan = self.shrunk.plan.clone();
             quieten(&mut plan.options, &quiet);
             self.try_plan(plan);
+        }
+        let names = Vec::from_iter(Features::names());
+        for names in [16, 4, 1].into_iter().flat_map(|size| names.chunks(size)) {
+            let mut plan = self.shrunk.plan.clone();
+            names.iter().for_each(|name| plan.options.features.set(name, 0));
+            if plan != self.shrunk.plan {
+                self.try_plan(plan);
+            }
         }
         for limit in self.shrunk.plan.options.stress.limits.clone().keys() {
             let mut plan = self.shrunk.plan.clone();

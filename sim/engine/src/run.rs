@@ -8,6 +8,7 @@ use cronclave_core::time::Mono;
 use crate::check::KnownFailure;
 use crate::check::coverage::Coverage;
 use crate::cluster::Sim;
+pub use crate::cluster::workload::usage::all_features;
 pub use crate::cluster::{Counts, Detail};
 use crate::heap::Heap;
 use crate::plan::Plan;
@@ -101,6 +102,8 @@ pub struct Report {
     pub states: BTreeSet<u64>,
     /// How often each branch of the core was passed, in a build that counts them.
     pub branches: BTreeMap<u32, u8>,
+    /// The features that the run has really used, of [`all_features`].
+    pub features: BTreeSet<&'static str>,
     /// The totals.
     pub counts: Counts,
     /// The simulated time.
@@ -184,6 +187,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     }
     sim.trace_final_states();
     let (counts, hash) = (sim.counts(), sim.hash());
+    let features = sim.features_used();
     let coverage = sim.checkers.coverage().clone();
     let known = sim.checkers.known_failures().clone();
     let (names, states) = (sim.names(), sim.take_states_reached());
@@ -214,6 +218,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
         coverage,
         states,
         branches,
+        features,
         counts,
         simulated,
         hash,

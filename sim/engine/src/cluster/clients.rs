@@ -1,4 +1,4 @@
-//! Clients: they create, change, toggle, delete, run and read jobs, one request at a time each.
+//! Clients: they send reads and the writes of the workload, one request at a time each.
 //! Their servers may be down, so some requests get no answer.
 
 use std::collections::BTreeMap;
@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::history::query::{Order, Select, Sort};
-use cronclave_core::id::JobName;
 use cronclave_core::node::io::Input;
 use cronclave_core::node::request::{Consistency, Reply, Request, Write};
 use cronclave_core::state::command_result::Applied;
@@ -40,6 +39,15 @@ const TICK_SECS: u32 = 1;
 /// Number of jobs that a burst of writes uses.
 const BURST_NAMES: u32 = 10;
 
+/// The first page of the executions of a job.
+pub(super) const NEWEST: Select = Select::Part {
+    sort: Sort::Id,
+    order: Order::Descending,
+    skip: 0,
+    limit: 10,
+    output_len_max: 0,
+};
+
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requester {
@@ -55,8 +63,6 @@ pub(super) enum Requester {
     Leaderless,
     /// The operator who asks a server to leave.
     Leaver,
-    /// The client that reads the audit log for an undo.
-    Undoer,
     /// The operator who watches the nodes.
     Operator,
     /// Any other sender, which ignores the answer.
@@ -186,6 +192,8 @@ impl Sim {
         self.clients.op_last += 1;
         let op = OpId(self.clients.op_last);
         let request = make(self, op);
+        #[cfg(test)]
+        self.workload.usage.asked.push(request.clone());
         let is_write =
             matches!(request, Request::Write(_) | Request::WriteBy(..) | Request::Transaction(..));
         let patience = if let Request::Transaction(_, it) = &request {
@@ -298,11 +306,10 @@ impl Sim {
             // It may have been rejected, or the outcome is unknown: a server that still runs is a
             // member at the end.
             Requester::Leaver => self.machines[via].has_left = is_granted,
-            Requester::Undoer => self.on_audit_page(answer),
             Requester::Operator => self.operator_answered(op, via, answer),
             Requester::Nobody => {}
         }
-        self.continue_step_request(op, via, answer);
+        self.continue_request(op, via, answer);
     }
 
     /// The pause of a client is over, and it sends a request.
@@ -317,16 +324,7 @@ impl Sim {
         let is_read = self.draws.load.number(0..=99) < u64::from(self.options.reads);
         match is_read {
             true => self.ask(requester, via, |sim, _| sim.some_read()),
-            false if self.options.teams > 0 => {
-                self.ask(requester, via, |sim, op| sim.some_team_request(op, via));
-            }
-            false if self.options.fleet > 0 && (self.options.steps == 0 || self.happens(50)) => {
-                self.ask(requester, via, |sim, op| sim.some_fleet_request(op, via));
-            }
-            false if self.options.steps > 0 => {
-                self.ask(requester, via, |sim, op| sim.some_step_request(op, via));
-            }
-            false => self.ask(requester, via, |sim, op| Request::Write(sim.some_write(op))),
+            false => self.write(requester, via, &self.options.features.clone()),
         }
     }
 
@@ -341,11 +339,6 @@ impl Sim {
         of[self.draws.load.index(of.len())]
     }
 
-    pub(super) fn some_name(&mut self) -> JobName {
-        let number = self.draws.load.index(self.options.jobs);
-        JobName::new(&format!("job-{number}")).expect("job and a number are a valid name")
-    }
-
     fn some_read(&mut self) -> Request {
         if self.options.has_operator && self.draws.load.chance(300_000) {
             return self.some_list();
@@ -353,15 +346,8 @@ impl Sim {
         if self.draws.load.chance(900_000) {
             return Request::Read(Consistency::Linearizable);
         }
-        let select = Select::Part {
-            sort: Sort::Id,
-            order: Order::Descending,
-            skip: 0,
-            limit: 10,
-            output_len_max: 0,
-        };
         let job = self.some_name();
-        Request::Executions { job, select, consistency: Consistency::Linearizable }
+        Request::Executions { job, select: NEWEST, consistency: Consistency::Linearizable }
     }
 
     /// Returns a request for some page of the executions of a job, or for an open one.

@@ -47,6 +47,7 @@ impl Sim {
             self.something_befalls();
         }
         self.note_step(&step.action);
+        self.workload.usage.on_step(&step.action);
         self.act(&step.action);
         self.update_health();
         self.failover.on_action(self.now, &step.action);
@@ -74,7 +75,7 @@ impl Sim {
             Action::KillAndReset(target) => self.kill_and_reset(self.target(*target)),
             Action::Copy(from, to) => self.start_copy(self.target(*from), self.target(*to)),
             Action::Expel(target) => self.expel(self.target(*target)),
-            Action::Admin(count) => self.on_admin(*count),
+            Action::Admin(count) => self.write_rounds(super::workload::ADMIN, *count),
             Action::Apply(rollout) => self.roll_out(*rollout),
             Action::Stop(target) => self.stop(self.target(*target)),
             Action::Restart(target) => self.boot(self.target(*target)),

@@ -17,6 +17,7 @@ use super::{Event, Sim};
 use crate::check::fleet::NO_PROGRAM;
 use crate::check::observations::{Observation, Start};
 use crate::check::runs::ledger_end::BOOKED_MAX;
+use crate::plan::Range;
 use crate::story::What;
 
 /// The output that each process writes at its start.
@@ -24,6 +25,13 @@ pub(super) const OUTPUT: &str = "a line of output\n";
 
 /// How long a process still runs after a restarted node asks it to end.
 const LEFTOVER_ENDS: Duration = Duration::from_millis(700);
+
+/// How long a process takes to end when it is killed, and the same with the feature `slow-kill`.
+const KILL: Range = Range::micros(1_000, 1_000);
+const SLOW_KILL: Range = Range::micros(100_000, 8_000_000);
+
+/// Duration of a process with the feature `long-run`.
+const LONG_RUN: Range = Range::micros(4_000_000, 20_000_000);
 
 /// A running process.
 #[derive(Clone, Debug)]
@@ -68,6 +76,7 @@ impl Sim {
         };
         self.starts += 1;
         self.check_start(spec);
+        self.note_usage(host, spec);
         self.see(&Observation::Started(&start));
         self.checkers.on_launch(spec, host);
         self.keep_launch(start, spec);
@@ -94,7 +103,8 @@ impl Sim {
         }
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });
-        let runs = self.draws.run.span(self.options.run);
+        let range = if self.process_uses("long-run") { LONG_RUN } else { self.options.run };
+        let runs = self.draws.run.span(range);
         self.after(runs, Event::ProcessEnds { host, execution, serial });
     }
 
@@ -104,7 +114,9 @@ impl Sim {
             process.killed = Some(reason);
             let serial = process.serial;
             let event = Event::ProcessEnds { host, execution, serial };
-            self.after(Duration::from_millis(1), event);
+            let range = if self.process_uses("slow-kill") { SLOW_KILL } else { KILL };
+            let takes = self.draws.run.span(range);
+            self.after(takes, event);
         }
     }
 

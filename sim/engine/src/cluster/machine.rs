@@ -33,7 +33,7 @@ use crate::random::RandomStream;
 /// The tag of agents, and its value.
 pub(crate) const POOL: (&str, &str) = ("pool", "agents");
 
-/// The tag that every other agent has in a plan with the option `fleet`, and its value.
+/// The tag that every other agent has in a plan with the feature `prefer`, and its value.
 pub(crate) const SSD: (&str, &str) = ("disk", "ssd");
 
 /// A machine: its disk, its clocks, its processes, and the node that runs on it.
@@ -375,7 +375,7 @@ fn config(options: &Options, host: usize, draws: &mut RandomStream) -> NodeConfi
     if !is_server {
         tags.insert(POOL.0.to_owned(), POOL.1.to_owned());
     }
-    if !is_server && options.fleet > 0 && host.is_multiple_of(2) {
+    if !is_server && options.features.get("prefer") > 0 && host.is_multiple_of(2) {
         tags.insert(SSD.0.to_owned(), SSD.1.to_owned());
     }
     let dials_out = options.dials_out(host);

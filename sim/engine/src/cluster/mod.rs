@@ -16,15 +16,11 @@
 //! | `tunnels` | the way of agents that only dial out |
 //! | `job_processes` | processes of jobs, which outlive their node |
 //! | `receiver` | the webhook or mail server that gets the notifications |
-//! | `clients`, `random_jobs`, `random_rules`, `bulk_jobs` | the requests of clients |
-//! | `step_clients`, `random_steps` | the same about jobs with steps |
-//! | `team_clients` | the same by the members of teams |
-//! | `fleet_clients` | the same about jobs with slots, and about drains |
+//! | `clients`, `workload`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
 //! | `faults` | what a plan does |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
-//! | `admin`, `copies` | changes of access and notifications; copies of data directories |
-//! | `transactions` | changes by clients of all roles: parts, restores, undos, renames |
+//! | `copies` | copies of data directories |
 //! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
 //! | `operator`, `history_queries` | whether nodes report the truth, and answer each query |
 //! | `tolerance` | whether the cluster can lose as many servers as it says |
@@ -40,7 +36,6 @@
 
 mod abstract_states;
 mod addresses;
-mod admin;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
@@ -50,7 +45,6 @@ mod ending;
 mod expectations;
 mod failover;
 mod faults;
-mod fleet_clients;
 pub mod fleet_cost;
 mod health;
 mod history_queries;
@@ -67,23 +61,16 @@ mod observers;
 mod operator;
 mod probes;
 mod promptness;
-mod random_jobs;
-mod random_rules;
-mod random_steps;
 mod receiver;
 pub mod rehearsed;
-mod repositories;
 mod rollouts;
 mod running_node;
 pub(crate) mod sessions;
 mod situations;
 mod snapshots;
-mod step_clients;
-mod team_clients;
 mod tolerance;
-mod transactions;
 mod tunnels;
-mod zone_rules;
+pub(crate) mod workload;
 
 use std::time::Duration;
 
@@ -105,7 +92,7 @@ use self::sessions::Packet;
 use self::situations::Situations;
 use crate::check::Checkers;
 use crate::check::nodes::busy_loops::BusyLoops;
-use crate::plan::{During, Keep, Options, Plan, Rollout, Step};
+use crate::plan::{During, Keep, Options, Plan, Step};
 use crate::planted::Layer;
 use crate::random::RandomStream;
 use crate::run::Look;
@@ -159,16 +146,8 @@ pub(crate) enum Event {
     Probe(usize),
     /// Pauses of jobs are checked, so that they end in time.
     Pauses,
-    /// The administrator makes the next of this many changes.
-    Admin(u32),
-    /// The next of this many random changes of the folder is applied.
-    Rollout(u32),
-    /// The next of this many changes by clients with roles is made.
-    Transactions(u32),
-    /// The next of this many rounds of changes by several owners is made.
-    Owners(u32),
-    /// The next of this many updates of the time zone rules is sent.
-    ZoneRules(u32),
+    /// The next of this many rounds of writes with these features is made.
+    Round(&'static str, u32),
     /// The time for the election after the death of a leader may be over.
     Failover,
     /// The load of all nodes is sampled.
@@ -204,11 +183,7 @@ impl Event {
             | Self::Patience(_)
             | Self::Probe(_)
             | Self::Pauses
-            | Self::Admin(_)
-            | Self::Rollout(_)
-            | Self::Transactions(_)
-            | Self::Owners(_)
-            | Self::ZoneRules(_)
+            | Self::Round(..)
             | Self::Failover
             | Self::Sample
             | Self::Settle => None,
@@ -337,13 +312,12 @@ pub(crate) struct Sim {
     control: Vec<Control>,
     draws: Streams,
     clients: Clients,
-    step_clients: step_clients::StepClients,
-    team: transactions::Team,
+    workload: workload::Workload,
     stock: BulkJobs,
     probes: Probes,
     operator: operator::Operator,
     tolerance: tolerance::Tolerance,
-    pauses: random_rules::Pauses,
+    pauses: workload::Pauses,
     streaks: receiver::Streaks,
     pub(crate) checkers: Checkers,
     pub(crate) own_checks: ClusterChecks,
@@ -408,13 +382,12 @@ impl Sim {
             traffic: vec![0; count],
             hung: vec![vec![false; count]; count],
             clients: Clients::new(&options),
-            step_clients: step_clients::StepClients::default(),
-            team: transactions::Team::default(),
+            workload: workload::Workload::default(),
             stock: BulkJobs::of(&options),
             probes: Probes::default(),
             operator: operator::Operator::default(),
             tolerance: tolerance::Tolerance::default(),
-            pauses: random_rules::Pauses::default(),
+            pauses: workload::Pauses::default(),
             streaks: receiver::Streaks::new(),
             checkers: observers::checkers(plan),
             own_checks: ClusterChecks::default(),
@@ -470,7 +443,7 @@ impl Sim {
         }
         self.begin_clients();
         self.begin_stock();
-        self.begin_rules();
+        self.watch_pauses();
     }
 
     /// Returns the simulation's clock.
@@ -557,11 +530,7 @@ impl Sim {
             Event::Patience(op) => self.on_patience(op),
             Event::Probe(probe) => self.on_probe(probe),
             Event::Pauses => self.on_pauses(),
-            Event::Admin(left) => self.on_admin(left),
-            Event::ZoneRules(left) => self.update_zone_rules(left),
-            Event::Transactions(left) => self.make_transactions(left),
-            Event::Owners(left) => self.apply_as_owners(left),
-            Event::Rollout(left) => self.roll_out(Rollout::Random(left)),
+            Event::Round(features, left) => self.write_rounds(features, left),
             Event::Failover => self.on_failover(),
             Event::Sample => self.on_sample(),
             Event::Settle => self.on_settle(),

@@ -101,10 +101,10 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
         may_lose: may_lose(plan),
         history: options.history,
-        has_steps: options.steps > 0 || options.teams > 0 || options.fleet > 0,
-        has_fleet: options.fleet > 0,
+        has_steps: options.features != Default::default(),
+        has_fleet: false,
         takes_over: options.live_restore,
-        teams: (options.servers, options.teams),
+        teams: (options.servers, 0),
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()

@@ -217,7 +217,12 @@ impl Sim {
         let servers = self.options.servers;
         (servers..servers + self.options.agents).all(|agent| {
             let machine = &self.machines[agent];
-            let cut = |&host: &usize| self.net.is_cut(host, agent) || self.net.is_cut(agent, host);
+            let cut = |&host: &usize| {
+                // Agents dial servers, so they cannot reach one whose name has its old address.
+                self.net.is_cut(host, agent)
+                    || self.net.is_cut(agent, host)
+                    || self.machines[host].address.is_stale()
+            };
             let is_ill = machine.is_paused
                 || machine.is_expelled
                 || machine.disk_faults.is_full

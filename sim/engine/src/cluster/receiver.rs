@@ -28,8 +28,8 @@ const ALERTS: [Alert<'static>; ALERTS_MAX] = {
     [
         (&[Failure, Lost, Recovery, Missed], &[], &[], 2),
         (&[Start, Success, Failure], &["job-1"], &[], 0),
-        (&[Late, Overdue, Lost], &["job-*", "tick"], &[], 1),
-        (&[Failure, Recovery, Success], &["job-*"], &["db=main", "team"], 3),
+        (&[Late, Overdue, Lost], &["*job-*", "tick"], &[], 1),
+        (&[Failure, Recovery, Success], &["*job-*"], &["db=main", "api"], 3),
     ]
 };
 

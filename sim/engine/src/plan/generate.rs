@@ -1,469 +1,343 @@
-//! Generates a plan from a seed: [`generate`].
-
-mod disk_faults;
-mod incidents;
-mod link_faults;
-mod machine_faults;
-mod operations;
-mod tolerance;
+//! Generates the plan of a seed ([`generate`]), and variants of a plan ([`mutate`]).
+//!
+//! Each seed draws a density, and then decides for each job option, request, limit and fault by
+//! itself whether the plan has it (Groce et al., "Swarm Testing", ISSTA 2012). Sparse plans go deep
+//! into a few features, and dense ones let all of them meet. They need no expectations, since the
+//! checker `service` knows by itself when a cluster has to work.
 
 use std::time::Duration;
 
+use cronclave_core::state::level::Level;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use self::incidents::Incident;
-use super::options::NEWER_OPTIONS_FROM;
-use super::unscripted::unscripted;
-use super::{Action, During, Expect, Options, Plan, Range, Step, Target, Way};
+use super::outages::{FaultKind, Outages, millis, pick, wide};
+use super::{
+    ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
+    Target,
+};
 
-/// Time for the cluster to be founded before the first fault, unless faults begin at once.
-const FOUNDED: Duration = Duration::from_secs(6);
+/// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
+const SETTLED: Duration = Duration::from_secs(3);
 
-/// The cluster recognises a disk that was set back within this time of the node's start.
-const RECOGNIZED: Duration = Duration::from_secs(3);
+/// The times with faults in seconds, each with the number of plans in a thousand that have it.
+const SPANS: [(u64, u64, u32); 4] =
+    [(4, 15, 850), (16, 63, 130), (64, 1_000, 19), (4_096, 8_000, 1)];
 
-/// The longest duration of a fault, in milliseconds.
-const LASTS_MAX: u64 = 8_000;
+/// A variant has at most this many steps, so that mutations do not grow it for ever.
+const STEPS_MAX: usize = 400;
 
-/// After the faults, a quorum is healed and has this long to recover.
-const CORE_HEALS: Duration = Duration::from_secs(8);
-
-/// Duration of the requests that check an expectation, with a margin before the next step.
-const WATCHED: Duration = Duration::from_secs(9);
-
-/// Pause of clients at night, in microseconds.
-const NIGHT_REST: Range = Range::micros(60_000_000, 900_000_000);
-
-/// Interval of the job that every run has, at night, in seconds.
-const NIGHT_TICK: u32 = 60;
-
-/// Kinds of faults that a seed can have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Crash,
-    Ambush,
-    Kill,
-    Rolling,
-    PowerCut,
-    Partition,
-    Isolate,
-    Cut,
-    Swizzle,
-    Diverge,
-    Burst,
-    Lag,
-    Hang,
-    Break,
-    Storm,
-    Pause,
-    Clock,
-    DiskSlow,
-    DiskFull,
-    DiskHang,
-    FailSync,
-    FailRead,
-    RotEnd,
-    RotMiddle,
-    Wipe,
-    SetBack,
-    Forget,
-    Join,
-    Leave,
-    Agent,
-}
-
-const KINDS: [Kind; 30] = [
-    Kind::Crash,
-    Kind::Ambush,
-    Kind::Kill,
-    Kind::Rolling,
-    Kind::PowerCut,
-    Kind::Partition,
-    Kind::Isolate,
-    Kind::Cut,
-    Kind::Swizzle,
-    Kind::Diverge,
-    Kind::Burst,
-    Kind::Lag,
-    Kind::Hang,
-    Kind::Break,
-    Kind::Storm,
-    Kind::Pause,
-    Kind::Clock,
-    Kind::DiskSlow,
-    Kind::DiskFull,
-    Kind::DiskHang,
-    Kind::FailSync,
-    Kind::FailRead,
-    Kind::RotEnd,
-    Kind::RotMiddle,
-    Kind::Wipe,
-    Kind::SetBack,
-    Kind::Forget,
-    Kind::Join,
-    Kind::Leave,
-    Kind::Agent,
-];
-
-/// Returns the plan of a seed: options, for every other seed an incident that users have met, and
-/// faults. Then a quorum is healed and has to work while the rest stays broken, and finally
-/// everything is healed. One seed in three has an [unscripted] plan instead.
+/// Returns the plan of a seed.
 pub fn generate(seed: u64) -> Plan {
-    let rng = &mut StdRng::seed_from_u64(seed ^ 0x7363_7269_7074_3f3f);
-    if seed >= NEWER_OPTIONS_FROM && rng.random_ratio(1, 3) {
-        return unscripted(seed);
-    }
-    let mut options = Options::draw(seed);
-    let incident = Incident::draw(&options, seed);
-    match incident {
-        Some(incident) => incident.fit(&mut options),
-        // The steps of an incident are timed for one site.
-        None => options.draw_regions(),
-    }
-    if seed >= NEWER_OPTIONS_FROM {
-        options.draw_stress(true);
-    }
-    let mut draft = Draft::new(options, seed);
-    draft.break_things(incident);
-    if draft.options.has_night() {
-        draft.night();
-    }
-    draft.pass_leadership(seed);
-    draft.limit_history(seed);
-    draft.administer(seed);
-    draft.apply_folder(seed);
-    draft.update_zone_rules(seed);
-    draft.make_transactions(seed);
-    draft.reset_sessions(seed);
-    draft.heal();
-    draft.test_tolerance(seed);
-    draft.end_in_silence(seed);
-    draft.into_plan()
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let density = pick(rng, &[0.1, 0.3, 0.5, 0.9]);
+    let (from, to, _) = *SPANS.choose_weighted(rng, |span| span.2).expect("there are weights");
+    let span = wide(rng, from * 1_000, to * 1_000);
+    let mut options = machines(seed, rng, density);
+    add_load(&mut options, rng, density, span);
+    options.draw_stress(rng, density);
+
+    // If the server that proposed to bootstrap loses its disk, there is never a cluster.
+    let is_early = options.bootstrap_expect > 0 || rng.random_ratio(1, 10);
+    let minority =
+        if !is_early && rng.random_bool(density) { (options.servers - 1) / 2 } else { 0 };
+    let fragile = (1..=minority).map(Target::Host).collect();
+    let mut draft = Outages {
+        rng,
+        options: &options,
+        steps: Vec::new(),
+        fragile,
+        marked_until: Duration::ZERO,
+    };
+    let begin = if is_early { Duration::from_millis(1) } else { draft.confuse_identities(density) };
+    draft.push(SETTLED, (options.period > 1).then_some(Action::Tick(options.period)));
+    draft.add_outages(begin, span, density);
+    let healed = begin + Duration::from_millis(span);
+    draft.steps.retain(|step| step.at < healed);
+    let end = draft.heal(healed, is_early);
+    let mut steps = draft.steps;
+    steps.sort_by_key(|step| step.at);
+    Plan { options, steps, end }
 }
 
-struct Draft {
-    options: Options,
-    rng: StdRng,
-    steps: Vec<Step>,
-    kinds: Vec<Kind>,
-    at: Duration,
-    end: Duration,
-    /// Whether faults begin before the cluster is founded. Then no disk is lost: if the server that
-    /// proposed to found the cluster loses its disk, the cluster is never founded.
-    is_early: bool,
-    /// Disks that are lost or corrupt for good. There are never so many that acknowledged entries
-    /// may be lost.
-    lost: Vec<usize>,
-    /// Whether the end of a log may have been cut. Such a server does not vote before it has heard
-    /// from all others, so together with a lost disk the cluster might wait for ever. A plan has
-    /// either the one or the other.
-    cuts: bool,
-    /// Times in which only this server may have faults.
-    calm: Vec<(Duration, Duration, usize)>,
-    left: Vec<usize>,
-    joined: bool,
-    /// Whether the voters are unknown in advance, so that no quorum can be named.
-    voters_vary: bool,
+/// Draws the machines, their settings and their network.
+fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
+    let rare =
+        |rng: &mut StdRng, ppm| u32::from(rng.random_ratio(1, 6)) * rng.random_range(1..=ppm);
+    let servers = pick(rng, &[1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
+    let agents = pick(rng, &[0, 1, 1, 1, 2, 2, 2, 3, 4]);
+    let sync = pick(rng, &[1_000, 5_000, 5_000, 20_000, 60_000]);
+    let latency = pick(rng, &[500, 1_500, 1_500, 5_000, 15_000]);
+    let mut options = Options {
+        seed,
+        servers,
+        agents,
+        spares: pick(rng, &[1, 1, 2]),
+        raft_multiplier: if rng.random_ratio(1, 12) { 3 } else { 1 },
+        latency: Range::micros(rng.random_range(50..=latency / 2), latency),
+        loss: rare(rng, 20_000),
+        duplicate: rare(rng, 200_000),
+        tail: rare(rng, 10_000),
+        echo: rare(rng, 50_000),
+        sync: Range::micros(sync / 10, sync),
+        turn: Range::micros(0, pick(rng, &[0, 0, 0, 500])),
+        skew: pick(rng, &[0, 5, 5, 200]),
+        snapshot_kb: pick(rng, &[0, 0, 8, 16]),
+        segment_kb: pick(rng, &[16, 64]),
+        grace: pick(rng, &[86_400, 86_400, 20]),
+        lost_after: pick(rng, &[60, 3, 3]),
+        leave_drain: pick(rng, &[0, 3, 30]),
+        live_restore: rng.random(),
+        has_operator: true,
+        ..Options::default()
+    };
+    if rng.random_ratio(1, 8) {
+        (options.regions, options.round_trip) = (pick(rng, &[2, 3]), rng.random_range(20..=300));
+    }
+    if (4..=5).contains(&servers) && rng.random_ratio(1, 6) {
+        options.bootstrap_expect = 3;
+    }
+    if rng.random_ratio(1, 6) {
+        let any = rng.random_range(Level::CLOCK.0..Level::KNOWN.0);
+        options.level = pick(rng, &[any, Level::KNOWN.0 - 1]);
+    }
+    if options.level >= Level::FLEET.0 && agents > 0 {
+        options.dial_out = usize::from(rng.random_bool(density)) * rng.random_range(0..=agents);
+        if rng.random_bool(density) {
+            options.max_runs = (0..agents).map(|_| pick(rng, &[0, 1, 2, 4, 4, 8])).collect();
+        }
+    }
+    options
 }
 
-impl Draft {
-    fn new(options: Options, seed: u64) -> Self {
-        let mut rng = StdRng::seed_from_u64(seed ^ 0x706c_616e_2e2e_2e31);
-        let mut kinds = KINDS.to_vec();
-        kinds.shuffle(&mut rng);
-        kinds.truncate(rng.random_range(1..=6));
-        Self {
-            options,
-            rng,
-            steps: Vec::new(),
-            kinds,
-            at: Duration::ZERO,
-            end: Duration::ZERO,
-            is_early: false,
-            lost: Vec::new(),
-            cuts: false,
-            calm: Vec::new(),
-            left: Vec::new(),
-            joined: false,
-            voters_vary: false,
+/// Draws the work for a plan with `span` milliseconds of faults. Longer plans have a lighter load.
+fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
+    let period = (span / 20_000).clamp(1, 300);
+    let rest = wide(rng, 200_000, 800_000) * period;
+    let run = wide(rng, 50_000, (8_000_000 * period).min(30_000_000));
+    (options.period, options.jobs) = (period as u32, wide(rng, 2, 12) as usize);
+    (options.clients, options.reads) = (rng.random_range(2..=4), rng.random_range(5..=35));
+    (options.rest, options.run) = (Range::micros(rest / 20, rest), Range::micros(run / 100, run));
+    options.fails = pick(rng, &[0, 10, 30, 60]);
+    options.alerts = usize::from(rng.random_bool(density)) * rng.random_range(1..=ALERTS_MAX);
+    (options.deferrals, options.slow_receivers) = (pick(rng, &[0, 30]), pick(rng, &[0, 0, 0, 20]));
+    for name in Features::names() {
+        let value = if rng.random_bool(density) { feature_value(rng, name) } else { 0 };
+        options.features.set(name, value);
+    }
+    // Without jobs there is nothing to check.
+    options.features.set("recreate", pick(rng, &[50, 90]));
+    match rng.random_range(0..400) {
+        0 if period == 1 => (options.stock, options.crowd) = (1_000, 600),
+        1..=4 => {
+            (options.job_bytes, options.snapshot_kb, options.segment_kb) = (80_000, 1_000, 1_024)
         }
+        5..=20 if period == 1 => options.workflows = 1,
+        _ => {}
     }
-
-    fn millis(&mut self, from: u64, to: u64) -> Duration {
-        Duration::from_millis(self.rng.random_range(from..=to))
+    let history = &mut options.history;
+    if rng.random_ratio(1, 6) {
+        history.rows_per_job = rng.random_range(1..=20);
     }
-
-    fn server(&mut self) -> usize {
-        self.rng.random_range(0..self.options.servers)
+    if rng.random_ratio(1, 6) {
+        history.bytes = rng.random_range(4_000..=40_000);
     }
-
-    fn other(&mut self, than: usize) -> usize {
-        let after = self.rng.random_range(1..self.options.servers.max(2));
-        (than + after) % self.options.servers
+    if rng.random_ratio(1, 6) {
+        history.age = Duration::from_secs(rng.random_range(2..=30));
     }
+}
 
-    fn tolerated(&self) -> usize {
-        // With fewer founders a server beyond their number may have no vote.
-        let voters = match self.options.bootstrap_expect {
-            0 => self.options.servers,
-            expect => expect,
-        };
-        voters - (voters / 2 + 1)
-    }
-
-    fn push(&mut self, at: Duration, action: Action) {
-        self.steps.push(Step { at, action });
-    }
-
-    /// Adds faults one after the other. Some overlap.
-    fn break_things(&mut self, incident: Option<Incident>) {
-        self.is_early = self.rng.random_ratio(1, 8);
-        self.at =
-            if self.is_early { self.millis(100, 3_000) } else { FOUNDED + self.millis(0, 2_000) };
-        if self.options.job_bytes > 0 && incident.is_none() {
-            self.fall_behind();
+fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
+    let values: &[u32] = match name {
+        // These keep the other features from having an effect.
+        "disabled" | "ephemeral" | "after" | "starts_at" | "expires_at" | "any-token" | "race" => {
+            &[10, 25]
         }
-        if let Some(incident) = incident {
-            self.happen(incident);
+        "mistake" | "long-run" => &[10, 25],
+        // These often find nothing to do.
+        "approve" | "rerun" | "backfill" | "save" => &[20, 60],
+        _ if RequestKind::ALL.iter().any(|kind| kind.1 == name) => &[5, 10, 25],
+        _ => &[25, 50, 90],
+    };
+    pick(rng, values)
+}
+
+impl Outages<'_> {
+    /// Adds the faults that a cluster recognises only while nothing else fails (docs/identity.md):
+    /// a copy of a disk, and a disk that is set back. Returns the time at which others can begin.
+    fn confuse_identities(&mut self, density: f64) -> Duration {
+        let options = self.options;
+        let is_reliable = (options.loss, options.tail) == (0, 0);
+        let mut at = SETTLED * (options.slowness().min(2) + u32::from(!is_reliable));
+        if is_reliable && self.rng.random_bool(density / 2.0) {
+            let spare = options.servers + options.agents;
+            let original = self.rng.random_range(0..spare);
+            if !options.dials_out(original) {
+                self.push(at, [Action::Copy(Target::Host(original), Target::Host(spare))]);
+                at += millis(self.rng, 1_000, 6_000);
+                self.push(at, [Action::HealAll]);
+            }
         }
-        let count = self.rng.random_range(1..=14);
+        if let Some(&it) = self.fragile.first().filter(|_| self.rng.random_bool(density / 2.0)) {
+            self.push(at, [Action::Image(it)]);
+            at += millis(self.rng, 100, 4_000);
+            self.push(at, [Action::SetBack(it), Action::Restart(it)]);
+            at += SETTLED * options.slowness();
+        }
+        at
+    }
+
+    fn add_outages(&mut self, begin: Duration, span: u64, density: f64) {
+        let mut kinds = FaultKind::ALL.to_vec();
+        kinds.retain(|_| self.rng.random_bool(density));
+        kinds.shuffle(self.rng);
+        let count = self.rng.random_range(1..=kinds.len() as u64 + 3);
+        let mut times = Vec::new();
         for _ in 0..count {
-            let Some(&kind) = self.kinds.choose(&mut self.rng) else { break };
-            self.fault(kind);
-            let pause = match self.rng.random_range(0..3) {
-                0 => self.millis(0, 100),
-                1 => self.millis(100, 2_000),
-                _ => self.millis(1_000, LASTS_MAX),
-            };
-            self.at += pause;
+            // Faults that follow each other closely meet a cluster in the middle of its recovery.
+            times.push(match times.choose(self.rng).filter(|_| self.rng.random()) {
+                Some(other) => *other + millis(self.rng, 1, 2_000),
+                None => begin + Duration::from_millis(self.rng.random_range(0..span)),
+            });
         }
-    }
-
-    /// In one seed in six, operators hand over leadership again and again. It uses a random stream
-    /// of its own, so everything else in the seed stays the same.
-    fn pass_leadership(&mut self, seed: u64) {
-        let rng = &mut StdRng::seed_from_u64(seed ^ 0x6861_6e64_2e6f_7665);
-        let last = self.steps.iter().map(|step| step.at).max().unwrap_or(self.at);
-        if !rng.random_ratio(1, 6) || self.options.servers < 2 || last <= FOUNDED {
-            return;
+        times.sort_unstable();
+        for (at, kind) in times.into_iter().zip(kinds.into_iter().cycle()) {
+            let longest = if self.rng.random_range(0..count) < 3 { span } else { span / count };
+            self.add(kind, at, longest);
         }
-        for _ in 0..rng.random_range(3..=12) {
-            let at = Duration::from_millis(
-                rng.random_range(FOUNDED.as_millis() as u64..=last.as_millis() as u64),
-            );
-            let heir = Target::Host(rng.random_range(0..self.options.servers));
-            // Requests that succeed after a change would not count for the expectation.
-            let is_watched = |step: &Step| {
-                matches!(step.action, Action::Expect(_))
-                    && (step.at..step.at + WATCHED).contains(&at)
-            };
-            if !self.steps.iter().any(is_watched) {
-                self.push(at, Action::Lead(heir));
+        if self.options.level < Level::KNOWN.0 && self.rng.random() {
+            let mut at = begin;
+            for host in 0..self.options.machines() {
+                let it = Target::Host(host);
+                self.push(at, [Action::Config(it, Setting::Level(Level::KNOWN.0))]);
+                if host < self.options.servers + self.options.agents {
+                    self.push(at, [Action::Stop(it)]);
+                    at += millis(self.rng, 100, span / 4);
+                    self.push(at, [Action::Kill(it), Action::Restart(it)]);
+                }
             }
         }
     }
 
-    /// Adds some hours as most clusters have them: a few jobs are due each minute, there are hardly
-    /// any requests, and something fails from time to time.
-    fn night(&mut self) {
-        let rest = self.options.rest;
-        let last = self.steps.iter().map(|step| step.at).max().unwrap_or(self.at);
-        self.at = last.max(self.at).max(FOUNDED) + CORE_HEALS;
-        self.change_load(NIGHT_REST, NIGHT_TICK);
-        let dawn = self.at + Duration::from_secs(self.rng.random_range(1_800..=14_400));
-        loop {
-            self.at += Duration::from_secs(self.rng.random_range(300..=3_600));
-            let Some(&kind) = self.kinds.choose(&mut self.rng).filter(|_| self.at < dawn) else {
-                break;
-            };
-            // All faults end before the next one.
-            self.push(self.at, Action::HealAll);
-            self.fault(kind);
+    /// Ends all faults, and returns the end of the plan. Some plans go on for so long that the
+    /// bounds for a calm cluster apply, or until the status can be taken at its word.
+    fn heal(&mut self, at: Duration, is_early: bool) -> Duration {
+        self.push(at, [Action::HealAll]);
+        let (secs, options) = (Duration::from_secs, self.options);
+        let recovered = at + secs(10) * options.slowness();
+        match self.rng.random_range(0..40) {
+            0 if options.servers >= 3 && options.period == 1 && options.level == Level::KNOWN.0 => {
+                let (it, other) = (Target::Host(0), Target::Host(options.servers - 1));
+                let disks = [Disk::Hang, Disk::Full].map(|fault| Action::Disk(it, fault));
+                let links = [Action::Cut(it, other), Action::Hang(it, other), Action::Move(it)];
+                let fault = pick(self.rng, &[&disks[..], &links, &[Action::Pause(it)]].concat());
+                self.push(recovered, [fault]);
+                self.push(recovered + secs(28), [Action::LoseSpare]);
+                let probed = recovered + secs(28) + secs(8) * options.slowness();
+                self.push(probed, [Action::Expect(Expect::Survivors)]);
+                probed + secs(9)
+            }
+            1..=7 => recovered + millis(self.rng, 4_000, 16_000),
+            _ if is_early => recovered,
+            _ => at + millis(self.rng, 500, 4_000),
         }
-        let last = self.steps.iter().map(|step| step.at).max().unwrap_or(dawn);
-        self.at = last.max(dawn);
-        self.change_load(rest, 1);
-        self.at += CORE_HEALS;
-    }
-
-    /// Heals everything and changes the load.
-    fn change_load(&mut self, rest: Range, tick: u32) {
-        self.push(self.at, Action::HealAll);
-        self.at += CORE_HEALS;
-        self.push(self.at, Action::Tick(tick));
-        self.push(self.at, Action::Rest(rest));
-    }
-
-    fn fault(&mut self, kind: Kind) {
-        let at = self.at;
-        let host = self.server();
-        let target = Target::Host(host);
-        let until = at + self.millis(50, LASTS_MAX);
-        match kind {
-            Kind::Crash => self.crash(host, at, until),
-            Kind::Ambush => self.ambush(During::Write, at, until),
-            Kind::Kill => {
-                self.push(at, Action::Kill(target));
-                self.push(until, Action::Restart(target));
-            }
-            Kind::Rolling => self.roll(at),
-            Kind::PowerCut => (0..self.options.servers).for_each(|host| {
-                let until = at + self.millis(50, 3_000);
-                self.crash(host, at, until);
-            }),
-            Kind::Partition => self.partition(at, until),
-            Kind::Isolate => self.isolate(target, at, until),
-            Kind::Cut => {
-                let other = Target::Host(self.other(host));
-                self.push(at, Action::Cut(target, other));
-                self.push(until, Action::Mend(target, other));
-            }
-            Kind::Swizzle => self.swizzle(at),
-            Kind::Diverge => self.diverge(at),
-            Kind::Burst => {
-                let count = self.rng.random_range(10..=200);
-                self.push(at.max(FOUNDED), Action::Burst(target, count));
-            }
-            Kind::Lag => {
-                let (other, by) = (Target::Host(self.other(host)), self.millis(5, 800));
-                self.push(at, Action::Lag(target, other, by));
-                self.push(until, Action::Mend(target, other));
-            }
-            Kind::Hang => {
-                let other = Target::Host(self.other(host));
-                self.push(at, Action::Hang(target, other));
-                self.push(until, Action::Mend(target, other));
-            }
-            Kind::Break => {
-                let other = Target::Host(self.other(host));
-                self.push(at, Action::Break(target, other));
-            }
-            Kind::Storm => {
-                let ppm = self.rng.random_range(1_000..=200_000);
-                self.push(at, Action::Loss(ppm));
-                self.push(until, Action::Loss(self.options.loss));
-            }
-            Kind::Pause => {
-                self.push(at, Action::Pause(target));
-                self.push(until, Action::Resume(target));
-            }
-            Kind::Clock => self.clock(target, at, until),
-            Kind::DiskSlow
-            | Kind::DiskFull
-            | Kind::DiskHang
-            | Kind::FailSync
-            | Kind::FailRead
-            | Kind::RotEnd
-            | Kind::RotMiddle
-            | Kind::Wipe
-            | Kind::SetBack => self.disk(kind, host, at, until),
-            Kind::Forget => self.forget(at),
-            Kind::Join => self.join(at),
-            Kind::Leave => self.leave(host, at),
-            Kind::Agent => self.agent(at, until),
-        }
-    }
-
-    /// Returns whether a step comes at a time in which only another server may have faults.
-    fn disturbs(&self, step: &Step) -> bool {
-        let servers = 0..self.options.servers;
-        let targets = step.action.targets();
-        let is_apart = |of: usize| {
-            let apart = |target: &Target| match *target {
-                Target::Host(host) => host == of || !servers.contains(&host),
-                Target::After(_) => false,
-            };
-            !targets.is_empty() && targets.iter().all(apart)
-        };
-        step.action.is_fault()
-            && self
-                .calm
-                .iter()
-                .any(|&(from, until, host)| (from..=until).contains(&step.at) && !is_apart(host))
-    }
-
-    /// Heals a quorum, which has to work while the rest stays broken. Then heals everything.
-    fn heal(&mut self) {
-        let last = self.steps.iter().map(|step| step.at).max().unwrap_or(self.at);
-        let mut at = last.max(self.at).max(FOUNDED) + Duration::from_millis(1);
-        if self.is_early {
-            // A cluster is founded only with all founders, and it may not be founded yet.
-            self.push(at, Action::HealAll);
-            at += CORE_HEALS;
-        }
-        let all: Vec<usize> = (0..self.options.servers).collect();
-        // Servers that left or lost their disk may not be voters. Then the quorum is unknown in
-        // advance.
-        let core: Vec<usize> =
-            all.iter().copied().filter(|host| !self.lost.contains(host)).collect();
-        let quorum = self.options.servers / 2 + 1;
-        if !self.joined && !self.voters_vary && core.len() >= quorum && self.options.servers > 1 {
-            let mut core = core;
-            core.shuffle(&mut self.rng);
-            core.truncate(quorum);
-            core.sort_unstable();
-            let core: Vec<Target> = core.into_iter().map(Target::Host).collect();
-            self.push(at, Action::Heal(core.clone()));
-            for host in all.into_iter().map(Target::Host).filter(|host| !core.contains(host)) {
-                let worse = match self.rng.random_range(0..3) {
-                    0 => Action::Crash(host, self.keep()),
-                    1 => Action::Isolate(host, Way::Both),
-                    _ => Action::Pause(host),
-                };
-                self.push(at, worse);
-            }
-            at += CORE_HEALS * self.options.slowness();
-            // While a server replaces its lost earlier self, one more server is needed than that.
-            // And a server whose log was cut waits for those that stay broken.
-            let expect = match self.lost.is_empty() && !self.cuts {
-                true => Expect::Progress(core),
-                false => Expect::Either(core),
-            };
-            self.push(at, Action::Expect(expect));
-            at += WATCHED;
-        }
-        self.push(at, Action::HealAll);
-        at += CORE_HEALS * self.options.slowness();
-        self.push(at, Action::Expect(Expect::Progress(self.remaining_servers())));
-        self.end = at + WATCHED;
-    }
-
-    /// Returns the founders that have not left, or else the spare that has replaced them.
-    fn remaining_servers(&self) -> Vec<Target> {
-        let founders = (0..self.options.servers).filter(|host| !self.left.contains(host));
-        let founders: Vec<Target> = founders.map(Target::Host).collect();
-        let spare = Target::Host(self.options.servers + self.options.agents);
-        if founders.is_empty() { vec![spare] } else { founders }
-    }
-
-    /// Half of the seeds with rules for runs end with an outage of all servers, and without
-    /// requests after it. So runs that waited before it are neither changed nor deleted, and the
-    /// next leader has to start them. It uses a random stream of its own.
-    fn end_in_silence(&mut self, seed: u64) {
-        let rng = &mut StdRng::seed_from_u64(seed ^ 0x7175_6965_742e_2e2e);
-        if self.options.rules == 0 || !rng.random_ratio(1, 2) {
-            return;
-        }
-        let here = self.remaining_servers();
-        let down = self.end;
-        let up = down + Duration::from_millis(rng.random_range(500..=8_000));
-        here.iter().for_each(|host| self.push(down, Action::Kill(*host)));
-        self.push(down, Action::Rest(NIGHT_REST));
-        here.iter().for_each(|host| self.push(up, Action::Restart(*host)));
-        let at = up + CORE_HEALS * self.options.slowness();
-        self.push(at, Action::Expect(Expect::Progress(here)));
-        self.end = at + WATCHED;
-    }
-
-    fn into_plan(mut self) -> Plan {
-        let mut steps = std::mem::take(&mut self.steps);
-        steps.retain(|step| !self.disturbs(step));
-        steps.sort_by_key(|step| step.at);
-        Plan { options: self.options, steps, end: self.end }
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// Returns whether a cluster has to survive a plan whatever is done to the order of its steps.
+fn is_mutable(plan: &Plan) -> bool {
+    use Action::{Config, Copy, Detach, Lose, Rot, SetBack, Wipe};
+    let needs_order = |step: &Step| {
+        matches!(step.action, Wipe(_) | SetBack(_) | Detach(_) | Rot(..) | Lose(..) | Copy(..))
+            || matches!(step.action, Config(_, Setting::Level(it)) if it < Level::KNOWN.0)
+    };
+    plan.end.as_secs() <= 1_200 && plan.options.clients > 0 && !plan.steps.iter().any(needs_order)
+}
+
+/// Returns a plan that resembles `plan`, with the new seed. A third of them have the same steps,
+/// and so do all whose faults depend on their order.
+pub fn mutate(plan: &Plan, seed: u64) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let plan = plan.clone().under(seed);
+    if !is_mutable(&plan) || rng.random_ratio(1, 3) {
+        return plan;
+    }
+    let Plan { mut options, mut steps, end } = plan;
+    steps.retain(|step| !matches!(step.action, Action::Expect(_)));
+    options.has_operator = true;
+    for name in Vec::from_iter(Features::names()).sample(rng, 4) {
+        options.features.set(name, feature_value(rng, name));
+    }
+    let healed = steps.last().map_or(end, |step| step.at).max(SETTLED * 2);
+    let span = (healed - SETTLED).as_millis() as u64;
+    let mut draft = Outages {
+        rng,
+        options: &options,
+        steps,
+        fragile: Vec::new(),
+        marked_until: Duration::ZERO,
+    };
+    for _ in 0..wide(draft.rng, 1, 6) {
+        let place = draft.rng.random_range(0..draft.steps.len().max(1));
+        let by = millis(draft.rng, 1, span);
+        match (draft.rng.random_range(0..6), draft.steps.get_mut(place)) {
+            (0, Some(_)) => drop(draft.steps.remove(place)),
+            (1, Some(step)) => step.at += by,
+            (2, Some(step)) => step.at = step.at.saturating_sub(by).max(step.at.min(SETTLED)),
+            (3, Some(_)) => {
+                let again = Vec::from_iter(draft.steps[place..].iter().take(4).cloned());
+                again.into_iter().for_each(|step| draft.push(step.at + by, [step.action]));
+            }
+            (_, step) => {
+                let at = step.map_or(SETTLED, |step| step.at.max(SETTLED)) + by;
+                let kind = pick(draft.rng, FaultKind::ALL);
+                draft.add(kind, at, span);
+            }
+        }
+    }
+    let mut steps = draft.steps;
+    steps.retain(|step| step.at < healed);
+    steps.sort_by_key(|step| step.at);
+    steps.truncate(STEPS_MAX);
+    steps.push(Step { at: healed, action: Action::HealAll });
+    Plan { options, steps, end: end.max(healed) }
+}
+
+#[cfg(all(test, feature = "planted-faults"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_and_mutated_plans_survive_their_text() {
+        for seed in 0..300 {
+            let plan = generate(seed);
+            let mutated = (1..4).fold(plan.clone(), |plan, round| mutate(&plan, seed + round));
+            for plan in [plan, mutated] {
+                assert_eq!(plan.to_string().parse::<Plan>().as_ref(), Ok(&plan), "{plan}");
+            }
+        }
+    }
+
+    #[test]
+    fn plan_with_a_lost_disk_only_gets_a_new_seed() {
+        let changes = |step: &str| {
+            let plan: Plan = format!("plan 1\nspares 1\nt=7 {step}\nt=30 end").parse().unwrap();
+            (0..20).any(|seed| mutate(&plan, seed) != plan.clone().under(seed))
+        };
+        assert_eq!(["wipe n1", "remove n1", "restart n5"].map(changes), [false, true, true]);
+    }
+
+    #[test]
+    fn sets_of_features_combine() {
+        let read = |lines: &str| format!("plan 1\n{lines}\nt=1 end").parse::<Plan>();
+        let plan =
+            read("rules 50\nsteps 2\nteams 2\nfleet 3\nsecrets 0\nfeatures drain=0").unwrap();
+        let values = ["run_on", "rerun", "team", "slots", "secret", "drain"];
+        assert_eq!(values.map(|it| plan.options.features.get(it)), [40, 27, 100, 50, 10, 0]);
+        assert_eq!(plan.options.jobs, 16);
+        for line in ["features step=5", "features steps", "features steps=101", "rules 101"] {
+            assert!(read(line).is_err(), "{line}");
+        }
+    }
+}

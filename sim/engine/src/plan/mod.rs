@@ -20,12 +20,13 @@
 
 mod action;
 mod expect;
+mod features;
 mod generate;
 mod options;
 mod options_text;
+mod outages;
 mod stress;
 mod text;
-mod unscripted;
 
 use std::fmt;
 use std::time::Duration;
@@ -35,11 +36,12 @@ pub use self::action::{
     Action, Clock, Disk, During, Files, Keep, Place, Rollout, Setting, Target, Way,
 };
 pub use self::expect::Expect;
-pub use self::generate::generate;
+pub use self::features::Features;
+pub(crate) use self::features::RequestKind;
+pub use self::generate::{generate, mutate};
 pub(crate) use self::options::ALERTS_MAX;
 pub use self::options::{Options, Range};
 pub use self::text::ParseError;
-pub use self::unscripted::mutate;
 
 /// A step of a plan.
 #[derive(Clone, Debug, PartialEq)]

@@ -46,9 +46,6 @@ impl Options {
             ("grace", &self.grace),
             ("lost-after", &self.lost_after),
             ("level", &self.level),
-            ("variety", &self.variety),
-            ("rules", &self.rules),
-            ("secrets", &self.secrets),
             ("crowd", &self.crowd),
             ("leave-drain", &self.leave_drain),
             ("bootstrap-expect", &self.bootstrap_expect),
@@ -58,11 +55,7 @@ impl Options {
         let history = format!("rows={rows_per_job} bytes={bytes} age={}", age.as_secs());
         let history = (self.history != Limits::default()).then_some(("history", history));
         let counts = [
-            ("timed-pauses", self.timed_pauses.to_string()),
             ("workflows", self.workflows.to_string()),
-            ("steps", self.steps.to_string()),
-            ("teams", self.teams.to_string()),
-            ("fleet", self.fleet.to_string()),
             ("dial-out", self.dial_out.to_string()),
             ("deferrals", self.deferrals.to_string()),
             ("alerts", self.alerts.to_string()),
@@ -76,6 +69,8 @@ impl Options {
         let pairs = pairs.chain(self.live_restore.then(|| ("live-restore", "true".to_owned())));
         let max_runs: Vec<String> = self.max_runs.iter().map(u32::to_string).collect();
         let pairs = pairs.chain((!max_runs.is_empty()).then(|| ("max-runs", max_runs.join(","))));
+        let features = self.features.to_string();
+        let pairs = pairs.chain((!features.is_empty()).then_some(("features", features)));
         let pairs = pairs.chain(stress::pairs(&self.stress));
         let pairs = pairs.chain(self.mutant.clone().map(|name| ("mutant", name)));
         pairs.map(|(name, value)| (name.to_owned(), value)).collect()
@@ -118,20 +113,18 @@ impl Options {
             "grace" => self.grace = number(value).map_err(told)?,
             "lost-after" => self.lost_after = number(value).map_err(told)?,
             "level" => self.level = number(value).map_err(told)?,
-            "variety" => self.variety = number(value).map_err(told)?,
-            "rules" => self.rules = number(value).map_err(told)?,
-            "timed-pauses" => self.timed_pauses = number(value).map_err(told)?,
+            "features" => self.features.read(value, 100).map_err(told)?,
+            "variety" | "rules" | "timed-pauses" | "secrets" | "steps" | "teams" | "fleet" => {
+                let value = number(value).map_err(told)?;
+                self.features.read_set((name, value), &mut self.jobs).map_err(told)?;
+            }
             "workflows" => self.workflows = number(value).map_err(told)?,
-            "steps" => self.steps = number(value).map_err(told)?,
-            "teams" => self.teams = number(value).map_err(told)?,
-            "fleet" => self.fleet = number(value).map_err(told)?,
             "max-runs" => {
                 let each = value.split(',').map(number).collect::<Result<_, _>>();
                 self.max_runs = each.map_err(told)?;
             }
             "dial-out" => self.dial_out = number(value).map_err(told)?,
             "live-restore" => self.live_restore = number(value).map_err(told)?,
-            "secrets" => self.secrets = number(value).map_err(told)?,
             "deferrals" => self.deferrals = number(value).map_err(told)?,
             "alerts" => self.alerts = number(value).map_err(told)?,
             "slow-receivers" => self.slow_receivers = number(value).map_err(told)?,

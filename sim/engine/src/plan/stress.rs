@@ -4,11 +4,10 @@ use std::ops::RangeInclusive;
 
 use cronclave_core::planted::stress::{Limit, Rare, Stress};
 use cronclave_core::state::level::Level;
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
 
-use super::{ALERTS_MAX, Options, Range};
+use super::Options;
 
 /// Returns the small values of a limit. With the least one, a lightly loaded cluster still works.
 fn small(limit: Limit) -> RangeInclusive<u32> {
@@ -27,40 +26,27 @@ fn small(limit: Limit) -> RangeInclusive<u32> {
 }
 
 /// Returns whether a cluster with these options has to keep its guarantees with a small `limit`.
-/// A script expects it to catch up within seconds.
-fn suits(options: &Options, limit: Limit, has_script: bool) -> bool {
-    use Limit::{AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims};
-    let needs_speed = has_script || options.regions > 1 || options.sync.to > 20_000;
-    let throttles = [AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims];
+fn suits(options: &Options, limit: Limit) -> bool {
+    use Limit::{AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims, PassJobs};
+    let needs_speed = options.regions > 1 || options.sync.to > 20_000;
+    let throttles = [AppendBytes, Appends, BacklogBytes, ChunkBytes, Claims, PassJobs];
     // An older cluster forgets ended pauses beyond its limit.
     let is_new = options.level >= Level::NO_SILENT_LIMITS.0;
     // Only stored plans have overloads: the checkers expect all runs on a node that is well.
-    // The limit of passes is drawn last, so that older seeds keep their other options.
-    !matches!(limit, Limit::Unstarted | Limit::PassJobs)
+    limit != Limit::Unstarted
         && (is_new || limit != Limit::EndedPauses)
         && !(needs_speed && throttles.contains(&limit))
 }
 
 impl Options {
-    /// Draws the operator, the faults of receivers, small limits and provoked branches. It uses a
-    /// random stream of its own.
-    pub(super) fn draw_stress(&mut self, has_script: bool) {
-        let rng = &mut StdRng::seed_from_u64(self.seed ^ 0x7374_7265_7373_2e2e);
-        self.has_operator = true;
-        // Many cheap runs find more than few expensive ones.
-        if self.rest.to <= 50_000 && self.clients * self.servers > 4 {
-            self.rest = Range::micros(self.rest.from * 4, self.rest.to * 4);
-        }
-        self.echo = if rng.random_ratio(1, 5) { rng.random_range(1..=50_000) } else { 0 };
-        if self.stock > 0 || self.job_bytes > 0 {
+    /// Draws small limits and provoked branches for every other plan with a light load.
+    pub(super) fn draw_stress(&mut self, rng: &mut StdRng, density: f64) {
+        if rng.random() || self.stock > 0 || self.job_bytes > 0 {
             return;
         }
-        self.alerts = if rng.random_ratio(1, 2) { rng.random_range(1..=ALERTS_MAX) } else { 0 };
-        self.slow_receivers = *[0, 10, 30].choose(rng).expect("not empty");
-        let share = *[0, 0, 1, 3].choose(rng).expect("not empty");
         let mut stress = Stress::default();
-        for limit in Limit::ALL.iter().filter(|limit| suits(self, **limit, has_script)) {
-            if rng.random_ratio(share, 4) {
+        for limit in Limit::ALL.iter().filter(|limit| suits(self, **limit)) {
+            if rng.random_bool(density * 0.7) {
                 stress.limits.insert(*limit, rng.random_range(small(*limit)));
             }
         }
@@ -70,10 +56,10 @@ impl Options {
             stress.limits.extend(notices.map(|limit| (limit, rng.random_range(small(limit)))));
         }
         stress.rare.extend(Rare::ALL.iter().filter(|_| rng.random_ratio(1, 6)));
-        if share > 0 && !has_script && self.sync.to <= 20_000 && self.regions == 1 {
-            stress.limits.insert(Limit::PassJobs, rng.random_range(small(Limit::PassJobs)));
+        // The lab has only the limits of production.
+        if cfg!(feature = "planted-faults") {
+            self.stress = stress;
         }
-        self.stress = stress;
     }
 }
 
@@ -125,7 +111,7 @@ mod tests {
 
     #[test]
     fn seeds_draw_every_limit_and_every_rare_branch() {
-        let all = (1_700_000_000..1_700_000_300).map(|seed| generate(seed).options.stress);
+        let all = (0..300).map(|seed| generate(seed).options.stress);
         let (mut limits, mut rare) = (BTreeSet::new(), BTreeSet::new());
         for stress in all {
             limits.extend(stress.limits.into_keys());

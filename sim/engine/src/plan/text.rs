@@ -444,17 +444,6 @@ impl Plan {
         if options.agents > 2_000 || options.dial_out > options.agents {
             return Err("agents: at most 2000; dial-out: at most the agents".to_owned());
         }
-        let needs_fleet = |step: &Step| {
-            use Action::{Config, Disk as OfDisk};
-            matches!(step.action, Config(_, Setting::MaxRuns(_)) | OfDisk(_, Disk::FailExec))
-        };
-        let needs_fleet = !options.max_runs.is_empty() || self.steps.iter().any(needs_fleet);
-        if needs_fleet && options.fleet == 0 {
-            return Err("max-runs and fail-exec need the option fleet".to_owned());
-        }
-        if options.fleet > 0 && (options.agents == 0 || options.teams > 0) {
-            return Err("fleet: it needs an agent, and cannot be used with teams".to_owned());
-        }
         if !(1..=10).contains(&options.raft_multiplier) {
             return Err("raft-multiplier: 1 to 10".to_owned());
         }
@@ -476,10 +465,8 @@ impl Plan {
         if options.stock > 10_000 {
             return Err("stock: at most 10000".to_owned());
         }
-        let shares = [options.variety, options.rules, options.secrets, options.deferrals];
-        if shares.into_iter().any(|share| share > 100) || options.crowd > options.stock {
-            let text = "variety, rules, secrets, deferrals: at most 100; crowd: at most the stock";
-            return Err(text.to_owned());
+        if options.deferrals > 100 || options.crowd > options.stock {
+            return Err("deferrals: at most 100; crowd: at most the stock".to_owned());
         }
         if options.bootstrap_expect > options.servers {
             return Err("bootstrap-expect: at most the number of servers".to_owned());
@@ -596,9 +583,6 @@ segment-kb 64
 grace 86400
 lost-after 60
 level 1
-variety 30
-rules 0
-secrets 0
 crowd 0
 leave-drain 3
 bootstrap-expect 3

@@ -24,8 +24,8 @@ use crate::refuse;
 const REPEATED_ONE_IN: u64 = 50;
 
 /// One run in this many uses a written plan with a new seed, because its situations are rare in
-/// generated plans.
-const WRITTEN_ONE_IN: u64 = 8;
+/// generated plans. It costs as much as ten of them.
+const WRITTEN_ONE_IN: u64 = 32;
 
 /// The directories of these plans.
 const WRITTEN: [&str; 2] = ["corpus", "scenarios"];
@@ -36,8 +36,8 @@ const CEILING: Duration = Duration::from_secs(300);
 /// One plan in this many is run in both worlds.
 const BOTH_ONE_IN: u64 = 11;
 
-/// Of each [`WRITTEN_ONE_IN`] runs, these are variants that the search proposes.
-const GUIDED: [u64; 4] = [1, 3, 5, 6];
+/// One run in this many is a variant that the search proposes.
+const GUIDED_ONE_IN: u64 = 3;
 
 /// Runs seed after seed.
 #[derive(clap::Args, Clone, Debug)]
@@ -178,7 +178,7 @@ impl Hunt {
         number: u64,
     ) -> Result<(Plan, Option<String>), String> {
         let place = number % WRITTEN_ONE_IN;
-        let is_guided = GUIDED.contains(&place) && !self.unguided;
+        let is_guided = place % GUIDED_ONE_IN == GUIDED_ONE_IN - 1 && !self.unguided;
         let (mut plan, again) = match is_guided.then(|| shared.search().propose(seed)).flatten() {
             Some(plan) => (plan, None),
             None if place == WRITTEN_ONE_IN - 1 => {

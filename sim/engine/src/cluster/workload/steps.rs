@@ -6,15 +6,13 @@
 use std::collections::BTreeSet;
 
 use cronclave_core::id::{ExecutionId, JobName};
-use cronclave_core::jobs::job::JobSpec;
-use cronclave_core::jobs::json::parse_job;
+use cronclave_core::jobs::options::JobOption;
 use cronclave_core::jobs::run_values::{Datum, Values};
-use cronclave_core::jobs::valid;
+use cronclave_core::state::level::Level;
 use serde_json::{Value, json};
 
-use super::Sim;
-use super::machine::POOL;
-use crate::check::observations::OpId;
+use super::Client;
+use crate::cluster::Sim;
 
 /// The values of the parameter `mode`.
 pub(super) const MODES: [&str; 2] = ["changes", "full"];
@@ -33,17 +31,8 @@ struct Drawn {
 }
 
 impl Sim {
-    /// Returns true `percent` times in a hundred.
-    pub(super) fn happens(&mut self, percent: u32) -> bool {
-        self.draws.load.chance(percent * 10_000)
-    }
-
-    pub(super) fn one_of<T: Clone>(&mut self, all: &[T]) -> Option<T> {
-        (!all.is_empty()).then(|| all[self.draws.load.index(all.len())].clone())
-    }
-
     /// Returns the results of a process of a step. Seldom it forgets them.
-    pub(super) fn some_results(&mut self, execution: ExecutionId) -> Values {
+    pub(in crate::cluster) fn some_results(&mut self, execution: ExecutionId) -> Values {
         let draws = &mut self.draws.run;
         let count = draws.number(0..=3);
         let list: Value = (0..count).map(|at| format!("x{execution}.{at}")).collect();
@@ -51,51 +40,17 @@ impl Sim {
         let all = all.iter().map(|(name, value)| ((*name).to_owned(), Datum::from(value)));
         if draws.chance(20_000) { Values::new() } else { all.collect() }
     }
+}
 
-    /// Returns a job with parameters: with steps, or one that goes through its nodes in turns.
-    pub(super) fn some_step_job(&mut self, name: &JobName, has_steps: bool, op: OpId) -> JobSpec {
-        let every = u64::from(self.options.period) * self.draws.load.number(4..=6);
-        let mut job = json!({
-            "name": name.as_str(),
-            "displayname": format!("op-{}", op.0),
-            "schedule": format!("*/{} * * * * *", every.min(30)),
-            "timezone": self.one_of(&["UTC", "Asia/Kolkata"]),
-            "concurrency": self.one_of(&["allow", "allow", "forbid", "queue", "replace"]),
-            "retries": self.draws.load.number(0..=2),
-            "retry_on": self.one_of(&["same", "other"]),
-            "misfire_grace": "10s",
-            "params": {
-                "mode": { "type": "choice", "of": MODES, "default": self.one_of(&MODES) },
-                "items": { "type": "list", "default": ["a", format!("op-{}", op.0)] },
-            },
-        });
-        if has_steps {
-            job["executor"] = json!("steps");
-            job["steps"] = self.some_steps(op);
-            if self.happens(70) {
-                job["tags"] = self.tags_for(":1");
-            }
-        } else {
-            job["executor"] = json!("shell");
-            job["executor_config"] = json!({ "command": format!("op-{} ${{param:mode}}", op.0) });
-            job["at_once"] = json!(self.draws.load.number(1..=2));
-        }
-        let spec = parse_job(job.to_string().as_bytes(), &valid::check_schedule);
-        spec.unwrap_or_else(|error| panic!("{job} is not valid: {error}"))
-    }
-
-    /// Returns the tags of the agents, or else of the servers, with a count or without.
-    fn tags_for(&self, count: &str) -> Value {
-        let (key, value) = if self.options.agents == 0 { ("server", "true") } else { POOL };
-        json!({ key: format!("{value}{count}") })
-    }
-
-    fn some_steps(&mut self, op: OpId) -> Value {
+impl Client<'_> {
+    /// Returns the steps for `job`.
+    pub(super) fn steps(&mut self, name: &JobName, job: &Value) -> Value {
+        let has_many_nodes = !job["tags"].is_null() && job["tags"] != self.tags(":1");
         let (mut steps, mut drawn) = (Vec::new(), Vec::<Drawn>::new());
-        let count = self.draws.load.number(2..=STEPS_MAX) as usize;
+        let count = self.draws.number(1..=STEPS_MAX) as usize;
         for at in 0..count + usize::from(self.happens(60)) {
             let mut step = json!({ "name": format!("s{at}"), "may_fail": self.happens(15) });
-            let mut own = Drawn::default();
+            let mut own = Drawn { has_many_nodes, ..Drawn::default() };
             if at == count {
                 own.before.extend(0..at);
                 step["run_on"] = json!("always");
@@ -107,7 +62,7 @@ impl Sim {
                 own.before.extend(parents.iter().flat_map(|it| &drawn[*it].before).chain(&parents));
                 step["parents"] = parents.iter().map(|it| format!("s{it}")).collect();
                 if !parents.is_empty() && self.happens(35) {
-                    step["run_on"] = json!(self.one_of(&["failure", "completion", "completion"]));
+                    step["run_on"] = json!(self.pick(&["failure", "completion", "completion"]));
                 }
             }
             own.is_approval = self.happens(10);
@@ -115,28 +70,29 @@ impl Sim {
                 step["executor"] = json!("approval");
                 step["executor_config"] = json!({ "timeout": "3s" });
             } else {
-                self.add_work(&mut step, &mut own, &drawn, op);
+                self.add_work(&mut step, &mut own, &drawn);
+                self.add_options(&mut step, name, job);
             }
             steps.push(step);
             drawn.push(own);
         }
         // The order in the file means nothing.
-        steps.rotate_left(self.draws.load.index(count));
+        steps.rotate_left(self.draws.index(count));
         Value::Array(steps)
     }
 
     /// Gives a step its command, and perhaps a condition, elements or other nodes.
-    fn add_work(&mut self, step: &mut Value, own: &mut Drawn, drawn: &[Drawn], op: OpId) {
+    fn add_work(&mut self, step: &mut Value, own: &mut Drawn, drawn: &[Drawn]) {
         let givers: Vec<usize> =
             own.before.iter().copied().filter(|at| !drawn[*at].is_approval).collect();
-        let mut command = format!("op-{} ${{run:time}} ${{param:mode}}", op.0);
+        let mut command = self.command() + "${run:time} ${param:mode}";
         for giver in &givers {
             let default = if self.happens(90) { "|or=none" } else { "" };
             command += &format!(" ${{result:s{giver}.id{default}}}");
         }
         step["executor_config"] = json!({ "command": command, "shell": "true" });
         step["results"] = json!(["id", "count", "list"]);
-        let giver = self.one_of(&givers);
+        let giver = self.one_of(givers);
         let single = giver.filter(|at| !drawn[*at].has_elements && !drawn[*at].has_many_nodes);
         if self.happens(20) {
             step["if"] = match single {
@@ -144,7 +100,7 @@ impl Sim {
                 None => json!({ "param": "mode", "is": "full" }),
             };
         }
-        match (self.draws.load.number(0..=9), giver) {
+        match (self.draws.number(0..=9), giver) {
             (0..=2, _) => {
                 own.has_elements = true;
                 let name = if single.is_some() { "list" } else { "id" };
@@ -156,8 +112,8 @@ impl Sim {
             }
             (3 | 4, _) => {
                 own.has_many_nodes = true;
-                let count = self.one_of(&["", ":2"]).unwrap_or_default();
-                step["tags"] = self.tags_for(count);
+                let count = self.pick(&["", ":2"]);
+                step["tags"] = self.tags(count);
             }
             (5 | 6, Some(at)) if !drawn[at].has_elements => {
                 own.has_many_nodes = drawn[at].has_many_nodes;
@@ -166,10 +122,25 @@ impl Sim {
             _ => {}
         }
         if (own.has_elements || own.has_many_nodes) && self.happens(70) {
-            step["at_once"] = json!(self.draws.load.number(1..=2));
+            step["at_once"] = json!(self.draws.number(1..=2));
+        }
+    }
+
+    /// Gives a step a label, or its own values for options of the job.
+    fn add_options(&mut self, step: &mut Value, name: &JobName, job: &Value) {
+        let (key, value) = self.label();
+        if job["metadata"][&key].is_null() && self.uses("metadata", Level::STEPS) {
+            step["metadata"] = json!({ key: value });
+        }
+        let others = ["node_wait", "max_runtime", "output"];
+        for option in JobOption::all() {
+            let is_of_steps = option.name.starts_with("retry_") || others.contains(&option.name);
+            if is_of_steps && self.happens(20) && self.uses(option.name, Level::STEPS) {
+                step[option.name] = self.value(option, name, job);
+            }
         }
         if self.happens(20) {
-            step["retries"] = json!(self.draws.load.number(0..=2));
+            step["retries"] = json!(self.draws.number(0..=2));
         }
     }
 }

@@ -1,0 +1,192 @@
+//! Requests about runs: manual runs, cancels, approvals, reruns and backfills.
+
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::collections::string_map::StringMap;
+use cronclave_core::dispatch::backfills;
+use cronclave_core::dispatch::repeats::{self, Version};
+use cronclave_core::history::query::{Page, Select};
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::backfill::{BackfillOptions, BackfillStatus, Redo};
+use cronclave_core::jobs::job::{Concurrency, Job};
+use cronclave_core::jobs::run_status::JobStatus;
+use cronclave_core::jobs::run_values::{Datum, Values};
+use cronclave_core::jobs::workflow_run::RepeatFrom;
+use cronclave_core::node::request::{Consistency, Request, RunOptions, Write};
+use cronclave_core::state::acknowledgements::Acknowledge;
+use cronclave_core::state::command::Counts;
+use cronclave_core::state::level::Level;
+use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+use cronclave_core::time::Wall;
+use serde_json::{Value, json};
+
+use super::steps::MODES;
+use super::{Client, Purpose, job_name};
+use crate::cluster::clients::NEWEST;
+
+/// Number of runs that clients remember, to rerun them.
+const REMEMBERED: usize = 6;
+
+impl Client<'_> {
+    pub(super) fn run_settings(&self) -> Arc<StringMap> {
+        Arc::new(StringMap::from([("env".to_owned(), format!("OP={}", self.op.0))]))
+    }
+
+    fn run_params(&mut self, job: &Job) -> Values {
+        if job.spec.rules().params.get("mode").is_err() || self.happens(40) {
+            return Values::new();
+        }
+        let items = (0..self.number(0..=3)).map(|at| format!("op-{}.{at}", self.op.0));
+        let all = [("items", Value::from_iter(items)), ("mode", json!(self.pick(&MODES)))];
+        all.iter().map(|(name, value)| ((*name).to_owned(), Datum::from(value))).collect()
+    }
+
+    pub(super) fn run_as(&mut self, name: JobName) -> Option<Write> {
+        let (job, mut options) = (self.state.job(&name)?, RunOptions::default());
+        options.params = self.run_params(job);
+        if self.uses("mistake", Level::STEPS) {
+            options.params.insert("mode".to_owned(), Datum::from(&json!("unknown")));
+        }
+        options.is_hook = job.spec.rules().hook.is_some() && self.happens(50);
+        options.is_forced = !options.is_hook && self.happens(10);
+        if !options.is_hook && self.happens(30) {
+            // Most schedules have the full minutes.
+            let minute = self.state.last_stamp().as_secs() / 60 - i64::from(self.happens(50));
+            options.time = Wall::from_secs(minute * 60).to_string();
+        }
+        if self.happens(60) {
+            options.id = format!("request-{}", self.op.0 / 100);
+        }
+        Some(Write::RunAs(name, Arc::new(options)))
+    }
+
+    /// Cancels a run, sometimes one that is lost or was cancelled before, or seldom a single step.
+    pub(super) fn cancel(&mut self) -> Option<Write> {
+        let (is_single, is_again) = (self.happens(20), self.happens(20));
+        let fitting = self.state.open().filter(|it| {
+            (is_single || it.course.step.is_none()) && it.course.cancelled.is_some() == is_again
+        });
+        let processes = self.machines.iter().flat_map(|machine| machine.processes.keys().copied());
+        let lost = processes.filter(|id| self.state.open_execution(*id).is_none());
+        let execution = self.one_of(fitting.map(|it| it.id).chain(lost))?;
+        Some(Write::Cancel { execution, reason: "it is not needed".to_owned() })
+    }
+
+    pub(super) fn approve(&mut self) -> Option<Write> {
+        let record = self.one_of(self.state.waiting().filter(|it| it.is_approval()))?;
+        let (job, execution, is_approved) = (record.job.clone(), record.id, self.happens(80));
+        let reason = String::new();
+        Some(Write::Run(Box::new(RunCommand::Approve { job, execution, is_approved, reason })))
+    }
+
+    pub(super) fn acknowledge(&mut self) -> Option<Write> {
+        let job = self.one_of(self.state.jobs_with_problems())?;
+        let mut it = Acknowledge::default();
+        it.problem = self.one_of(self.state.problems_of(job))?.kind.as_str().to_owned();
+        (it.jobs, it.note) = (vec![job.clone()], self.happens(80).then(|| "known".to_owned()));
+        Some(Write::Acknowledge(Box::new(it)))
+    }
+
+    /// Returns the counters that a job may have had in another cluster.
+    pub(super) fn counts(&mut self) -> Counts {
+        use JobStatus::{Failed, PartiallyFailed, Success, Untriggered};
+        let status = self.pick(&[Untriggered, Success, Failed, PartiallyFailed]);
+        Counts { successes: 9, errors: 2, status, ..Counts::default() }
+    }
+
+    pub(super) fn list_as(&mut self, job: JobName) -> Request {
+        Request::ExecutionsAs(Arc::new(self.role()), job, NEWEST, Consistency::Linearizable)
+    }
+
+    pub(super) fn remember_runs(&mut self) {
+        if self.features.get("rerun") == 0 {
+            return;
+        }
+        let jobs =
+            (0..self.options.jobs).filter_map(|it| self.state.job(&job_name(self.options, it)));
+        for run in jobs.flat_map(|job| self.state.active_runs(job)) {
+            if self.memory.runs.iter().all(|(_, id)| *id != run.id) {
+                self.memory.runs.push_front((run.job.clone(), run.id));
+            }
+        }
+        let mut ended = 0;
+        self.memory.runs.retain(|(_, id)| {
+            ended += usize::from(self.state.open_execution(*id).is_none());
+            ended <= REMEMBERED
+        });
+    }
+
+    pub(super) fn read_for_rerun(&mut self) -> Option<Request> {
+        let mut ended = self.memory.runs.clone();
+        ended.retain(|(_, id)| self.state.open_execution(*id).is_none());
+        let (job, run) = self.one_of(ended)?;
+        Some(self.read_for(Purpose::Rerun, job, Select::One(run)))
+    }
+
+    pub(super) fn rerun(&mut self, page: &Page) -> Option<Request> {
+        let step = RepeatFrom::Step(format!("s{}", self.number(0..=3)));
+        let from =
+            self.pick(&[RepeatFrom::Failures, RepeatFrom::Failures, RepeatFrom::Start, step]);
+        let (run, version) =
+            (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
+        let plan = |from| repeats::plan(self.state, run, from, version).ok();
+        let repeat = plan(&from).or_else(|| plan(&RepeatFrom::Start))?;
+        Some(self.run_command("rerun", RunCommand::Repeat(repeat)))
+    }
+
+    /// Prepares a backfill, or changes the one that the job has.
+    pub(super) fn backfill(&mut self, name: JobName) -> Option<Request> {
+        let job = self.state.job(&name)?;
+        let active = self.state.backfill_of(&name).filter(|it| !it.status.has_ended());
+        let (options, purpose) = match active {
+            None => {
+                let mut options = BackfillOptions::default();
+                let period = Duration::from_secs(self.options.period.into());
+                options.to = self.state.last_stamp() - period * 5 * self.number(0..=3);
+                options.from = options.to - period * self.number(5..=20);
+                let is_parallel = job.spec.concurrency == Concurrency::Allow && self.happens(50);
+                options.at_once = 1 + u32::from(is_parallel);
+                (options.is_newest_first, options.redo) = (self.happens(30), self.pick(&Redo::ALL));
+                (options.has_children, options.params) = (self.happens(50), self.run_params(job));
+                (options.clone(), Purpose::Backfill(options))
+            }
+            Some(it) if it.status == BackfillStatus::Paused && self.happens(80) => {
+                (it.plan.options.clone(), Purpose::ResumeBackfill)
+            }
+            Some(it) => {
+                let (pause, cancel) = (Some(BackfillChange::Pause), Some(BackfillChange::Cancel));
+                let change = self.pick(&[pause.clone(), pause, cancel, None, None])?;
+                let command = RunCommand::ChangeBackfill(name, it.id, change);
+                return Some(self.run_command("backfill", command));
+            }
+        };
+        let select = Select::Scheduled { from: options.from, to: options.to, after: None };
+        Some(self.read_for(purpose, name, select))
+    }
+
+    pub(super) fn begin_backfill(
+        &mut self,
+        name: &JobName,
+        options: BackfillOptions,
+        page: &Page,
+    ) -> Option<Request> {
+        let (state, pages) = (self.state, slice::from_ref(page));
+        let plan = backfills::plan(state, state.job(name)?, options, pages, state.last_stamp());
+        Some(self.run_command("backfill", RunCommand::Backfill(plan.ok()?.runs)))
+    }
+
+    pub(super) fn resume_backfill(&mut self, name: &JobName, page: &Page) -> Option<Request> {
+        let (state, pages) = (self.state, slice::from_ref(page));
+        let (job, it) = (state.job(name)?, state.backfill_of(name)?);
+        let rest = backfills::plan_rest(state, job, it, pages, state.last_stamp()).ok()?;
+        let change = BackfillChange::Resume(it.position, rest.runs);
+        Some(self.run_command("backfill", RunCommand::ChangeBackfill(name.clone(), it.id, change)))
+    }
+
+    fn run_command(&mut self, feature: &'static str, command: RunCommand) -> Request {
+        self.used.push(feature);
+        self.signed(Write::Run(Box::new(command)))
+    }
+}

@@ -1,0 +1,243 @@
+//! Draws the faults of a plan: [`Outages`]. They have any length, overlap, and hit one machine or a
+//! group, at once or in turn. So a power cut and a rolling upgrade need no script.
+
+use std::time::Duration;
+
+use cronclave_core::state::level::Level;
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+
+use super::{Action, Clock, Disk, During, Files, Keep, Options, Place, Setting, Step, Target, Way};
+
+macro_rules! fault_kinds {
+    ($($kind:ident)+) => {
+        /// A kind of outage.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum FaultKind { $($kind,)+ }
+
+        impl FaultKind {
+            pub(super) const ALL: &[Self] = &[$(Self::$kind,)+];
+        }
+    };
+}
+
+fault_kinds! {
+    Crash Ambush Kill Restart Pause Suspend Move Jump Drift
+    Isolate Partition Cut Hang Lag Break Loss
+    DiskFull DiskHang DiskSlow FailSync FailRead FailExec Wipe Rot Lose
+    Lead Join Leave Remove Expel
+}
+
+/// Draws a number whose order of magnitude is uniform.
+pub(super) fn wide(rng: &mut StdRng, from: u64, to: u64) -> u64 {
+    let bits = rng.random_range(from.ilog2()..=to.ilog2());
+    rng.random_range(from.max(1 << bits)..=to.min((2 << bits) - 1))
+}
+
+/// The same for a duration in milliseconds.
+pub(super) fn millis(rng: &mut StdRng, from: u64, to: u64) -> Duration {
+    Duration::from_millis(wide(rng, from, to))
+}
+
+pub(super) fn pick<T: Clone>(rng: &mut StdRng, from: &[T]) -> T {
+    from.choose(rng).expect("not empty").clone()
+}
+
+/// The steps at the beginning, in the middle and at the end of an outage.
+type Phases = [Vec<Action>; 3];
+
+/// The steps of a plan that is being drawn.
+pub(super) struct Outages<'a> {
+    pub(super) rng: &'a mut StdRng,
+    pub(super) options: &'a Options,
+    pub(super) steps: Vec<Step>,
+    /// The minority of the servers that may lose synced data. If there is one, the others stay
+    /// members and keep the ends of their logs, or a cluster could rightly wait for ever.
+    pub(super) fragile: Vec<Target>,
+    /// Until when `@0` has to stay the same server.
+    pub(super) marked_until: Duration,
+}
+
+impl Outages<'_> {
+    pub(super) fn push(&mut self, at: Duration, actions: impl IntoIterator<Item = Action>) {
+        self.steps.extend(actions.into_iter().map(|action| Step { at, action }));
+    }
+
+    /// Adds an outage that begins at `at`, and lasts for `longest` milliseconds at most.
+    pub(super) fn add(&mut self, kind: FaultKind, mut at: Duration, longest: u64) {
+        let shortest = pick(self.rng, &[10, longest / 8 + 10]);
+        let half = millis(self.rng, shortest, longest.max(shortest)) / 2;
+        let victims = self.victims(kind);
+        let turn = pick(self.rng, &[Duration::ZERO, Duration::ZERO, half / 4, half * 3]);
+        if matches!(victims.first(), Some(Target::After(_))) {
+            self.push(at, (at >= self.marked_until).then_some(Action::Mark));
+            self.marked_until = self.marked_until.max(at + turn * victims.len() as u32 + half * 2);
+        }
+        // Writes that are in progress make logs differ.
+        if self.rng.random_ratio(1, 5) {
+            let count = wide(self.rng, 2, 100) as u32;
+            let offset =
+                Duration::from_micros(self.rng.random_range(0..4 * self.options.sync.to + 1));
+            let via = Target::After(self.rng.random_range(0..self.options.servers.min(2)));
+            let at = pick(self.rng, &[at.saturating_sub(offset), at + offset, at + half]);
+            self.push(at, [Action::Burst(via, count)]);
+        }
+        // All victims get the same fault, such as the same wrong time.
+        let seed = self.rng.random();
+        for victim in victims {
+            let phases = self.phases(&mut rand::SeedableRng::seed_from_u64(seed), kind, victim);
+            (0..).zip(phases).for_each(|(phase, actions)| self.push(at + half * phase, actions));
+            at += turn;
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most kinds can hit any machine")]
+    fn victims(&mut self, kind: FaultKind) -> Vec<Target> {
+        use FaultKind::*;
+        let Options { servers, agents, .. } = *self.options;
+        let hosts = |range: std::ops::Range<usize>| Vec::from_iter(range.map(Target::Host));
+        let (nodes, is_careful) = (servers + agents, !self.fragile.is_empty());
+        let (mut all, may_be_group) = match kind {
+            Wipe | Rot | Lose => (self.fragile.clone(), false),
+            // The first server and the first agent stay.
+            Leave if agents > 1 && self.rng.random() => (hosts(servers + 1..nodes), false),
+            Leave | Remove | FailSync if is_careful => (self.fragile.clone(), false),
+            Leave | Remove => (hosts(1..servers), false),
+            Join => (hosts(nodes..self.options.machines()), true),
+            Expel | FailExec => (hosts(servers..nodes), false),
+            Lead | Ambush | Loss | Partition | FailSync => (hosts(0..servers), false),
+            _ => match self.rng.random_range(0..8) {
+                0 | 1 => (vec![Target::After(0)], false),
+                2 if servers > 1 => ((1..servers).map(Target::After).collect(), true),
+                3 | 4 if agents > 0 => (hosts(servers..nodes), true),
+                5 => (hosts(0..servers), true),
+                _ => (hosts(0..nodes), true),
+            },
+        };
+        all.shuffle(self.rng);
+        all.truncate(if may_be_group { pick(self.rng, &[1, 1, 1, 2, usize::MAX]) } else { 1 });
+        all
+    }
+
+    #[expect(clippy::too_many_lines, reason = "it is a table")]
+    fn phases(&self, rng: &mut StdRng, kind: FaultKind, it: Target) -> Phases {
+        let options = self.options;
+        let two = |begin, end| [vec![begin], vec![], vec![end]];
+        let once = |action| [vec![action], vec![], vec![]];
+        let down = |begin, middle| [begin, middle, vec![Action::Restart(it)]];
+        let (well, restart) = (Action::Disk(it, Disk::Well), Action::Restart(it));
+        let disk = |disk| two(Action::Disk(it, disk), well.clone());
+        let clock = |clock| two(Action::Clock(it, clock), Action::Clock(it, Clock::Well));
+        let mut nodes = Vec::from_iter((0..options.servers + options.agents).map(Target::Host));
+        nodes.shuffle(rng);
+        let way = pick(rng, &[Way::In, Way::Out, Way::Both]);
+        let peers = &nodes[..pick(rng, &[1, 2, nodes.len()]).min(nodes.len())];
+        let links = |action: &dyn Fn(Target, Target) -> Action| -> Vec<Action> {
+            let both = peers.iter().flat_map(|to| [(Way::In, it, *to), (Way::Out, *to, it)]);
+            both.filter(|it| it.0 != way && it.1 != it.2).map(|it| action(it.1, it.2)).collect()
+        };
+        let may_cut =
+            self.fragile.is_empty() || (self.fragile.contains(&it) && kind != FaultKind::Ambush);
+        let keep =
+            if may_cut { pick(rng, &[Keep::None, Keep::All, Keep::Torn]) } else { Keep::All };
+        let crash = Action::Crash(it, keep);
+        match kind {
+            FaultKind::Crash => two(crash, restart),
+            FaultKind::Ambush => {
+                use During::{Joint, Lead, Receive, Send, Truncate, Write};
+                let during = pick(rng, &[Write, Joint, Truncate, Send, Receive, Lead]);
+                let servers = (0..options.servers).map(|host| Action::Restart(Target::Host(host)));
+                let end = [Action::NoAmbush].into_iter().chain(servers).collect();
+                [vec![Action::Ambush(during, keep)], vec![], end]
+            }
+            FaultKind::Kill => {
+                two(pick(rng, &[Action::Kill(it), Action::KillAndReset(it)]), restart)
+            }
+            FaultKind::Restart => {
+                let is_agent = matches!(it, Target::Host(host) if !options.is_server(host));
+                let mut settings = vec![Setting::Level(Level::KNOWN.0)];
+                settings.extend(match rng.random_range(0..6) {
+                    0 => Some(Setting::RaftMultiplier(rng.random_range(1..=2))),
+                    1 => Some(Setting::SnapshotKb(pick(rng, &[0, 16]))),
+                    2 | 3 if is_agent && !options.max_runs.is_empty() => {
+                        Some(Setting::MaxRuns(rng.random_range(0..=4)))
+                    }
+                    _ => None,
+                });
+                let changes = settings.into_iter().map(|setting| Action::Config(it, setting));
+                [vec![Action::Stop(it)], changes.collect(), vec![Action::Kill(it), restart]]
+            }
+            FaultKind::Pause => two(Action::Pause(it), Action::Resume(it)),
+            FaultKind::Suspend => two(Action::Suspend(it), Action::Resume(it)),
+            FaultKind::Move if rng.random() => two(Action::Move(it), Action::Publish(it)),
+            FaultKind::Move => [
+                vec![Action::Kill(it), Action::Move(it), restart],
+                vec![],
+                vec![Action::Publish(it)],
+            ],
+            FaultKind::Jump => {
+                // A run begins two hours after midnight.
+                let by = wide(rng, 100, 3_600_000).cast_signed();
+                clock(Clock::Jump(pick(rng, &[by, by, -by, -by, -7_230_000])))
+            }
+            FaultKind::Drift if rng.random() => {
+                clock(Clock::Drift(rng.random_range(-100_000..=100_000)))
+            }
+            // Such a leader believes in its lease while the others elect a new one.
+            FaultKind::Drift => {
+                let slow = Action::Clock(it, Clock::Drift(rng.random_range(-900_000..=-500_000)));
+                let end = vec![Action::Rejoin(it), Action::Clock(it, Clock::Well)];
+                [vec![slow, Action::Isolate(it, Way::Both)], vec![], end]
+            }
+            FaultKind::Isolate => two(Action::Isolate(it, way), Action::Rejoin(it)),
+            FaultKind::Partition if nodes.len() == 1 => Phases::default(),
+            FaultKind::Partition => {
+                let blocks = nodes.chunks(rng.random_range(nodes.len().div_ceil(3)..nodes.len()));
+                let begin = Action::Partition(blocks.map(<[_]>::to_vec).collect());
+                [vec![begin], vec![], nodes.iter().copied().map(Action::Rejoin).collect()]
+            }
+            FaultKind::Cut => [links(&Action::Cut), vec![], links(&Action::Mend)],
+            FaultKind::Hang => [links(&Action::Hang), vec![], links(&Action::Mend)],
+            FaultKind::Lag => {
+                let lag = millis(rng, 5, 8_000);
+                [links(&|from, to| Action::Lag(from, to, lag)), vec![], links(&Action::Mend)]
+            }
+            FaultKind::Break => [links(&Action::Break), vec![], vec![]],
+            FaultKind::Loss => {
+                two(Action::Loss(wide(rng, 1_000, 900_000) as u32), Action::Loss(options.loss))
+            }
+            FaultKind::DiskFull => disk(Disk::Full),
+            FaultKind::DiskHang => disk(Disk::Hang),
+            FaultKind::DiskSlow => disk(Disk::Slow(wide(rng, 2, 300) as u32)),
+            FaultKind::FailExec => disk(Disk::FailExec),
+            // What the restarted node could read has to survive the power failure.
+            FaultKind::FailSync => {
+                let middle = vec![well, restart.clone()];
+                [vec![Action::Disk(it, Disk::FailSync)], middle, vec![crash, restart]]
+            }
+            FaultKind::FailRead => {
+                let begin = vec![crash, Action::Disk(it, Disk::FailRead)];
+                down(begin, vec![restart, well])
+            }
+            FaultKind::Wipe => two(Action::Wipe(it), restart),
+            FaultKind::Rot if rng.random() => {
+                down(vec![crash, Action::Rot(it, Place::End)], vec![])
+            }
+            // The node refuses to start, and an operator replaces its disk.
+            FaultKind::Rot => {
+                down(vec![crash, Action::Rot(it, Place::Middle), restart], vec![Action::Wipe(it)])
+            }
+            FaultKind::Lose => {
+                let count = rng.random_range(1..=3);
+                let lost = Files::ALL.sample(rng, count).map(|files| Action::Lose(it, *files));
+                down(vec![Action::Image(it)], lost.collect())
+            }
+            FaultKind::Lead => once(Action::Lead(it)),
+            FaultKind::Join => once(restart),
+            FaultKind::Leave => once(Action::Leave(it)),
+            FaultKind::Remove => down(vec![crash], vec![Action::Remove(it)]),
+            FaultKind::Expel => two(Action::Expel(it), Action::Heal(vec![it])),
+        }
+    }
+}
