@@ -230,7 +230,7 @@ pub fn with_timings_after<'a>(
             let stored = state.job(old_names.get(&spec.name).copied().unwrap_or(&spec.name));
             let kept = stored.filter(|job| job.spec.has_schedule_of(spec)).map(|job| job.anchor);
             let restored = edit.progress.as_ref().and_then(|progress| progress.anchor);
-            timing.anchor = kept.or(restored.map(|anchor| anchor.min(stamp))).unwrap_or(stamp);
+            timing.anchor = kept.or(restored.filter(|anchor| *anchor < stamp)).unwrap_or(stamp);
             timing.next = first_after(&calendars, spec, stamp, timing.anchor)
                 .map_err(|error| TimingError::Schedule(spec.name.clone(), error))?;
         } else if let Definition::Timezone(zone) = &edit.after.definition {
