@@ -106,6 +106,8 @@ pub struct Report {
     pub features: BTreeSet<&'static str>,
     /// The totals.
     pub counts: Counts,
+    /// The number of jobs that were created, and of those that the reference model has declined.
+    pub jobs: (u64, u64),
     /// The simulated time.
     pub simulated: Duration,
     /// A hash of all random numbers and, if the run was traced, of all outputs and states.
@@ -188,7 +190,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     sim.trace_final_states();
     let (counts, hash) = (sim.counts(), sim.hash());
     let features = sim.features_used();
-    let coverage = sim.checkers.coverage().clone();
+    let (coverage, jobs) = (sim.checkers.coverage().clone(), sim.checkers.declined_jobs());
     let known = sim.checkers.known_failures().clone();
     let (names, states) = (sim.names(), sim.take_states_reached());
     for found in &mut violations {
@@ -220,6 +222,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
         branches,
         features,
         counts,
+        jobs,
         simulated,
         hash,
         story,

@@ -4,14 +4,14 @@ mod committed;
 mod recorded;
 pub(crate) mod run_records;
 mod service;
-mod step_runs;
 
 use std::collections::BTreeMap;
 
 use cronclave_core::codec::decode;
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::consensus::{Role, Status};
-use cronclave_core::id::{LogIndex, NodeId, Term};
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::id::{ExecutionId, LogIndex, NodeId, Term};
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::node::io::Event;
 use cronclave_core::node::request::Request;
@@ -149,7 +149,7 @@ impl Checkers {
             job_rules: JobRules::new(),
             service: Service::new(),
             step_runs: StepRuns::new(),
-            teams: TeamRules::new(setup.teams),
+            teams: TeamRules::new(),
             fleet: Fleet::new(),
             next_run_times: NextRunTimes::new(),
             planned_runs: PlannedRuns::new(),
@@ -196,9 +196,7 @@ impl Checkers {
             Observation::Started(start) => self.on_start(start),
             Observation::Ended { execution, host, result, is_heard } => {
                 self.ledger.on_end(&mut self.judge, (execution, host), result, is_heard);
-                if self.has_steps() {
-                    self.step_runs.on_ended(execution, result);
-                }
+                self.step_runs.on_ended(execution, result);
                 // An execution that ended with its machine is counted when the node goes down.
                 if result.outcome != Outcome::Lost {
                     self.situations.on_ended(host, execution, is_heard);
@@ -282,13 +280,18 @@ impl Checkers {
     /// Returns what the cluster should have recorded or started by now and has not.
     pub fn overdue(&self, at: Mono, wall: Wall) -> Option<String> {
         if !self.has_log() {
-            return self.unended_run();
+            return None;
         }
         let overdue = self.ledger.overdue((&self.model, &self.availability), (at, wall));
         let overdue =
             overdue.or_else(|| self.job_rules.overdue(&self.model, &self.availability, at));
         let overdue = overdue.or_else(|| self.ledger.unclaimed(&self.setup, &self.model));
         overdue.or_else(|| self.notifications.overdue(self.setup.end))
+    }
+
+    /// Returns the number of jobs that were created, and of those that the model has ever declined.
+    pub(crate) fn declined_jobs(&self) -> (u64, u64) {
+        (self.model.created, self.model.declined.ever.len() as u64)
     }
 
     /// Returns the number of rejected messages of peers.
@@ -423,6 +426,9 @@ impl Checkers {
                 self.execution_lists.verdict(judge),
                 self.views.verdict(judge),
                 self.event_streams.verdict(judge),
+                self.step_runs.verdict(judge),
+                self.teams.verdict(judge),
+                self.fleet.verdict(judge),
             ]);
             verdicts.extend(self.promises.verdicts(judge));
             verdicts.push(self.owners.verdict(judge));
@@ -431,17 +437,13 @@ impl Checkers {
             verdicts.extend(self.transactions.verdicts(judge));
         }
         verdicts.extend(self.deadlines.verdict(judge));
-        if self.has_steps() {
-            verdicts.extend([self.ledger.verdict(judge), self.step_runs.verdict(judge)]);
-            verdicts.extend(self.has_teams().then(|| self.teams.verdict(judge)));
-            verdicts.extend(self.setup.has_fleet.then(|| self.fleet.verdict(judge)));
-        }
+
         verdicts
     }
 
     /// Returns whether all committed entries are known, form one log, and are in the model.
     fn has_log(&self) -> bool {
-        self.is_one_log && self.commits.is_whole() && !self.setup.has_steps
+        self.is_one_log && self.commits.is_whole()
     }
 }
 
@@ -450,7 +452,6 @@ impl Checkers {
     fn on_asked(&mut self, op: OpId, via: usize, request: &Request) {
         if self.has_log() {
             self.execution_lists.look(&mut self.judge, &self.model);
-        } else if self.has_steps() {
             self.step_runs.on_asked(op, request);
         }
         let judge = &mut self.judge;
@@ -471,7 +472,6 @@ impl Checkers {
             self.durability.on_answered(&mut self.judge, op, answer, upto);
             self.execution_lists.on_answered(self.judge.at, op, answer);
             self.transactions.on_answered(&mut self.judge, op, answer);
-        } else if self.has_steps() {
             self.step_runs.on_answered(op, answer);
         }
     }
@@ -486,6 +486,20 @@ impl Checkers {
             self.job_rules.on_start(&mut self.judge, &self.model, start.execution);
         }
         self.situations.on_start(start);
+    }
+
+    /// The process whose start was just observed on `host` has got these instructions.
+    pub(crate) fn on_launch(&mut self, spec: &LaunchSpec, host: usize) {
+        let node = self.disks.machine(host).id.and_then(|id| self.availability.profile_of(id));
+        if let Some(node) = node.filter(|_| self.has_log()) {
+            self.teams.on_launch(&mut self.judge, spec, node.name.as_str());
+            self.step_runs.on_launch(&mut self.judge, spec);
+        }
+    }
+
+    /// A process has started on the machine `host`, which has `max` slots and now runs `all`.
+    pub(crate) fn on_processes(&mut self, host: usize, max: u32, all: Vec<ExecutionId>) {
+        self.fleet.on_processes(&mut self.judge, host, max, &all);
     }
 }
 

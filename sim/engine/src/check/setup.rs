@@ -35,13 +35,6 @@ pub struct Setup {
     pub may_lose: bool,
     /// Whether a rejected message of a peer is a violation. It is none where messages are forged.
     pub forbids_rejections: bool,
-    /// Whether jobs have steps. The reference model knows none, so the checker `steps` runs in the
-    /// place of those that need the model.
-    pub has_steps: bool,
-    /// The number of servers, and of teams. The jobs of teams have steps.
-    pub teams: (usize, u8),
-    /// Whether nodes have slots, or are drained. Then the reference model does not run either.
-    pub has_fleet: bool,
     /// Whether a node takes over the processes and results that its last start has left.
     pub takes_over: bool,
 }
@@ -66,9 +59,6 @@ impl Default for Setup {
             may_rot: false,
             may_lose: false,
             forbids_rejections: false,
-            has_steps: false,
-            teams: (1, 0),
-            has_fleet: false,
             takes_over: false,
         }
     }

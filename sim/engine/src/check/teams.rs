@@ -3,237 +3,186 @@
 //! - A member changes nothing of another team, and gives nobody more rights than it has.
 //! - A job runs on its team's nodes, without the rights of the node, and with no other team's
 //!   secret.
-//! - A job follows one of another team only while that is shared with it.
-//! - A team's notification rule hears only of the team's jobs.
-//! - No team exceeds its quotas, and teams take turns at a limit that they share.
-//!
-//! It does not ask the product whose something is: in the simulator, a name begins with its team.
+//! - A member lets a job follow one of another team only if that is shared with it.
+//! - No team exceeds its quotas of runs, and teams take turns at a limit that they share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::history::change::Change;
-use cronclave_core::id::ExecutionId;
-use cronclave_core::jobs::definitions::{Definition, Item, Key};
-use cronclave_core::jobs::execution::{Execution, Outcome};
-use cronclave_core::state::State;
+use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::jobs::definitions::{Definition, Edit, Item};
+use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::teams::Teams;
 use cronclave_core::state::command::Stamped;
 
-use crate::check::applied_entry::AppliedEntry;
+use crate::check::clients::transactions::differences;
+use crate::check::model::actual::Actual;
+use crate::check::model::cluster_rules::is_under;
+use crate::check::model::executions::ExpectedExecution;
+use crate::check::model::run_lifecycle::Blocker;
+use crate::check::model::state::Model;
+use crate::check::model::teams::{is_for, owner, owner_of_node, reaches, team_of};
 use crate::check::violations::{Count, Judge, Verdict};
-
-/// The label whose limit of one run all teams share.
-pub(crate) const SHARED_LABEL: &str = "db";
 
 /// How often another team may get a shared limit while a run waits for it. The leader may have
 /// decided once before it knew of that run.
 const TURNS_MAX: u32 = 2;
 
-/// What the admin of a simulated cluster gives to a team, and never changes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct TeamSetup {
-    /// The machine of its own node.
-    pub(crate) host: Option<usize>,
-    pub(crate) has_account: bool,
-    pub(crate) has_quotas: bool,
-}
-
-impl TeamSetup {
-    /// Returns the set-up of the team `t{team}`. Every other team has one of the agents.
-    pub(crate) fn of(team: u8, servers: usize) -> Self {
-        let host = team.is_multiple_of(2).then(|| servers + usize::from(team / 2));
-        Self { host, has_account: !team.is_multiple_of(4), has_quotas: matches!(team % 4, 0 | 3) }
-    }
-}
-
-/// Returns the number of the team of a name such as `t1-key` or `t1/ci`.
-fn team_of(name: &str) -> Option<u8> {
-    name.strip_prefix('t')?.split(['-', '/']).next()?.parse().ok()
-}
-
 #[derive(Debug)]
 pub(crate) struct TeamRules {
     count: Count,
-    /// The number of servers, and of teams.
-    size: (usize, u8),
-    /// The runs that have got a node.
-    begun: BTreeSet<ExecutionId>,
+    /// The teams from each entry on that has changed them.
+    versions: Vec<(LogIndex, Teams)>,
     /// The number of runs that have begun, by team and minute.
-    starts: BTreeMap<(u8, i64), u32>,
-    /// How often the second team has got the shared limit since the first one waits for it.
-    overtaken: BTreeMap<(u8, u8), u32>,
+    starts: BTreeMap<(String, i64), u32>,
+    /// For a team that waits for a limit: how often each other team has got it since.
+    overtaken: BTreeMap<(String, String), BTreeMap<String, u32>>,
 }
 
 impl TeamRules {
-    pub(crate) fn new(size: (usize, u8)) -> Self {
-        let (begun, starts, overtaken) = Default::default();
-        Self { count: Count::new("teams"), size, begun, starts, overtaken }
+    pub(crate) fn new() -> Self {
+        let (first, starts, overtaken) = Default::default();
+        Self { count: Count::new("teams"), versions: vec![first], starts, overtaken }
     }
 
-    /// A log entry was applied to the state `before`.
+    /// A log entry was applied. `has_node` says whether a node is free for an execution.
     pub(crate) fn on_entry(
         &mut self,
         judge: &mut Judge,
-        (before, applied): (&State, &AppliedEntry<'_>),
-        entry: &Stamped,
+        (index, entry): (LogIndex, &Stamped),
+        model: &Model,
+        has_node: impl Fn(&ExpectedExecution) -> bool,
     ) {
+        let (teams, Actual { before, records, .. }) = (&model.rules.teams, &*model.actual);
+        if before.teams() != teams {
+            self.versions.push((index, teams.clone()));
+            self.starts.retain(|(team, _), _| teams.get(team).is_some());
+        }
+        if model.last_stamp < before.last_stamp() {
+            self.starts.clear();
+        }
+        if teams.is_empty() {
+            return;
+        }
         let by = entry.by.as_ref().filter(|by| by.credential.is_some());
-        if let Some(team) = by.and_then(|by| team_of(&by.name)) {
-            self.check_member(judge, (before, applied), team);
+        let token = by.and_then(|by| before.access().tokens.get(&by.name));
+        if let Some((team, _)) = token.and_then(|token| token.role.split_once(':')) {
+            self.check_member(judge, &model.actual, team);
         }
-        let state = applied.state;
-        let mut starters = Vec::new();
-        for record in state.assigned() {
-            if self.begun.insert(record.group) {
-                starters.push(record);
+        for record in records.values().filter(|it| it.id == it.group && it.outcome.is_open()) {
+            let had_node = before.open_execution(record.id).is_some_and(|it| it.node.is_some());
+            if record.node.is_some() && !had_node {
+                self.check_quotas(judge, model, record);
+                self.check_turns(judge, model, record, &has_node);
             }
-        }
-        for record in &starters {
-            self.check_quotas(judge, state, record);
-        }
-        self.check_turns(judge, (before, state), &starters);
-        for (rule, queue) in state.outlets() {
-            let foreign = queue.waiting.iter().find(|it| team_of(it.job.as_str()) != team_of(rule));
-            self.count.check(judge, foreign.is_none(), || format!("{rule} hears of {foreign:?}"));
         }
     }
 
     /// Checks what the write of a member of `team` has done.
-    fn check_member(
-        &mut self,
-        judge: &mut Judge,
-        (before, applied): (&State, &AppliedEntry<'_>),
-        team: u8,
-    ) {
-        let state = applied.state;
-        let (old, new) = (items(before), items(state));
-        let keys: BTreeSet<&Key> = old.keys().chain(new.keys()).collect();
-        for key in keys.into_iter().filter(|key| old.get(key) != new.get(key)) {
-            // A job that has lost the parent which this team had shared with it is disabled.
-            let parents = old.get(key).and_then(Item::job).map(|it| &it.rules().parents[..]);
-            let is_detached =
-                parents.unwrap_or_default().iter().any(|it| team_of(it.as_str()) == Some(team))
-                    && new.get(key).and_then(Item::job).is_some_and(|job| job.disabled);
-            let is_own = team_of(&key.name) == Some(team) && !is_team(new.get(key));
-            self.count.check(judge, is_own || is_detached, || format!("t{team} has changed {key}"));
-        }
-        for (name, token) in &state.access().tokens {
-            let role = token.role.split_once(':').and_then(|(team, _)| team_of(team));
-            self.count.check(judge, role == team_of(name), || format!("{name} is {}", token.role));
-        }
-        for job in state.jobs() {
-            let name = job.spec.name.as_str();
-            for parent in job.spec.rules().parents.iter().filter_map(|it| state.job(it)) {
-                let mut teams = parent.spec.rules().shared_with.iter().map(|it| team_of(it));
-                let may = team_of(parent.spec.name.as_str()) == team_of(name)
-                    || teams.any(|it| it == team_of(name));
-                self.count.check(judge, may, || format!("{name} follows {}", parent.spec.name));
+    fn check_member(&mut self, judge: &mut Judge, actual: &Actual, team: &str) {
+        let Actual { before, after, .. } = actual;
+        let is_own = |name: &str| owner(before.teams(), name) == Some(team);
+        let parents = |it: &Item| it.job().map(|it| it.rules().parents.clone()).unwrap_or_default();
+        for Edit { before: old, after: new, .. } in differences(before, after) {
+            let (key, had, has) = (new.key(), parents(&old), parents(&new));
+            // The job of another team follows a rename or the loss of its parent.
+            let is_child = had.iter().any(|it| is_own(it.as_str()) && !has.contains(it));
+            let may = is_own(&key.name) && !matches!(new.definition, Definition::Team(..));
+            self.count.check(judge, may || is_child, || format!("{team} has changed {key}"));
+            for parent in has.iter().filter(|it| !had.contains(it) && !is_own(it.as_str())) {
+                let mut teams =
+                    after.job(parent).into_iter().flat_map(|it| &it.spec.rules().shared_with);
+                self.count
+                    .check(judge, teams.any(|it| it == team), || format!("{key} follows {parent}"));
             }
         }
-        let is_cancelled =
-            |it: &Execution| it.course.cancelled.is_some() || it.outcome == Outcome::Cancelled;
-        for record in before.open().filter(|it| team_of(it.job.as_str()) != Some(team)) {
-            let is_same =
-                applied.find(record.id).is_some_and(|it| is_cancelled(it) == is_cancelled(record));
-            self.count.check(judge, is_same, || format!("t{team} has ended {}", record.id));
+        let (old, new) = (&before.access().tokens, &after.access().tokens);
+        for (name, token) in old.iter().chain(new).filter(|(it, _)| old.get(*it) != new.get(*it)) {
+            let may = [name.split_once('/'), token.role.split_once(':')]
+                .iter()
+                .all(|it| it.is_some_and(|it| it.0 == team));
+            self.count.check(judge, may, || format!("{team} has changed {name}: {}", token.role));
         }
-        let jobs = |state: &State| {
-            state.jobs().filter(|it| team_of(it.spec.name.as_str()) == Some(team)).count()
-        };
-        let most = state.teams().get(&format!("t{team}")).and_then(|it| it.quotas.jobs);
-        let is_within = most.is_none_or(|most| jobs(state) <= jobs(before).max(most as usize));
-        self.count.check(judge, is_within, || format!("t{team} has {} jobs", jobs(state)));
-        let forgets =
-            |it: &&Change| matches!(it, Change::Forget(job) if team_of(job.as_str()) != Some(team));
-        let lost = applied.changes.iter().find(forgets);
-        self.count.check(judge, lost.is_none(), || format!("t{team} has caused {lost:?}"));
+        let is_child = |job: &JobName| before.job(job).is_some_and(|it| it.spec.is_child());
+        let foreign =
+            actual.records.values().find(|it| !is_own(it.job.as_str()) && !is_child(&it.job));
+        self.count.check(judge, foreign.is_none(), || format!("{team} has caused {foreign:?}"));
+        let forgets = |it: &&Change| matches!(it, Change::Forget(job) if !is_own(job.as_str()));
+        let lost = actual.changes.iter().find(forgets);
+        self.count.check(judge, lost.is_none(), || format!("{team} has caused {lost:?}"));
     }
 
-    /// Checks the quotas of a team after the run of `record` has begun.
-    fn check_quotas(&mut self, judge: &mut Judge, state: &State, record: &Execution) {
-        let Some(team) = team_of(record.job.as_str()) else { return };
-        let Some(quotas) = state.teams().get(&format!("t{team}")).map(|it| it.quotas) else {
-            return;
-        };
-        let own = state.open().filter(|it| team_of(it.job.as_str()) == Some(team));
+    /// Checks the quotas of a team after the run or step of `record` has got its nodes.
+    fn check_quotas(&mut self, judge: &mut Judge, model: &Model, record: &Execution) {
+        let Some((name, team)) = team_of(&model.rules.teams, record.job.as_str()) else { return };
+        let begun = model.executions.open_rows().filter(|it| it.node.is_some() || it.attempt > 1);
         let runs: BTreeSet<_> =
-            own.map(|it| it.group).filter(|it| self.begun.contains(it)).collect();
-        let starts = self.starts.entry((team, state.last_stamp().as_secs() / 60)).or_default();
-        *starts += 1;
-        let starts = *starts;
+            begun.filter(|it| team.owns(it.job.as_str())).map(|it| it.group).collect();
+        let starts = self.starts.entry((name.to_owned(), model.last_stamp.as_secs() / 60));
+        let (starts, quotas) = (*starts.and_modify(|it| *it += 1).or_insert(1), team.quotas);
         let is_within = quotas.runs.is_none_or(|most| runs.len() <= most as usize)
             && quotas.runs_per_minute.is_none_or(|most| starts <= most);
         self.count.check(judge, is_within, || {
-            format!(
-                "{} is run {starts} of t{team} in its minute, beside {runs:?}: {quotas:?}",
-                record.id
-            )
+            let id = record.id;
+            format!("{id} is run {starts} of {name} in its minute, beside {runs:?}: {quotas:?}")
         });
     }
 
-    /// Checks that no team gets the shared limit again and again while another one waits for it.
+    /// Checks that no team gets a limit again and again while another one waits for nothing else.
     fn check_turns(
         &mut self,
         judge: &mut Judge,
-        (before, state): (&State, &State),
-        starters: &[&Arc<Execution>],
+        model: &Model,
+        record: &Execution,
+        has_node: impl Fn(&ExpectedExecution) -> bool,
     ) {
-        let of_db = |it: &&Arc<Execution>| it.job.as_str().ends_with(SHARED_LABEL);
-        let teams = |records: Vec<&Arc<Execution>>| -> BTreeSet<u8> {
-            records.into_iter().filter(of_db).filter_map(|it| team_of(it.job.as_str())).collect()
-        };
-        let started = teams(starters.iter().copied().filter(|it| !it.course.is_forced).collect());
-        let served = teams(starters.to_vec());
-        let (waited, waits) = (teams(before.waiting().collect()), teams(state.waiting().collect()));
-        // Nothing else holds these teams back: they have no quotas, and can use the leader's node.
-        let is_free = |team: &u8| {
-            let setup = TeamSetup::of(*team, self.size.0);
-            setup.has_account && !setup.has_quotas && !served.contains(team)
-        };
-        let waiting: BTreeSet<u8> = waited.intersection(&waits).copied().filter(is_free).collect();
-        self.overtaken.retain(|(team, _), _| waiting.contains(team));
-        for (team, other) in waiting.iter().flat_map(|it| started.iter().map(|other| (*it, *other)))
-        {
-            let times = self.overtaken.entry((team, other)).or_default();
-            *times += 1;
-            let times = *times;
-            self.count.check(judge, times <= TURNS_MAX, || {
-                format!("t{other} has got the shared limit {times} times while t{team} waits")
-            });
+        let teams = &model.rules.teams;
+        let Some(served) = owner(teams, record.job.as_str()) else { return };
+        let limits = model.rules.limits.iter();
+        let waiting = model.executions.all_waiting().filter_map(|row| {
+            let (spec, team) = (model.spec_of(row)?, owner(teams, row.job.as_str())?);
+            let mut own = limits.clone().filter(|(label, _)| is_under(teams, spec, label));
+            let (label, _) = own.next().filter(|(_, it)| it.max == 1 && own.next().is_none())?;
+            let is_free = team != served && !model.has_quota(&row.job) && row.attempt == 1;
+            (is_free && model.blocker_of(row) == Some(Blocker::Limited) && has_node(row))
+                .then(|| (team.to_owned(), label.clone()))
+        });
+        let waiting: BTreeSet<(String, String)> = waiting.collect();
+        self.overtaken.retain(|key, _| waiting.contains(key));
+        for key @ (team, label) in &waiting {
+            if model.rules.limits[label].runs.contains(&record.id) && !record.course.is_forced {
+                let times = self.overtaken.entry(key.clone()).or_default().entry(served.to_owned());
+                let times = *times.and_modify(|it| *it += 1).or_insert(1);
+                self.count.check(judge, times <= TURNS_MAX, || {
+                    format!("{served} has got the limit {label} {times} times while {team} waits")
+                });
+            }
         }
     }
 
-    /// A process has got these instructions on the machine `host`.
-    pub(crate) fn on_launch(&mut self, judge: &mut Judge, spec: &LaunchSpec, host: usize) {
-        let Some(team) = team_of(spec.job.as_str()) else { return };
-        let (servers, teams) = self.size;
-        let owner = (0..teams).find(|it| TeamSetup::of(*it, servers).host == Some(host));
-        let may_run = owner.map_or(TeamSetup::of(team, servers).has_account, |it| it == team);
-        self.count.check(judge, may_run, || format!("{} runs on n{}", spec.job, host + 1));
-        let is_confined = spec.confinement.as_ref().is_some_and(|it| {
-            owner.is_some() || (it.is_shared && team_of(&it.account) == Some(team))
-        });
-        self.count.check(judge, is_confined, || {
-            format!("{} runs on n{} with {:?}", spec.job, host + 1, spec.confinement)
-        });
-        let foreign = spec.secrets.keys().find(|name| team_of(name) != Some(team));
-        self.count.check(judge, foreign.is_none(), || format!("{} gets {foreign:?}", spec.job));
+    /// A process has got these instructions on `node`. They have to be right for the teams at some
+    /// time since its claim.
+    pub(crate) fn on_launch(&mut self, judge: &mut Judge, spec: &LaunchSpec, node: &str) {
+        let is_right = |(_, teams): &(LogIndex, Teams)| {
+            let is_confined = team_of(teams, spec.job.as_str()).is_none_or(|(_, team)| {
+                let wanted = (owner_of_node(teams, node).is_none(), &team.account);
+                spec.confinement.as_ref().is_some_and(|it| (it.is_shared, &it.account) == wanted)
+            });
+            is_confined
+                && is_for(teams, node, &spec.job)
+                && spec.secrets.keys().all(|name| reaches(teams, name, &spec.job))
+        };
+        let claimed = self.versions.partition_point(|(from, _)| *from <= spec.execution.claim);
+        if self.versions.len() > 1 {
+            self.count.check(judge, self.versions[claimed - 1..].iter().any(is_right), || {
+                let (job, secrets) = (&spec.job, spec.secrets.keys());
+                format!("{job} runs on {node} with {:?} and {secrets:?}", spec.confinement)
+            });
+        }
     }
 
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
-}
-
-fn is_team(item: Option<&Item>) -> bool {
-    item.is_some_and(|item| matches!(item.definition, Definition::Team(..)))
-}
-
-/// Returns all jobs, settings, secrets and tokens.
-fn items(state: &State) -> BTreeMap<Key, Item> {
-    let secrets = state.secrets().map(|(name, _)| Definition::Secret(name.clone(), None));
-    let tokens = state.access().tokens.keys().map(|name| Definition::Token(name.clone(), None));
-    let all = state.items().chain(secrets.chain(tokens).map(|like| state.item(&like)));
-    all.map(|item| (item.key(), item)).collect()
 }

@@ -98,8 +98,7 @@ impl Sim {
         self.machines[host].processes.insert(execution, process);
         let machine = &self.machines[host];
         if let Some(max) = machine.max_runs {
-            let jobs = machine.processes.values().map(|process| &process.job);
-            self.checkers.on_processes(host, max, jobs);
+            self.checkers.on_processes(host, max, machine.processes.keys().copied().collect());
         }
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });

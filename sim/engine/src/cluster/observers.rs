@@ -101,10 +101,7 @@ pub(super) fn setup(plan: &Plan) -> Setup {
         may_rot: actions().any(|action| matches!(action, Action::Rot(..))),
         may_lose: may_lose(plan),
         history: options.history,
-        has_steps: options.features != Default::default(),
-        has_fleet: false,
         takes_over: options.live_restore,
-        teams: (options.servers, 0),
         // No message is forged here.
         forbids_rejections: true,
         ..Setup::default()

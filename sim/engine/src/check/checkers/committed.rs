@@ -1,7 +1,10 @@
 //! Applies each committed entry to the reference model, and shows it to the checkers.
 
+use std::sync::Arc;
+
 use cronclave_core::codec::decode;
-use cronclave_core::id::{LogIndex, Term};
+use cronclave_core::id::LogIndex;
+use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped};
 
 use super::Checkers;
@@ -11,6 +14,7 @@ use crate::check::model::history::Bound;
 use crate::check::model::steps::{RuleEffect, Step};
 use crate::check::raft::log_entries::Work;
 use crate::check::runs::decision_context::DecisionContext;
+use crate::check::runs::job_rules::has_node;
 
 impl Checkers {
     /// The entry at `index` has just been committed: applies it to the reference model.
@@ -20,38 +24,39 @@ impl Checkers {
         if self.commits.is_whole()
             && let Some(Work::Command(bytes)) = work
             && let Ok(entry) = decode::<Stamped>("log entry", &bytes)
+            && let Some(actual) = self.equal_states.on_entry(&mut self.judge, (index, &entry))
         {
-            if self.setup.has_steps {
-                return self.replay_steps(index, mark.term, &entry);
-            }
             let mut steps = std::mem::take(&mut self.steps);
             steps.clear();
-            self.model.rules.at = self.judge.at;
+            (self.model.rules.at, self.model.actual) = (self.judge.at, Arc::clone(&actual));
             self.model.apply(index, &entry, &mut steps);
-            let judge = &mut self.judge;
-            self.equal_states.on_entry(judge, (index, &entry), &self.model, &steps);
+            let (judge, state, changes) = (&mut self.judge, &actual.after, &actual.changes);
+            let made = AppliedEntry { index, term: mark.term, state, changes };
+            self.equal_states.on_steps(judge, index, &self.model, &steps);
             self.durability.on_steps(judge, index, &steps);
             self.linearizability.on_steps(judge, index, &steps);
             self.ledger.on_steps(judge, (&self.model, &self.availability), &steps);
             self.next_run_times.on_steps(judge, &self.model, &self.ledger, &steps);
             self.started_commands.on_steps(&self.model, index, &steps);
             self.execution_lists.on_steps(&self.model, index, &steps);
-            if let Some((state, changes)) = self.equal_states.newest() {
-                self.job_counters.on_steps(judge, state, &self.model, &steps);
-                let made = AppliedEntry { index, term: mark.term, state, changes };
-                self.job_rules.on_entry(judge, &made, &self.model, &steps);
-                self.audit_log.on_entry(judge, &made, &entry, (&self.model, &steps));
-                self.views.on_entry(judge, &made, (&self.ledger, &steps));
-            }
-            let context =
-                DecisionContext { at: judge.at, term: mark.term, availability: &self.availability };
+            self.job_counters.on_steps(judge, state, &self.model, &steps);
+            self.job_rules.on_entry(judge, &made, &self.model, &steps);
+            self.audit_log.on_entry(judge, &made, &entry, (&self.model, &steps));
+            self.views.on_entry(judge, &made, (&self.ledger, &steps));
+            let context = DecisionContext {
+                at: judge.at,
+                term: mark.term,
+                availability: &self.availability,
+                model: &self.model,
+            };
+            let is_well = |id| self.availability.is_surely_there(context.at, id);
+            let has_node = |row: &_| has_node(&self.model, &self.availability, row, is_well);
+            self.teams.on_entry(judge, (index, &entry), &self.model, has_node);
             for step in &steps {
                 if let Step::Decided(decision) = step {
                     self.targets.on_decision(judge, &context, decision);
                     self.reasons.on_decision(judge, &context, decision);
-                    if let Some((state, _)) = self.equal_states.newest() {
-                        self.targets.on_young_decision(judge, &context, state, decision);
-                    }
+                    self.targets.on_young_decision(judge, &context, state, decision);
                 }
                 if let Step::RuleEffect(RuleEffect::Placed(placed)) = step {
                     self.targets.on_placed(judge, &context, &self.model, placed);
@@ -62,16 +67,15 @@ impl Checkers {
             }
             self.situations.on_steps((&self.model, &self.availability), mark.term, &steps);
             self.steps = steps;
-            self.check_command(index, mark.term, &entry);
+            self.check_command(&actual.before, made, &entry);
         }
         self.durability.on_replayed(&mut self.judge, index);
         self.linearizability.on_replayed(&mut self.judge, index);
     }
 
     /// Follows the history after an entry, and runs the checkers of single commands.
-    fn check_command(&mut self, index: LogIndex, term: Term, entry: &Stamped) {
-        let states = self.equal_states.previous().zip(self.equal_states.newest());
-        let Some((before, (state, changes))) = states else { return };
+    fn check_command(&mut self, before: &State, made: AppliedEntry<'_>, entry: &Stamped) {
+        let AppliedEntry { index, state, changes, .. } = made;
         let (judge, coverage) = (&mut self.judge, &mut self.situations.coverage);
         for bound in self.model.history.apply(self.setup.history, index, changes) {
             coverage.note(match bound {
@@ -80,13 +84,14 @@ impl Checkers {
                 Bound::Age => Situation::HistoryAtAge,
             });
         }
-        let made = AppliedEntry { index, term, state, changes };
+        self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
+        self.fleet.on_entry(judge, (&self.model, &made), self.setup.early_max);
         self.transactions.on_entry(judge, (before, &made), entry);
         self.owners.on_entry(judge, (before, &made), entry);
         self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
         let (command, world) = (&entry.command, (&self.model, &self.steps[..]));
         let happenings = self.happenings.of_entry((before, &made), command, world);
-        self.notifications.on_entry(judge, coverage, (before, &made), (command, &happenings));
+        self.notifications.on_entry(judge, coverage, (&self.model, &made), (command, &happenings));
         self.deadlines.on_entry(judge, state, entry.stamp);
         self.promises.on_entry(judge, before, &made);
         self.event_streams.on_entry((before, &made), (command, &self.steps));

@@ -41,7 +41,7 @@ impl Checkers {
     }
 
     /// Returns the key of a process whose node was told the id `run`. The reference model knows no
-    /// steps, and no entries after the loss of too many disks.
+    /// entries after the loss of too many disks.
     pub(crate) fn run_of<'a>(&'a self, start: &'a Start, run: ExecutionId) -> RunKey<'a> {
         let row = self.model.executions.get(start.execution).filter(|row| row.due == start.due);
         row.map(|row| self.key_of(row)).unwrap_or_else(|| {

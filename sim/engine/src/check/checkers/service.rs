@@ -18,6 +18,11 @@ impl Checkers {
         self.availability.set_sound(at, is_sound);
     }
 
+    /// The plan changes a machine or a link.
+    pub(crate) fn on_machines_changed(&mut self) {
+        self.fleet.on_machines_changed();
+    }
+
     /// Checks what users wait for at this moment.
     pub(crate) fn on_service(&mut self, (at, wall): (Mono, Wall), in_service: &InService) {
         (self.judge.at, self.judge.wall) = (at, wall);
@@ -25,13 +30,11 @@ impl Checkers {
         let hosts = if self.has_log() { &*in_service.hosts } else { &[] };
         let duties = duties(world, runs, hosts, wall);
         self.service.on_duties(&mut self.judge, in_service, duties);
-        let newest =
-            self.equal_states.newest().filter(|_| self.setup.has_fleet && self.has_steps());
-        if let Some((state, _)) = newest {
+        if self.has_log() {
             let is_in =
                 |id| self.availability.host_of(id).is_some_and(|it| in_service.hosts.contains(&it));
             let nodes = self.availability.up().map(|(id, _)| id).filter(|id| is_in(*id));
-            self.fleet.on_service(&mut self.judge, state, nodes.collect(), in_service.calm);
+            self.fleet.on_service(&mut self.judge, &self.model, nodes.collect(), in_service.calm);
         }
     }
 

@@ -79,9 +79,10 @@ impl Durability {
             Write::PutJob(spec) => (WriteKind::Put, &spec.name),
             Write::DeleteJob(name) => (WriteKind::Delete, name),
             Write::ToggleJob(name) => (WriteKind::Toggle, name),
-            Write::RunJob(name) | Write::ForceJob(name) | Write::RunWith { name, .. } => {
-                (WriteKind::Run, name)
-            }
+            Write::RunJob(name)
+            | Write::RunAs(name, _)
+            | Write::ForceJob(name)
+            | Write::RunWith { name, .. } => (WriteKind::Run, name),
             Write::DeleteTree(name) => (WriteKind::Delete, name),
             Write::SetTimezone(_)
             | Write::Cancel { .. }
@@ -90,7 +91,6 @@ impl Durability {
             | Write::Count(..)
             | Write::Batch(_)
             | Write::Part(_)
-            | Write::RunAs(..)
             | Write::Run(_)
             | Write::Node(..)
             | Write::Acknowledge(_)

@@ -6,6 +6,7 @@
 //!
 //! **Left out on purpose**
 //! - The order by start or end, and the output of processes.
+//! - Lists of a job with a rerun, which has a record in the history and an open one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,6 +129,9 @@ impl ExecutionLists {
         let lives = self.lives.get(job).map_or(&[][..], Vec::as_slice);
         let mut changes: BTreeSet<LogIndex> = lives.iter().map(|(index, _)| *index).collect();
         for row in model.executions.named(job) {
+            if row.is_rerun() {
+                return None;
+            }
             changes.extend(row.past.iter().map(|(index, _)| *index));
             changes.extend(row.forgotten_by);
             changes.extend(model.history.deletions_of(row.id).iter().map(|(by, _)| *by));

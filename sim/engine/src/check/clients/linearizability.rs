@@ -73,7 +73,7 @@ impl Linearizability {
 
     pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
         let is_fresh_read = matches!(request, Request::Read(Consistency::Linearizable));
-        if matches!(request, Request::Write(_)) {
+        if matches!(request, Request::Write(_) | Request::WriteBy(..)) {
             self.floors.insert(op, self.told);
         }
         self.asked.insert(op, Asked { floor: self.told, is_fresh_read });

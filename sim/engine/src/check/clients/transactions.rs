@@ -20,6 +20,7 @@ use cronclave_core::dispatch::plan::restore::{Backup, SavedJob, ended_pause};
 use cronclave_core::dispatch::plan::undo::{Changes, Past};
 use cronclave_core::history::audit_entry::{AuditEntry, Author};
 use cronclave_core::history::change::Change;
+use cronclave_core::id::JobName;
 use cronclave_core::id::LogIndex;
 use cronclave_core::jobs::access::{Credential, Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key};
@@ -172,18 +173,29 @@ impl Transactions {
             let has_job = |role: &Role| job.map_or(!role.is_narrow(), |job| role.covers(job));
             role.as_ref().is_some_and(|role| role.rank >= rank && has_job(role))
         };
-        let spec_of = |job| before.job(job).or(applied.state.job(job)).map(|job| &job.spec);
+        let spec_of =
+            |job: &JobName| before.job(job).or(applied.state.job(job)).map(|job| &job.spec);
         let changed = differences(before, applied.state);
         let forbidden = changed.iter().find(|Edit { before: old, after: new, .. }| {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
             let is_toggle = old.job().map(enabled) == new.job().map(enabled);
             !if let Definition::Job(..) = new.definition {
                 let rank = if is_toggle { Rank::Operator } else { Rank::Editor };
-                old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
+                // A job follows the rename or the loss of its parent, whoever owns it.
+                let is_lost =
+                    |it: &&JobName| new.job().is_some_and(|new| !new.rules().parents.contains(it));
+                let mut lost =
+                    old.job().into_iter().flat_map(|it| &it.rules().parents).filter(is_lost);
+                lost.any(|it| may(Rank::Editor, spec_of(it)))
+                    || old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
             } else if let Definition::Pause(scope, _) = &new.definition {
                 may(Rank::Operator, if let Scope::Job(job) = scope { spec_of(job) } else { None })
             } else {
-                may(Rank::Admin, None)
+                let rank = role
+                    .as_ref()
+                    .filter(|it| it.is_of_teams())
+                    .and_then(|it| it.rank_for_name(&new.key().name));
+                may(Rank::Admin, None) || rank == Some(Rank::Admin)
             }
         });
         let mut runs = applied.created().filter(|it| it.trigger == Trigger::Manual);
@@ -357,7 +369,7 @@ fn everything(state: &State) -> impl Iterator<Item = Item> {
 }
 
 /// Returns all jobs and settings that differ between two states.
-pub(super) fn differences(before: &State, after: &State) -> Vec<Edit> {
+pub(crate) fn differences(before: &State, after: &State) -> Vec<Edit> {
     let mut seen = BTreeSet::new();
     let all = everything(before).chain(everything(after)).filter(|item| seen.insert(item.key()));
     let edits = all.map(|it| Edit::new(before.item(&it.definition), after.item(&it.definition)));

@@ -61,7 +61,9 @@ impl Views {
         }
         for change in applied.changes {
             let Change::Put(row) = change else { continue };
-            let Some(job) = state.job(&row.job) else { continue };
+            let Some(job) = state.job(&row.job).filter(|_| row.course.step.is_none()) else {
+                continue;
+            };
             let rows = std::slice::from_ref(row);
             let told = explain(state, job, rows, row.due, state.last_stamp());
             let names_it = told.answer.contains(&row.id.to_string()) || !row.reason.is_empty();

@@ -9,7 +9,7 @@ use cronclave_core::jobs::node_tags::fits;
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::state::State;
 
-use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, slots_of, suits};
+use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, suits};
 use crate::check::violations::Judge;
 
 #[derive(Debug, Default)]
@@ -37,12 +37,14 @@ impl Fleet {
     /// Checks the node of a run that has started alone, by a decision on the state before it.
     pub(super) fn check_choice(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
         let (before, [record]) = (entry.before, &entry.started[..]) else { return };
-        let is_alone = entry.applied.created().all(|it| it.id == record.id)
+        let is_alone = entry.model.actual.records.len() == 1
             && before.open().all(|it| it.id == record.id || slots_at(it).is_some())
             && before.open_execution(record.id).is_none_or(|it| it.node.is_none());
         let job = before.job(&record.job).filter(|job| is_for_one_node(job));
         let chosen = before.known_nodes().find(|node| is_on(record, node));
-        let Some((job, chosen)) = job.zip(chosen).filter(|_| is_alone && record.attempt == 1)
+        let Some((job, chosen)) = job
+            .zip(chosen)
+            .filter(|_| is_alone && record.attempt == 1 && record.course.step.is_none())
         else {
             return;
         };
@@ -53,8 +55,8 @@ impl Fleet {
         };
         let others = before.known_nodes().filter(|node| {
             self.serving.contains(&node.profile.id)
-                && suits(node, job)
-                && slots_of(&record.job) <= free(before, node)
+                && suits(before, node, job)
+                && record.slots() <= free(before, node)
         });
         for other in others {
             let why = advantage(before, (job, last), other, chosen);
@@ -92,5 +94,5 @@ fn advantage(
         f64::from(used) / f64::from(node.profile.max_runs.unwrap_or(1))
     };
     let is_less = |more: u32| share(other, more) < share(chosen, more);
-    (is_less(0) && is_less(slots_of(&job.spec.name))).then_some("is less busy")
+    (is_less(0) && is_less(job.spec.slots())).then_some("is less busy")
 }

@@ -36,7 +36,9 @@ impl Fleet {
         self.count_failed_starts(judge, entry);
         let (before, state) = (entry.before, entry.applied.state);
         let mut longest: BTreeMap<&JobName, u32> = BTreeMap::new();
-        for record in &entry.ended {
+        let asks =
+            |job| before.job(job).is_some_and(|it| it.spec.rules().pause_after_failures.is_some());
+        for record in entry.ended.iter().filter(|it| asks(&it.job) && it.course.step.is_none()) {
             let streak = self.failures.streaks.entry(record.job.clone()).or_default();
             *streak = match plain_outcome(entry, record) {
                 Some(Outcome::Succeeded) => Streak::default(),
@@ -113,6 +115,7 @@ fn plain_outcome(entry: &Entry<'_>, record: &Execution) -> Option<Outcome> {
     let is_plain = is_for_one_node(job)
         && job.revision == record.revision
         && record.node.is_some()
+        && record.backfill().is_none()
         && record.course.recovery.is_none()
         && entry.before.open_execution(record.id).is_some()
         && state.open_of(job).all(|other| other.group != record.group);

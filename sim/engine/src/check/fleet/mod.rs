@@ -1,8 +1,6 @@
 //! The checker `fleet`: what users expect of nodes with slots.
 //!
-//! It compares the states before and after each entry, and counts the processes of each machine. It
-//! does not ask the product how many slots a run takes: in the simulator, that follows from the
-//! name of its job.
+//! It compares the states before and after each entry, and counts the processes of each machine.
 //!
 //! | module | contents |
 //! |---|---|
@@ -20,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{ExecutionId, JobName, NodeId, Term};
+use cronclave_core::id::{ExecutionId, NodeId, Term};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::Job;
 use cronclave_core::jobs::node_tags::{fits, node_count};
@@ -29,22 +27,15 @@ use cronclave_core::state::State;
 use cronclave_core::time::{Mono, Wall};
 
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::state::Model;
+use crate::check::model::teams::is_for;
 use crate::check::violations::{Count, Judge, Verdict};
-
-/// The names of the jobs with slots begin with this. A number follows.
-pub(crate) const JOB_PREFIX: &str = "fleet-";
 
 /// Why a job does not start on a machine with the fault `fail-exec`.
 pub(crate) const NO_PROGRAM: &str = "its program cannot be read";
 
 /// Time for the leader of a calm cluster to see that a drain is over, or that a node is broken.
 const NOTICED_MAX: Duration = Duration::from_secs(3);
-
-/// Returns the slots that each execution of a job takes.
-pub(crate) fn slots_of(job: &JobName) -> u32 {
-    let number = job.as_str().strip_prefix(JOB_PREFIX).and_then(|it| it.parse::<usize>().ok());
-    number.map_or(1, |number| [1, 1, 2, 1, 4, 1, 1, 3][number % 8])
-}
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -58,6 +49,8 @@ pub(crate) struct Fleet {
     last: (Term, Wall),
     /// The node and the slots of each execution that is recorded as lost. It may still run.
     lost: BTreeMap<ExecutionId, (NodeId, u32)>,
+    /// The slots of each execution that has taken more than one.
+    slots: BTreeMap<ExecutionId, u32>,
     waits: waits::Waits,
     choice: choice::Choice,
     failures: failures::Failures,
@@ -65,6 +58,7 @@ pub(crate) struct Fleet {
 
 /// The changes that one log entry has made.
 struct Entry<'a> {
+    model: &'a Model,
     before: &'a State,
     applied: &'a AppliedEntry<'a>,
     /// The executions that have got their slots.
@@ -81,31 +75,32 @@ impl Fleet {
             calm: None,
             last: (Term::default(), Wall::EPOCH),
             lost: BTreeMap::new(),
+            slots: BTreeMap::new(),
             waits: waits::Waits::default(),
             choice: choice::Choice::default(),
             failures: failures::Failures::default(),
         }
     }
 
-    /// A log entry was applied to the state `before`. The cluster's clock is off by at most `skew`.
+    /// A log entry was applied. The cluster's clock is off by at most `skew`.
     pub(crate) fn on_entry(
         &mut self,
         judge: &mut Judge,
-        (before, applied): (&State, &AppliedEntry<'_>),
+        (model, applied): (&Model, &AppliedEntry<'_>),
         skew: Duration,
     ) {
-        let state = applied.state;
+        let (before, state) = (&model.actual.before, applied.state);
         let is_new = |it: &&Execution| {
             it.outcome == Outcome::Claimed
                 && before.open_execution(it.id).is_none_or(|it| slots_at(it).is_none())
         };
-        let open = state.open().map(Arc::as_ref);
+        let open = model.actual.records.values().map(Arc::as_ref);
         let started = open.filter(|it| slots_at(it).is_some()).filter(is_new).collect();
         let ended = applied.changes.iter().filter_map(|change| match change {
             Change::Put(record) => Some(&**record),
             Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
         });
-        let entry = Entry { before, applied, started, ended: ended.collect() };
+        let entry = Entry { model, before, applied, started, ended: ended.collect() };
         let (term, committed) = std::mem::replace(&mut self.last, (applied.term, judge.wall));
         if term != applied.term {
             self.on_machines_changed();
@@ -113,7 +108,9 @@ impl Fleet {
         self.check_slots(judge, &entry);
         self.check_drains(judge, &entry);
         self.check_turns(judge, &entry);
-        self.check_idle(judge, state, &entry.started);
+        for node in entry.started.iter().flat_map(|it| &it.node) {
+            self.waits.idle.remove(&node.id);
+        }
         // Otherwise the leader has decided before it knew the last entry.
         if self.calm.is_some() && committed + skew < state.last_stamp() {
             self.check_choice(judge, &entry);
@@ -126,7 +123,7 @@ impl Fleet {
     pub(crate) fn on_service(
         &mut self,
         judge: &mut Judge,
-        state: &State,
+        model: &Model,
         serving: BTreeSet<NodeId>,
         calm: Option<(Mono, Duration)>,
     ) {
@@ -134,7 +131,8 @@ impl Fleet {
             self.on_machines_changed();
         }
         (self.serving, self.calm) = (serving, calm);
-        self.check_idle(judge, state, &[]);
+        let state = &model.actual.after;
+        self.check_idle(judge, model);
         self.check_avoided(judge);
         if calm.is_none_or(|(since, _)| judge.at < since + NOTICED_MAX) {
             return;
@@ -155,18 +153,17 @@ impl Fleet {
         self.failures.failed_starts.clear();
     }
 
-    /// A process has started on a machine with `max` slots, which now runs these jobs.
-    pub(crate) fn on_processes<'a>(
+    /// A process has started on a machine with `max` slots, which now runs `all`.
+    pub(crate) fn on_processes(
         &mut self,
         judge: &mut Judge,
         host: usize,
         max: u32,
-        jobs: impl Iterator<Item = &'a JobName>,
+        all: &[ExecutionId],
     ) {
-        let jobs: Vec<&JobName> = jobs.collect();
-        let used: u32 = jobs.iter().copied().map(slots_of).sum();
+        let used: u32 = all.iter().map(|id| self.slots.get(id).unwrap_or(&1)).sum();
         self.count.check(judge, used <= max, || {
-            format!("n{} has {max} slots, but runs processes for {used}: {jobs:?}", host + 1)
+            format!("n{} has {max} slots, but runs processes for {used}: {all:?}", host + 1)
         });
     }
 
@@ -174,12 +171,17 @@ impl Fleet {
     fn check_slots(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
         for record in &entry.ended {
             match record.node.as_ref().filter(|_| record.outcome == Outcome::Lost) {
-                Some(node) => self.lost.insert(record.id, (node.id, slots_of(&record.job))),
+                Some(node) => self.lost.insert(record.id, (node.id, record.slots())),
                 None if record.outcome.is_open() => None,
                 None => self.lost.remove(&record.id),
             };
         }
         let state = entry.applied.state;
+        let large = entry.started.iter().filter(|it| it.slots() > 1);
+        self.slots.extend(large.map(|it| (it.id, it.slots())));
+        if entry.started.is_empty() {
+            return;
+        }
         let mut used: BTreeMap<NodeId, u32> = BTreeMap::new();
         for (node, slots) in state.open().filter_map(|it| slots_at(it)) {
             *used.entry(node).or_default() += slots;
@@ -201,17 +203,25 @@ impl Fleet {
         }
     }
 
-    /// Checks that a drained node gets no new run.
+    /// Checks that a drained node gets no new run, and that a run takes the slots of its job.
     fn check_drains(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
         let (before, state) = (entry.before, entry.applied.state);
         let had_no_node = |id| before.open_execution(id).is_none_or(|it| it.node.is_none());
-        for record in state.assigned().filter(|it| it.attempt == 1 && had_no_node(it.id)) {
-            let Some(node) = &record.node else { continue };
+        let open = entry.model.actual.records.values().filter(|it| it.outcome.is_open());
+        for record in open.filter(|it| had_no_node(it.id)) {
+            let Some((node, job)) = record.node.as_ref().zip(state.job(&record.job)) else {
+                continue;
+            };
+            self.count.check(judge, record.slots() == job.spec.slots(), || {
+                format!("{} takes {} slots, not those of its job", record.id, record.slots())
+            });
             let drains =
                 |it: &State| it.known_node(&node.name).is_some_and(|it| it.drain.is_some());
-            self.count.check(judge, !(drains(before) && drains(state)), || {
-                format!("{} is drained, but gets {} of {}", node.name, record.id, record.job)
-            });
+            self.count.check(
+                judge,
+                record.attempt > 1 || !(drains(before) && drains(state)),
+                || format!("{} is drained, but gets {} of {}", node.name, record.id, record.job),
+            );
         }
     }
 
@@ -223,7 +233,7 @@ impl Fleet {
 /// Returns the node of an open execution and the slots that it takes there, once it has them.
 fn slots_at(record: &Execution) -> Option<(NodeId, u32)> {
     let node = record.node.as_ref().filter(|_| !record.course.awaits_slots)?;
-    Some((node.id, slots_of(&record.job)))
+    Some((node.id, record.slots()))
 }
 
 fn is_on(record: &Execution, node: &KnownNode) -> bool {
@@ -236,10 +246,11 @@ fn is_for_one_node(job: &Job) -> bool {
 }
 
 /// Returns whether a node could run a job if it were empty.
-fn suits(node: &KnownNode, job: &Job) -> bool {
+fn suits(state: &State, node: &KnownNode, job: &Job) -> bool {
     fits(&job.spec.tags, &node.profile.tags)
+        && is_for(state.teams(), node.profile.name.as_str(), &job.spec.name)
         && node.drain.is_none()
-        && node.profile.max_runs.is_none_or(|max| slots_of(&job.spec.name) <= max)
+        && node.profile.max_runs.is_none_or(|max| job.spec.slots() <= max)
 }
 
 /// Returns the number of free slots of a node.

@@ -11,7 +11,9 @@ use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::state::State;
 use cronclave_core::time::Mono;
 
-use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, slots_of, suits};
+use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, suits};
+use crate::check::model::state::Model;
+use crate::check::model::teams::owner;
 use crate::check::runs::ledger_end::BOOKED_MAX;
 use crate::check::violations::Judge;
 
@@ -32,25 +34,28 @@ pub(super) struct Waits {
 
 impl Fleet {
     /// Checks that no node in service stays idle beside a run that it could start.
-    pub(super) fn check_idle(&mut self, judge: &mut Judge, state: &State, started: &[&Execution]) {
+    pub(super) fn check_idle(&mut self, judge: &mut Judge, model: &Model) {
+        let state = &model.actual.after;
         let before = std::mem::take(&mut self.waits.idle);
         let bound = self.calm.map_or(BOOKED_MAX, |(_, bound)| bound);
         let waiting: Vec<(&Execution, &Job)> = waiting(state).collect();
         for node in state.known_nodes().filter(|it| self.serving.contains(&it.profile.id)) {
             let wants_it = |(record, job): &&(&Execution, &Job)| match record.node {
                 Some(_) => is_on(record, node),
-                None => job.spec.is_workflow() || suits(node, job),
+                None => job.spec.is_workflow() || suits(state, node, job),
             };
             let fits_alone = |(record, job): &(&Execution, &Job)| {
                 (record.node.is_some() || is_for_one_node(job))
-                    && slots_of(&record.job) <= free(state, node)
+                    && needs(record, job) <= free(state, node)
             };
             let mut wanting = waiting.iter().filter(wants_it);
             // The node may be reserved for a run that needs more slots, or other nodes too.
-            if !wanting.clone().all(fits_alone) || started.iter().any(|it| is_on(it, node)) {
+            if !wanting.clone().all(fits_alone) {
                 continue;
             }
-            let Some((record, _)) = wanting.find(|it| may_start(state, **it, node)) else {
+            let Some((record, _)) =
+                wanting.find(|it| may_start(state, **it, node) && is_unlimited(model, it.1))
+            else {
                 continue;
             };
             let since = before.get(&node.profile.id).copied().unwrap_or(judge.at);
@@ -72,13 +77,17 @@ impl Fleet {
             let node = state.known_nodes().find(|node| is_on(other, node));
             let node = node.filter(|node| node.profile.max_runs.is_some());
             let Some((node, of_other)) = node.zip(state.job(&other.job)) else { continue };
-            let is_only = |job: &Job| state.known_nodes().filter(|it| suits(it, job)).count() == 1;
+            let is_only =
+                |job: &Job| state.known_nodes().filter(|it| suits(state, it, job)).count() == 1;
             let loses_by_it = |(record, job): &(&Execution, &Job)| {
                 before.open_execution(record.id).is_some()
                     && may_start(state, (record, job), node)
                     && may_start(before, (record, job), node)
+                    && is_unlimited(entry.model, job)
+                    && owner(state.teams(), record.job.as_str())
+                        == owner(state.teams(), other.job.as_str())
                     && comes_before(state, (record, job), (other, of_other))
-                    && (slots_of(&record.job) <= slots_of(&other.job)
+                    && (needs(record, job) <= other.slots()
                         || record.node.is_some()
                         || is_only(job))
             };
@@ -104,6 +113,15 @@ fn waiting(state: &State) -> impl Iterator<Item = (&Execution, &Job)> {
     records.filter_map(|record| Some((&**record, &**state.job(&record.job)?)))
 }
 
+/// Returns the slots that a waiting execution needs. Once it has a node, their number is fixed.
+fn needs(record: &Execution, job: &Job) -> u32 {
+    if record.node.is_some() { record.slots() } else { job.spec.slots() }
+}
+
+fn is_unlimited(model: &Model, job: &Job) -> bool {
+    !model.rules.is_limited(&job.spec) && !model.has_quota(&job.spec.name)
+}
+
 /// Returns whether nothing but slots keeps a waiting execution from starting on a node.
 fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode) -> bool {
     let has_way = match record.node {
@@ -111,7 +129,7 @@ fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode)
         None => is_for_one_node(job) && job.spec.concurrency == Concurrency::Allow,
     };
     has_way
-        && suits(node, job)
+        && suits(state, node, job)
         && node.avoided.is_none()
         && (record.attempt, record.job_created) == (1, job.created)
         && record.course.cancelled.is_none()

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use cronclave_core::history::audit_entry::Author;
 use cronclave_core::id::{LogIndex, NodeName};
 use cronclave_core::jobs::access::{Access, AccessChange, Credential, Rank, Role, Token};
+use cronclave_core::jobs::teams::Teams;
 use cronclave_core::time::Wall;
-
-/// The roles that every cluster has.
-const BUILT_IN: [&str; 4] = ["viewer", "operator", "editor", "admin"];
 
 /// Tokens, roles and expelled agents, as the log defines them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExpectedAccess {
     tokens: BTreeMap<String, Token>,
+    pub(super) teams: Teams,
     pub(super) roles: BTreeMap<String, Role>,
     /// The entries that expelled each agent, with the time up to which its certificates are void.
     expelled: BTreeMap<NodeName, Vec<(LogIndex, Wall)>>,
@@ -26,8 +25,10 @@ impl ExpectedAccess {
     pub(super) fn change(&mut self, index: LogIndex, change: &AccessChange) -> bool {
         let is_done = match change {
             AccessChange::Grant { name, token } => {
-                let has_role =
-                    BUILT_IN.contains(&token.role.as_str()) || self.roles.contains_key(&token.role);
+                let has_role = match token.role.split_once(':') {
+                    Some((team, rank)) => self.teams.get(team).and(Rank::of(rank)).is_some(),
+                    None => Rank::of(&token.role).is_some() || self.roles.contains_key(&token.role),
+                };
                 self.tokens.extend(has_role.then(|| (name.clone(), token.clone())));
                 has_role
             }
@@ -43,8 +44,17 @@ impl ExpectedAccess {
                 let token = self.tokens.get_mut(name);
                 token.map(|token| token.used = token.used.max(Some(*at))).is_some()
             }
-            // Plans with teams run without the model.
-            AccessChange::SetTeam { .. } => false,
+            AccessChange::SetTeam { name, team } => {
+                let is_member = |it: &Token| it.role.starts_with(&format!("{name}:"));
+                let is_valid = match team {
+                    Some(team) => self.teams.conflict(name, team).is_none(),
+                    None => self.teams.get(name).is_some() && !self.tokens.values().any(is_member),
+                };
+                if is_valid {
+                    self.teams = self.teams.with(name, team.as_ref());
+                }
+                is_valid
+            }
             AccessChange::Expel { node, at } => {
                 self.expelled.entry(node.clone()).or_default().push((index, *at));
                 true
@@ -62,7 +72,8 @@ impl ExpectedAccess {
         let token = self.tokens.get(&by.name)?;
         let is_valid = by.credential == Some(Credential::of(&token.hash))
             && token.expires.is_none_or(|end| now < end);
-        let built_in = || Rank::of(&token.role).map(Role::whole);
+        let built_in =
+            || Access { teams: self.teams.clone(), ..Access::default() }.role(&token.role);
         self.roles.get(&token.role).cloned().or_else(built_in).filter(|_| is_valid)
     }
 
@@ -83,6 +94,7 @@ impl ExpectedAccess {
             .iter()
             .filter_map(|(node, all)| Some((node, all.iter().map(|(_, until)| until).max()?)));
         shown.tokens.iter().eq(&self.tokens)
+            && shown.teams == self.teams
             && shown.roles.iter().eq(&self.roles)
             && shown.expelled.iter().eq(expelled)
             && (shown.is_closed || self.tokens.is_empty())

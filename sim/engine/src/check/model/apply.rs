@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, JobName, LogIndex, Revision};
+use cronclave_core::jobs::access::{AccessChange, Rank};
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::run_status::JobStatus;
@@ -10,11 +11,13 @@ use cronclave_core::state::command::{ClusterRule, Command, Counts, Stamped, Timi
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
+use super::executions::{ExpectedExecution, NotRun, alone};
 use super::job::{Job, Served};
 use super::job_times::retime;
 use super::run_counts::{Group, RunCounts};
 use super::state::Model;
 use super::steps::{EntryContext, Step, WriteKind, WriteResult};
+use super::teams::{owner, team_of};
 
 impl Model {
     /// Applies the command at `index`, and appends its effects to `steps`.
@@ -24,7 +27,8 @@ impl Model {
         self.drop_abandoned_parts();
         self.drop_owners_of_deleted();
         let known = entry.id.map_or(WriteResult::Done, |id| self.writes.look(id));
-        let mut context = EntryContext { index, stamp: self.last_stamp, slot: 0, steps };
+        let copies = &self.decline(&entry.command);
+        let mut context = EntryContext { index, stamp: self.last_stamp, slot: 0, copies, steps };
         let is_done = match known {
             WriteResult::Done => {
                 self.permits(entry.by.as_deref(), &entry.command)
@@ -32,7 +36,10 @@ impl Model {
             }
             WriteResult::Repeated | WriteResult::Rejected => false,
         };
+        self.copy_records(&mut context);
         self.follow_all(&mut context);
+        self.copy_counts(&mut context);
+        self.actual.records.values().for_each(|it| self.executions.note_waits(it, context.stamp));
         // A rejection is final, too: a repeated copy of the write is not carried out later.
         if let (WriteResult::Done, Some(id)) = (known, entry.id) {
             self.writes.remember(id);
@@ -51,8 +58,15 @@ impl Model {
             self.staged.clear();
         }
         match command {
+            Command::Started { execution, .. }
+            | Command::Finished { execution, .. }
+            | Command::Cancel { execution, .. }
+                if self.is_copied(*execution) =>
+            {
+                true
+            }
             Command::PutJob { spec, timing } => self.put(context, spec, *timing),
-            Command::DeleteJob { name } => self.delete(context, name),
+            Command::DeleteJob { name } => self.delete(context, name, false),
             Command::ToggleJob { name, revision, next } => {
                 self.toggle(context, name, *revision, *next)
             }
@@ -70,16 +84,7 @@ impl Model {
                 }
                 true
             }
-            Command::Settings { timezone } => {
-                if self.zone != *timezone {
-                    self.zone.clone_from(timezone);
-                    if self.level >= Level::CLOCK {
-                        self.follow_zone(context);
-                    }
-                    self.follow_zone_some_day(context.steps);
-                }
-                true
-            }
+            Command::Settings { timezone } => self.set_zone(context, timezone),
             Command::SetClock { to } => {
                 self.last_stamp = *to;
                 self.set_clock(context, *to);
@@ -91,7 +96,7 @@ impl Model {
             Command::ZoneRules { update, .. } => self.update_zone_rules(context, update),
             Command::Batch(edits) => self.batch(context, edits),
             Command::Transaction(part) => self.part(context, part),
-            Command::DeleteTree { name } => self.delete_tree(context, name),
+            Command::DeleteTree { name } => self.delete(context, name, true),
             Command::Cancel { execution, reason } => self.cancel(context, *execution, reason),
             Command::Place(placements) => {
                 placements.iter().for_each(|placement| self.place(context, placement));
@@ -110,14 +115,36 @@ impl Model {
                 job.map(|job| job.counts.forget()).is_some()
             }
             Command::Count { name, counts } => self.count(name, *counts),
-            Command::Access(change) => self.access.change(context.index, change),
+            Command::Access(change) => self.change_access(context.index, change),
+            Command::Nodes(_) | Command::Node(..) => {
+                self.change_nodes(false);
+                true
+            }
             // Notifications are compared by a checker of their own.
             Command::Told { .. } | Command::Delivery(_) | Command::Run(_) => true,
-            Command::Nodes(_) | Command::Node(..) | Command::Acknowledge(_) => true,
             // In the model, a changed setting reaches all jobs at once.
-            Command::Pass => true,
+            Command::Pass | Command::Acknowledge(_) => true,
+
             Command::Raise { level, .. } => self.raise(*level),
         }
+    }
+
+    fn set_zone(&mut self, context: &mut EntryContext<'_>, zone: &String) -> bool {
+        if self.zone != *zone {
+            self.zone.clone_from(zone);
+            if self.level >= Level::CLOCK {
+                self.follow_zone(context);
+            }
+            self.follow_zone_some_day(context.steps);
+        }
+        true
+    }
+
+    fn change_access(&mut self, index: LogIndex, change: &AccessChange) -> bool {
+        let is_done = self.access.change(index, change);
+        self.change_nodes(self.rules.teams != self.access.teams);
+        self.rules.teams.clone_from(&self.access.teams);
+        is_done
     }
 
     fn raise(&mut self, level: Level) -> bool {
@@ -158,6 +185,11 @@ impl Model {
         if old.is_some_and(|old| old.spec == *spec) {
             return true;
         }
+        if old.is_none() && self.is_full_of_jobs(&spec.name) {
+            return false;
+        }
+        self.created += u64::from(old.is_none());
+        let shared = old.map(|old| old.spec.rules().shared_with.clone()).unwrap_or_default();
         let keeps = old
             .is_some_and(|old| old.spec.has_times_of(spec) && !old.spec.disabled && !spec.disabled);
         let fresh = Job {
@@ -187,7 +219,40 @@ impl Model {
             retime(context, &mut job, timing);
         }
         self.define(context, job);
+        for child in self.children_of(&spec.name) {
+            let [own, team] = [&spec.name, &child].map(|it| owner(&self.rules.teams, it.as_str()));
+            let has = |teams: &[String]| teams.iter().any(|it| Some(it.as_str()) == team);
+            if own != team && has(&shared) && !has(&spec.rules().shared_with) {
+                self.detach(context, &spec.name, &child);
+            }
+        }
         true
+    }
+
+    /// Returns whether the team of a new job has as many as it may have.
+    pub(super) fn is_full_of_jobs(&self, job: &JobName) -> bool {
+        team_of(&self.rules.teams, job.as_str()).is_some_and(|(_, team)| {
+            let own = self.jobs.keys().filter(|it| team.owns(it.as_str()));
+            team.quotas.jobs.is_some_and(|most| own.count() >= most as usize)
+        })
+    }
+
+    /// A job loses a parent that is somebody else's. It is disabled, and its history says why.
+    fn detach(&mut self, context: &mut EntryContext<'_>, parent: &JobName, child: &JobName) {
+        let mut spec = JobSpec { disabled: true, ..JobSpec::clone(&self.jobs[child].spec) };
+        let mut rules = spec.rules().clone();
+        rules.parents.retain(|it| it != parent);
+        if rules.parents.is_empty() {
+            "@manually".clone_into(&mut spec.schedule);
+        }
+        spec.set_rules(rules);
+        self.put(context, &Arc::new(spec), Timing { anchor: context.stamp, next: None });
+        let missed = NotRun::by_change(alone(context.stamp));
+        self.not_run(
+            context,
+            child,
+            NotRun { trigger: Trigger::Parent, reason: "disabled", ..missed },
+        );
     }
 
     fn toggle(
@@ -209,7 +274,7 @@ impl Model {
         true
     }
 
-    fn define(&mut self, context: &mut EntryContext<'_>, job: Job) {
+    pub(super) fn define(&mut self, context: &mut EntryContext<'_>, job: Job) {
         let (name, revision) = (job.spec.name.clone(), Some(job.revision));
         context.steps.push(Step::Defined { job: name.clone(), revision });
         let after = Arc::clone(&job.spec);
@@ -218,18 +283,30 @@ impl Model {
         self.relate(&name, parents, &after.rules().parents);
     }
 
-    /// Deletes a job, unless it has children.
-    fn delete(&mut self, context: &mut EntryContext<'_>, name: &JobName) -> bool {
-        self.children_of(name).is_empty() && self.remove(context, name)
+    /// Deletes a job that has no children, or with `is_tree` these too. Children that the client
+    /// may not edit do not count. A job whose steps are running cannot be deleted.
+    fn delete(&mut self, context: &mut EntryContext<'_>, name: &JobName, is_tree: bool) -> bool {
+        let is_own =
+            |it: &JobName| self.role.as_ref().is_none_or(|by| self.may(by, Rank::Editor, it));
+        let (mut open, mut tree) = (vec![name.clone()], Vec::new());
+        while let Some(job) = open.pop() {
+            if !tree.contains(&job) {
+                open.extend(self.children_of(&job).into_iter().filter(is_own));
+                tree.push(job);
+            }
+        }
+        let may = (is_tree || tree.len() == 1) && !tree.iter().any(|job| self.runs_steps(job));
+        may && tree.iter().all(|job| {
+            for child in self.children_of(job).iter().filter(|it| !tree.contains(it)) {
+                self.detach(context, job, child);
+            }
+            self.remove(context, job)
+        })
     }
 
-    fn delete_tree(&mut self, context: &mut EntryContext<'_>, name: &JobName) -> bool {
-        let children = self.children_of(name);
-        let was_there = self.remove(context, name);
-        for child in children.iter().filter(|_| was_there) {
-            self.delete_tree(context, child);
-        }
-        was_there
+    pub(super) fn runs_steps(&self, name: &JobName) -> bool {
+        let job = self.jobs.get(name);
+        job.is_some_and(|job| self.executions.open_of(job).any(ExpectedExecution::runs_steps))
     }
 
     pub(crate) fn remove(&mut self, context: &mut EntryContext<'_>, name: &JobName) -> bool {

@@ -30,6 +30,8 @@ pub(crate) struct Workflows {
     newest: BTreeMap<JobName, (ExecutionId, Wall)>,
     /// The time of each run of a child, and the runs from which it descends.
     inherited: BTreeMap<ExecutionId, (Wall, Runs)>,
+    /// The times that clients have chosen for runs.
+    pub(super) asked: BTreeMap<ExecutionId, Wall>,
     /// Ends of parents in this entry that have not reached the child yet.
     ends: VecDeque<(JobName, End)>,
 }
@@ -37,7 +39,13 @@ pub(crate) struct Workflows {
 impl Workflows {
     /// Returns the scheduled time that an execution is for.
     pub(crate) fn time_of(&self, row: &ExpectedExecution) -> Wall {
-        self.inherited.get(&row.group).map_or(row.due, |(time, _)| *time)
+        let inherited = self.inherited.get(&row.group).map(|(time, _)| time);
+        *self.asked.get(&row.group).or(inherited).unwrap_or(&row.due)
+    }
+
+    /// Returns whether runs of a job are remembered for its children.
+    pub(super) fn knows(&self, job: &JobName) -> bool {
+        self.newest.contains_key(job)
     }
 
     /// A job was deleted.
@@ -245,6 +253,7 @@ impl Model {
     /// The command of an entry is carried out: decides about the jobs after those that have ended.
     pub(super) fn follow_all(&mut self, context: &mut EntryContext<'_>) {
         let mut changed = self.rewire();
+        self.end_workflows(context);
         if self.level < Level::JOINS {
             return self.executions.unbegun.clear();
         }
@@ -256,6 +265,10 @@ impl Model {
                 let decision = self.workflows.join(&job).add(&parents, run_on, &end);
                 self.decide_child(context, &job, decision);
                 touched.insert(job);
+            }
+            self.end_workflows(context);
+            if !self.workflows.ends.is_empty() {
+                continue;
             }
             self.skip_after_unbegun(context);
             let Some(job) = touched.pop_first() else { return };
@@ -301,7 +314,9 @@ impl Model {
         job: &JobName,
         it: Option<Decision>,
     ) {
-        let Some(Decision { may_run, cause }) = it else { return };
+        let Some(Decision { may_run, cause }) = it.filter(|_| !self.declined.has(job)) else {
+            return;
+        };
         let run = match may_run {
             true => self.start_child(context, job, cause.run),
             false => self.pass_child(context, job, cause.run, "its parent"),

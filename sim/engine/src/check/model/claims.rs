@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use cronclave_core::id::ExecutionId;
+use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::state::claim::{Claim, Plan};
+use cronclave_core::state::command_result::{Applied, Fate};
 use cronclave_core::state::level::Level;
 
 use super::executions::{NotRun, alone};
@@ -13,10 +14,21 @@ use super::state::Model;
 use super::steps::{Decision, EntryContext, Step, Track};
 
 impl Model {
-    /// Applies a claim. A run with its own executor settings is handled like any other, and then
-    /// gets them.
+    /// Applies a claim. A run with its own executor settings or time is handled like any other, and
+    /// then gets them.
     pub(super) fn decide_all(&mut self, context: &mut EntryContext<'_>, claim: &Claim) -> bool {
-        let Plan::With { targets, is_forced, settings } = &claim.plan else {
+        let (targets, is_forced, settings, time) = if let Plan::Asked(asked) = &claim.plan {
+            // The checker `steps` judges requests whose id is known.
+            if let Some(Applied::Claimed(claims)) = &self.actual.answer
+                && let [answer] = claims[..]
+                && answer.map_or(asked.is_hook, |rows| rows.fate == Fate::Known)
+            {
+                return answer.is_ok();
+            }
+            (&asked.targets, &asked.is_forced, asked.settings.as_ref(), asked.request.time)
+        } else if let Plan::With { targets, is_forced, settings } = &claim.plan {
+            (targets, is_forced, Some(settings), None)
+        } else {
             return self.decide(context, claim);
         };
         let plan = if *is_forced { Plan::Force } else { Plan::Run };
@@ -25,6 +37,7 @@ impl Model {
         for step in &context.steps[before..] {
             if let Step::Opened(id) = step {
                 self.executions.give(*id, settings);
+                self.workflows.asked.extend(time.map(|time| (*id, time)));
             }
         }
         counts
@@ -81,8 +94,7 @@ impl Model {
                     let beside = job.late_run.filter(|run| self.executions.has_open(*run));
                     track = beside.map_or(Track::Late, Track::LateBeside);
                     if let Some(rest) = job.pass_late(span.count, claim.next) {
-                        let passed = NotRun::by_change(rest);
-                        self.executions.not_run(context.draw(), job, passed, context.stamp);
+                        self.not_run(context, &claim.job, NotRun::by_change(rest));
                     }
                 } else if !job.pass_next(claim, span) {
                     return false;
@@ -93,36 +105,23 @@ impl Model {
             context.steps.push(Step::Waits { job: claim.job.clone(), span });
             return true;
         }
-        let (outcome, reason) = self.outcome_of(context, claim);
-        let Some(job) = self.jobs.get_mut(&claim.job) else { return false };
-        let first = ExecutionId { claim: context.index, slot: context.slot };
-        match (&claim.plan, outcome) {
-            (Plan::Run(targets) | Plan::Force(targets), Outcome::Claimed) => {
-                let ids: Vec<ExecutionId> = targets.iter().map(|_| context.draw()).collect();
-                let targets = ids.iter().zip(targets).map(|(id, target)| (*id, target.id));
-                self.executions.open(job, (claim.trigger, claim.due), context.stamp, targets);
-                if matches!(claim.plan, Plan::Force(_)) {
-                    ids.iter().for_each(|id| self.executions.force(*id));
-                }
-                self.rules.begin_run(&job.spec, ids[0]);
-                if track != Track::Present {
-                    job.late_run = ids.first().copied();
-                }
-                context.steps.extend(ids.into_iter().map(Step::Opened));
-            }
-            (Plan::Run(_), Outcome::Waiting) => {
-                let id = context.draw();
-                self.executions.wait(id, job, (claim.trigger, claim.due), context.stamp);
-                job.late_run = if track == Track::Present { job.late_run } else { Some(id) };
-                context.steps.push(Step::Opened(id));
-            }
-            (_, outcome) => {
-                let passed = NotRun { trigger: claim.trigger, span, outcome, reason };
-                self.executions.not_run(context.draw(), job, passed, context.stamp);
-            }
-        }
-        if claim.trigger == Trigger::Manual && outcome.is_open() {
-            self.on_manual_run(&claim.job, first, context.stamp);
+        let actual = Arc::clone(&self.actual);
+        let (first, outcome, reason) = if self.declined.has(&claim.job) {
+            let key = (context.index, &claim.job, claim.due, claim.trigger);
+            let mut records = actual.records.values();
+            let record = records.find(|it| (it.id.claim, &it.job, it.due, it.trigger) == key);
+            // Without a record, the ledger reports a missed time without a reason.
+            let none = (ExecutionId::default(), Outcome::Missed, "");
+            record.map_or(none, |it| (it.id, it.outcome, &it.reason))
+        } else {
+            let (outcome, reason) = self.outcome_of(context, claim);
+            (self.open_run(context, claim, outcome, reason), outcome, reason)
+        };
+        if let Some(job) = self.jobs.get_mut(&claim.job)
+            && outcome.is_open()
+            && track != Track::Present
+        {
+            job.late_run = Some(first);
         }
         if claim.trigger == Trigger::Schedule {
             if let (Some(job), true) = (self.jobs.get_mut(&claim.job), is_turn(&claim.plan)) {
@@ -133,6 +132,55 @@ impl Model {
             context.steps.push(Step::Instant { job, span, has_reason, outcome, track });
         }
         true
+    }
+
+    /// Creates the executions of an accepted claim, and returns the first one.
+    fn open_run(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        claim: &Claim,
+        outcome: Outcome,
+        reason: &str,
+    ) -> ExecutionId {
+        let (job, first, trigger) = (&self.jobs[&claim.job], context.next_id(), claim.trigger);
+        let (Plan::Run(targets) | Plan::Force(targets), true) = (&claim.plan, outcome.is_open())
+        else {
+            self.not_run(
+                context,
+                &claim.job,
+                NotRun { trigger, span: span_of(claim), outcome, reason },
+            );
+            return first;
+        };
+        let mut ids = vec![context.draw()];
+        if outcome == Outcome::Waiting {
+            self.executions.wait(first, job, (trigger, claim.due), context.stamp);
+        } else {
+            ids.extend(targets.iter().skip(1).map(|_| context.draw()));
+            let targets = ids.iter().zip(targets).map(|(id, target)| (*id, target.id));
+            self.executions.open(job, (trigger, claim.due), context.stamp, targets);
+            self.rules.begin_run(&job.spec, first);
+        }
+        if matches!(claim.plan, Plan::Force(_)) {
+            ids.iter().for_each(|id| self.executions.force(*id));
+        }
+        context.steps.extend(ids.into_iter().map(Step::Opened));
+        if trigger == Trigger::Manual {
+            self.on_manual_run(&claim.job, first, context.stamp);
+        }
+        first
+    }
+
+    /// Adds the record of a run that does not start.
+    pub(super) fn not_run(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        job: &JobName,
+        passed: NotRun<'_>,
+    ) {
+        if !self.declined.has(job) {
+            self.executions.not_run(context.draw(), &self.jobs[job], passed, context.stamp);
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::options::{CatchUp, Misfire};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::secrets::Secret;
+use cronclave_core::jobs::teams::Teams;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Wall};
 
@@ -32,6 +33,7 @@ const UNDER_WAY_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub(crate) struct ClusterRules {
     pub(crate) limits: BTreeMap<String, Limit>,
+    pub(crate) teams: Teams,
     /// Present and past pauses.
     pub(crate) pauses: Vec<Pause>,
     pub(crate) calendars: BTreeMap<String, Arc<Calendar>>,
@@ -86,6 +88,11 @@ pub(crate) fn has_label(spec: &JobSpec, label: &str) -> bool {
     })
 }
 
+/// Returns whether the limit of a label applies to a job or step.
+pub(crate) fn is_under(teams: &Teams, spec: &JobSpec, label: &str) -> bool {
+    has_label(spec, label) && super::teams::reaches(teams, label, &spec.name)
+}
+
 impl Pause {
     fn covers(&self, spec: &JobSpec) -> bool {
         match &self.scope {
@@ -131,15 +138,16 @@ impl ClusterRules {
 
     /// Returns whether a limit applies to this job.
     pub(crate) fn is_limited(&self, spec: &JobSpec) -> bool {
-        self.limits.keys().any(|label| has_label(spec, label))
+        self.limits.keys().any(|label| is_under(&self.teams, spec, label))
     }
 
     /// Returns whether a limit keeps this run from starting. A run that already counts may
     /// continue.
     pub(crate) fn is_full(&self, spec: &JobSpec, run: Option<ExecutionId>) -> bool {
         let counts = run.is_some_and(|run| self.counts(run));
-        let is_reached =
-            |(label, limit): (&String, &Limit)| limit.is_reached() && has_label(spec, label);
+        let is_reached = |(label, limit): (&String, &Limit)| {
+            limit.is_reached() && is_under(&self.teams, spec, label)
+        };
         !counts && self.limits.iter().any(is_reached)
     }
 
@@ -153,7 +161,7 @@ impl ClusterRules {
             return;
         }
         for (label, limit) in &mut self.limits {
-            if has_label(spec, label) {
+            if is_under(&self.teams, spec, label) {
                 limit.runs.insert(run);
             }
         }
@@ -223,7 +231,10 @@ pub(crate) fn lateness_by(cluster: Misfire, spec: &JobSpec) -> Lateness {
     let own = spec.rules().misfire;
     let policy = own.policy.or(cluster.policy).unwrap_or(CatchUp::All);
     let usual = if policy == CatchUp::None { ON_TIME } else { MISFIRE_GRACE };
-    let grace = own.grace.or(cluster.grace).unwrap_or(usual);
+    // The window of `@after`, which simulated clients give in seconds.
+    let window =
+        spec.schedule.split_once("<PT").and_then(|(_, it)| it.strip_suffix('S')?.parse().ok());
+    let grace = own.grace.or(cluster.grace).or(window.map(Duration::from_secs)).unwrap_or(usual);
     Lateness { policy, grace, max: own.max.or(cluster.max).map(u64::from) }
 }
 

@@ -134,7 +134,7 @@ impl Model {
         } else {
             match self.judge(context, child) {
                 StartDecision::Skipped(reason) => reason,
-                StartDecision::Starts | StartDecision::Waits => self.queued(child).1,
+                StartDecision::Starts | StartDecision::Waits => self.queued(context, child).1,
             }
         };
         if !reason.is_empty() {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use cronclave_core::collections::string_map::StringMap;
 use cronclave_core::id::{ExecutionId, JobName, LogIndex, NodeId, Revision};
 use cronclave_core::jobs::execution::{Execution, Marks, Outcome, RunResult, Trigger};
+use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::jobs::options::{Expect, RetryOn};
 use cronclave_core::state::level::Level;
@@ -84,9 +85,63 @@ pub(crate) struct ExpectedExecution {
     marks: Marks,
     /// Its outcomes, each with the entry that caused it.
     pub(crate) past: Vec<(LogIndex, Outcome)>,
+    /// Whether it waits for slots on its node, and whether the nodes of its run take turns.
+    awaits_slots: bool,
+    pub(super) is_in_turn: bool,
+    /// The product's record, if this is a [copy](super::declined) of it.
+    pub(crate) copy: Option<Arc<Execution>>,
+    /// The options of its step.
+    pub(super) step: Option<Arc<JobSpec>>,
 }
 
 impl ExpectedExecution {
+    /// Copies the product's record after the entry at `index`. `old` is the execution before it.
+    pub(super) fn copy_of(record: &Arc<Execution>, old: Option<&Self>, index: LogIndex) -> Self {
+        let Execution { id, group, job_created, revision, due, claimed_at, trigger, .. } = **record;
+        let Execution { attempt, not_before, started_at, finished_at, outcome, .. } = **record;
+        let (course, job) = (&record.course, (record.job.clone(), job_created, revision));
+        let new = || blank_row((id, group), job, (trigger, due), claimed_at);
+        let mut row = old.cloned().unwrap_or_else(new);
+        row.become_at(index, outcome);
+        Self {
+            revision,
+            attempt,
+            not_before,
+            started_at,
+            finished_at,
+            node: record.node.as_ref().map(|it| it.id),
+            closed_by: (!outcome.is_open()).then_some(index),
+            has_row: !outcome.is_open(),
+            span: record.span,
+            exit_code: record.exit_code,
+            reason: record.reason.clone(),
+            cause: course.after,
+            lost_first: course.recovery.as_ref().map(|it| it.first),
+            wants: record.node_of_lost().map(|it| it.id),
+            cancelled: course.cancelled.clone(),
+            is_forced: course.is_forced,
+            with: course.with.clone(),
+            expect: course.expect,
+            marks: course.marks,
+            copy: Some(Arc::clone(record)),
+            ..row
+        }
+    }
+
+    pub(crate) fn is_step(&self) -> bool {
+        self.copy.as_ref().is_some_and(|it| it.course.step.is_some())
+    }
+
+    /// Returns whether it is the run of a workflow that has begun and not ended.
+    pub(crate) fn runs_steps(&self) -> bool {
+        self.outcome == Outcome::Running && self.node.is_none()
+    }
+
+    /// Returns whether it was opened again after its end.
+    pub(crate) fn is_rerun(&self) -> bool {
+        self.copy.iter().flat_map(|it| &it.course.workflow).any(|run| run.round > 1)
+    }
+
     /// Returns its outcome after the entry at `index`; `None` if it did not exist yet.
     pub(crate) fn outcome_at(&self, index: LogIndex) -> Option<Outcome> {
         let known = self.past.iter().rev().find(|(from, _)| *from <= index);
@@ -304,8 +359,51 @@ impl ExpectedExecutions {
     }
 
     /// Returns whether this run has an open execution.
-    pub(crate) fn has_open(&self, claim: ExecutionId) -> bool {
-        self.groups.contains_key(&claim)
+    pub(crate) fn has_open(&self, run: ExecutionId) -> bool {
+        self.open_in(run).next().is_some()
+    }
+
+    fn open_in(&self, run: ExecutionId) -> impl Iterator<Item = &ExpectedExecution> {
+        let open = self.get(run).and_then(|row| self.open.get(&row.job));
+        let ids = open.into_iter().flat_map(move |ids| ids.range(run..));
+        ids.filter_map(|id| self.get(*id)).filter(move |row| row.group == run)
+    }
+
+    /// Returns whether an execution may have to wait on its node: for slots, or for its turn.
+    pub(crate) fn waits_on_node(&self, row: &ExpectedExecution) -> bool {
+        let is_ahead = |other: &ExpectedExecution| {
+            other.id != row.id
+                && (other.id < row.id || other.attempt > 1 || other.started_at.is_some())
+        };
+        row.awaits_slots || (row.is_in_turn && self.open_in(row.group).any(is_ahead))
+    }
+
+    /// Notes what the product lets an execution wait for on its node.
+    pub(super) fn note_waits(&mut self, record: &Execution, stamp: Wall) {
+        let Some(row) = self.all.get_mut(&record.id) else { return };
+        if row.awaits_slots && !record.course.awaits_slots {
+            row.not_before = row.not_before.max(stamp);
+        }
+        (row.awaits_slots, row.is_in_turn) =
+            (record.course.awaits_slots, record.course.in_turn.is_some());
+    }
+
+    /// The waiting run of a workflow begins.
+    pub(super) fn begin_steps(
+        &mut self,
+        mut row: ExpectedExecution,
+        job: &Job,
+        (index, stamp): (LogIndex, Wall),
+    ) {
+        (row.revision, row.started_at) = (job.revision, Some(stamp));
+        row.become_at(index, Outcome::Running);
+        row.note_misses(stamp);
+        self.replace(row);
+    }
+
+    pub(super) fn replace(&mut self, row: ExpectedExecution) {
+        self.take_open(&row);
+        if row.outcome.is_open() { self.insert_open(row) } else { self.insert(row) }
     }
 
     pub(crate) fn open(
@@ -404,9 +502,9 @@ impl ExpectedExecutions {
     }
 
     /// An execution gets its own executor settings.
-    pub(crate) fn give(&mut self, id: ExecutionId, settings: &Arc<StringMap>) {
+    pub(crate) fn give(&mut self, id: ExecutionId, settings: Option<&Arc<StringMap>>) {
         if let Some(row) = self.all.get_mut(&id) {
-            row.with = Some(Arc::clone(settings));
+            row.with = settings.cloned();
         }
     }
 
@@ -605,11 +703,22 @@ fn new_row(
     why: (Trigger, Wall),
     stamp: Wall,
 ) -> ExpectedExecution {
+    let row =
+        blank_row((id, group), (job.spec.name.clone(), job.created, job.revision), why, stamp);
+    ExpectedExecution { expect: job.spec.rules().expect, ..row }
+}
+
+fn blank_row(
+    (id, group): (ExecutionId, ExecutionId),
+    (job, job_created, revision): (JobName, LogIndex, Revision),
+    why: (Trigger, Wall),
+    stamp: Wall,
+) -> ExpectedExecution {
     ExpectedExecution {
         id,
         group,
-        job: job.spec.name.clone(),
-        job_created: job.created,
+        job,
+        job_created,
         earlier_names: Vec::new(),
         due: why.1,
         trigger: why.0,
@@ -621,7 +730,7 @@ fn new_row(
         has_row: false,
         forgotten_by: None,
         span: None,
-        revision: job.revision,
+        revision,
         claimed_at: stamp,
         started_at: None,
         finished_at: None,
@@ -637,7 +746,11 @@ fn new_row(
         cancelled: None,
         is_forced: false,
         with: None,
-        expect: job.spec.rules().expect,
+        awaits_slots: false,
+        is_in_turn: false,
+        copy: None,
+        step: None,
+        expect: Expect::default(),
         marks: Marks::default(),
         past: vec![(id.claim, Outcome::Claimed)],
     }

@@ -33,6 +33,8 @@ pub(crate) struct KeptRecords {
     /// Job and size of each record, by its end.
     by_end: BTreeMap<(Wall, ExecutionId), (JobName, u64)>,
     bytes: u64,
+    /// The run of each record of a step. A run counts once, and is deleted with its steps.
+    runs: BTreeMap<ExecutionId, ExecutionId>,
     /// Number and size of the records after each entry that changed them.
     sizes: BTreeMap<LogIndex, (u64, u64)>,
     /// The entries that deleted a record (true), or brought it back with a corrected result.
@@ -84,19 +86,29 @@ impl KeptRecords {
     fn put(&mut self, limits: Limits, index: LogIndex, row: &Execution, reached: &mut Vec<Bound>) {
         self.remove(&row.job, row.id);
         let node = row.node.as_ref().map_or(0, |node| node.name.as_str().len());
-        let size =
-            OVERHEAD + (row.output.len() + row.reason.len() + row.job.as_str().len() + node) as u64;
+        let size = OVERHEAD
+            + (row.output.len()
+                + row.reason.len()
+                + row.job.as_str().len()
+                + node
+                + row.values_len()) as u64;
         let end = row.finished_at.unwrap_or(row.claimed_at);
         self.by_job.entry(row.job.clone()).or_default().insert(row.id, end);
         self.by_end.insert((end, row.id), (row.job.clone(), size));
         self.bytes += size;
+        self.runs.extend(row.course.step.as_ref().map(|step| (row.id, step.run)));
         if let Some(deletions) = self.deletions.get_mut(&row.id) {
             deletions.push((index, false));
         }
         for _ in 0..DELETED_MAX + size.div_ceil(OVERHEAD) {
             let Some((job, id, bound)) = self.excess(limits, &row.job, end) else { break };
-            self.remove(&job, id);
-            self.deletions.entry(id).or_default().push((index, true));
+            let own = &self.by_job[&job];
+            let run = *self.runs.get(&id).filter(|run| own.contains_key(run)).unwrap_or(&id);
+            let steps = own.keys().filter(|it| self.runs.get(it) == Some(&run));
+            for id in steps.copied().chain([run]).collect::<Vec<_>>() {
+                self.remove(&job, id);
+                self.deletions.entry(id).or_default().push((index, true));
+            }
             reached.push(bound);
         }
     }
@@ -109,8 +121,11 @@ impl KeptRecords {
         now: Wall,
     ) -> Option<(JobName, ExecutionId, Bound)> {
         let own = self.by_job.get(job)?;
-        if own.len() as u64 > limits.rows_per_job {
-            return Some((job.clone(), *own.keys().next()?, Bound::Rows));
+        let mut runs = own.keys().filter(|id| !self.runs.contains_key(id));
+        if own.len() as u64 > limits.rows_per_job
+            && runs.clone().count() as u64 > limits.rows_per_job
+        {
+            return Some((job.clone(), *runs.next()?, Bound::Rows));
         }
         let ((end, id), (job, _)) = self.by_end.first_key_value()?;
         let is_old = now.saturating_since(*end) > limits.age;

@@ -77,8 +77,8 @@ impl Model {
             .next
             .filter(|next| *next > job.cursor && *next <= context.stamp && !job.served.has(*next));
         let waiting = job.late.iter().copied().chain(missed.map(alone));
-        for span in waiting {
-            self.executions.not_run(context.draw(), job, NotRun::by_change(span), context.stamp);
+        for span in waiting.collect::<Vec<_>>() {
+            self.not_run(context, name, NotRun::by_change(span));
         }
         let (job, until) = (name.clone(), context.stamp);
         context.steps.push(Step::Stopped { job, until, missed, is_deleted: false });

@@ -11,18 +11,21 @@
 //! | `job`, `executions`, `cluster_rules`, `run_counts`, `write_dedup` | its parts |
 //! | `steps` | the effects of an entry |
 //! | `apply` | applies an entry |
+//! | `actual`, `declined` | the choices and the executions that it takes from the product |
 //! | `transactions` | many edits, all or none; renames; permissions |
 //! | `claims`, `run_lifecycle`, `dependencies` | starts and ends of runs, and workflows |
 //! | `child_runs`, `joins` | which runs of its parents a child job follows |
 //! | `job_times`, `rule_commands` | changes of scheduled times and of cluster-wide rules |
 //! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
-//! | `schedule` | when a job is due |
+//! | `schedule`, `teams` | when a job is due; whose a name or a node is |
 
 pub(crate) mod access;
+pub(crate) mod actual;
 mod apply;
 mod child_runs;
 mod claims;
 pub(crate) mod cluster_rules;
+mod declined;
 mod dependencies;
 pub(crate) mod executions;
 pub(crate) mod history;
@@ -35,6 +38,7 @@ pub(crate) mod run_lifecycle;
 pub(crate) mod schedule;
 pub(crate) mod state;
 pub(crate) mod steps;
+pub(crate) mod teams;
 mod transactions;
 mod write_dedup;
 pub(crate) mod zone_rules;

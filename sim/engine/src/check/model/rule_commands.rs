@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cronclave_core::id::JobName;
 use cronclave_core::jobs::calendars::Calendar;
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::JobSpec;
@@ -10,7 +9,8 @@ use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::time::Wall;
 
-use super::cluster_rules::{Limit, Pause, has_label};
+use super::cluster_rules::{Limit, Pause, is_under};
+use super::executions::ExpectedExecution;
 use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
@@ -67,7 +67,7 @@ impl Model {
     }
 
     /// Begins a pause, or gives the one in force another end.
-    fn pause(
+    pub(super) fn pause(
         &mut self,
         context: &mut EntryContext<'_>,
         scope: &Scope,
@@ -113,9 +113,12 @@ impl Model {
             limit.max = max;
             return;
         }
-        let is_of = |job: &JobName| self.jobs.get(job).is_some_and(|it| has_label(&it.spec, label));
+        let is_of = |row: &&ExpectedExecution| {
+            let spec = row.step.as_ref().or(self.jobs.get(&row.job).map(|job| &job.spec));
+            spec.is_some_and(|spec| is_under(&self.rules.teams, spec, label))
+        };
         let started = self.executions.open_rows().filter(|row| row.outcome != Outcome::Waiting);
-        let runs = started.filter(|row| is_of(&row.job)).map(|row| row.group).collect();
+        let runs = started.filter(is_of).map(|row| row.group).collect();
         self.rules.limits.insert(label.to_owned(), Limit { max, runs });
     }
 

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::execution_totals::Totals;
+use cronclave_core::jobs::job::Job;
+use cronclave_core::state::State;
 use cronclave_core::state::command::Counts;
 use cronclave_core::state::run_counts::Day;
 use cronclave_core::time::Wall;
@@ -17,6 +20,12 @@ pub(crate) struct Ends {
 }
 
 impl Ends {
+    /// Returns the totals that the product shows.
+    pub(crate) fn of(shown: &Totals) -> Self {
+        let Totals { succeeded, failed, lost, cancelled, .. } = *shown;
+        Self { succeeded, failed, lost, cancelled }
+    }
+
     pub(crate) fn count(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Succeeded => self.succeeded += 1,
@@ -44,6 +53,17 @@ pub(crate) struct RunCounts {
 }
 
 impl RunCounts {
+    /// Returns the counters that the product shows for a job.
+    pub(crate) fn of(shown: &Job) -> Self {
+        Self {
+            ends: Ends::of(&shown.totals),
+            succeeded: shown.success_count,
+            failed: shown.error_count,
+            last_success: shown.last_success,
+            last_error: shown.last_error,
+        }
+    }
+
     /// An execution has ended. `is_correction` says that it was recorded as lost before.
     pub(crate) fn on_end(&mut self, outcome: Outcome, stamp: Wall, is_correction: bool) {
         self.failed = self.failed.saturating_sub(u64::from(is_correction));
@@ -75,6 +95,11 @@ impl RunCounts {
 pub(crate) struct Days(BTreeMap<i64, (u64, u64)>);
 
 impl Days {
+    /// Returns the numbers that the product shows.
+    pub(super) fn of(state: &State) -> Self {
+        Self(state.tally().days().map(|day| (day.number, (day.succeeded, day.failed))).collect())
+    }
+
     /// Counts an execution. `lost_at` is the time at which it was counted as lost, if it was.
     pub(crate) fn on_end(&mut self, outcome: Outcome, at: Wall, lost_at: Option<Wall>) {
         let day = |at: Wall| at.as_secs().div_euclid(86_400);

@@ -52,30 +52,55 @@ impl Model {
         context: &mut EntryContext<'_>,
         claim: &'a Claim,
     ) -> (Outcome, &'a str) {
+        let job = &claim.job;
         match &claim.plan {
             Plan::Skip(reason) | Plan::SkipAll { reason, .. } => (Outcome::Skipped, reason),
             Plan::Miss(reason) | Plan::MissAll { reason, .. } | Plan::Wait { reason, .. } => {
                 (Outcome::Missed, reason)
             }
             // The settings of such a run are applied separately.
-            Plan::Force(targets) | Plan::With { targets, .. } => self.begun_on(&claim.job, targets),
-            Plan::Asked(asked) => self.begun_on(&claim.job, &asked.targets),
-            Plan::Run(targets) => match self.judge(context, &claim.job) {
+            Plan::Force(targets) | Plan::With { targets, .. } => {
+                self.begun_on(context, job, targets)
+            }
+            Plan::Asked(asked) => self.begun_on(context, job, &asked.targets),
+            Plan::Run(targets) => match self.judge(context, job) {
                 StartDecision::Skipped(reason) => (Outcome::Skipped, reason),
-                StartDecision::Waits if !targets.is_empty() => self.queued(&claim.job),
-                StartDecision::Waits | StartDecision::Starts => self.begun_on(&claim.job, targets),
+                StartDecision::Waits if !targets.is_empty() => self.queued(context, job),
+                StartDecision::Waits | StartDecision::Starts => {
+                    self.begun_on(context, job, targets)
+                }
             },
         }
     }
 
-    fn begun_on(&self, job: &JobName, targets: &[Target]) -> (Outcome, &'static str) {
+    fn begun_on(
+        &self,
+        context: &EntryContext<'_>,
+        job: &JobName,
+        targets: &[Target],
+    ) -> (Outcome, &'static str) {
+        let (spec, id) = (&self.jobs[job].spec, context.next_id());
+        let is_passed =
+            |it: &Arc<Execution>| matches!(it.outcome, Outcome::Skipped | Outcome::Missed);
+        let waits =
+            self.is_held(id, spec, targets) && !self.actual.records.get(&id).is_some_and(is_passed);
+        if spec.is_workflow() || waits || self.is_beyond_quota(context, job) {
+            return self.queued(context, job);
+        }
         if self.executions.open_named(job) + targets.len() > limit(Limit::OpenPerJob, OPEN_MAX) {
             return (Outcome::Skipped, CROWDED);
         }
         if targets.is_empty() { (Outcome::Missed, "no node") } else { (Outcome::Claimed, "") }
     }
 
-    pub(super) fn queued(&self, job: &JobName) -> (Outcome, &'static str) {
+    pub(super) fn queued(
+        &self,
+        context: &EntryContext<'_>,
+        job: &JobName,
+    ) -> (Outcome, &'static str) {
+        if self.is_beyond_quota(context, job) {
+            return (Outcome::Skipped, "team");
+        }
         let is_full = self.executions.open_named(job) >= limit(Limit::OpenPerJob, OPEN_MAX);
         if is_full { (Outcome::Skipped, CROWDED) } else { (Outcome::Waiting, "") }
     }
@@ -107,7 +132,7 @@ impl Model {
         }
         // If a limit applies, no run overtakes those that wait.
         let has_turn = !self.executions.has_waiting() && !self.rules.is_full(&spec, None);
-        if self.rules.is_limited(&spec) && !has_turn {
+        if self.rules.is_limited(&spec) && !has_turn && self.knows_queue_of(&spec) {
             StartDecision::Waits
         } else {
             StartDecision::Starts
@@ -120,7 +145,8 @@ impl Model {
 
     fn replace(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
         let Some(job) = self.jobs.get(name) else { return };
-        let earlier: Vec<ExecutionId> = self.executions.open_of(job).map(|row| row.id).collect();
+        let earlier = self.executions.open_of(job).filter(|row| !row.is_step());
+        let earlier: Vec<ExecutionId> = earlier.map(|row| row.id).collect();
         context.steps.push(Step::RuleEffect(RuleEffect::Replaced));
         for id in earlier {
             self.cancel_row(context, id, "replaces it");
@@ -129,11 +155,15 @@ impl Model {
 
     /// Returns why a waiting execution cannot start; `None` if it can.
     pub(crate) fn blocker_of(&self, row: &ExpectedExecution) -> Option<Blocker> {
-        let job = self.job_of(row)?;
-        if row.attempt == 1 && self.rules.is_paused(&job.spec) {
+        let (job, spec) = self.job_of(row).zip(self.spec_of(row)).filter(|_| !row.is_forced)?;
+        if row.attempt == 1 && !row.is_step() && self.rules.is_paused(spec) {
             return Some(Blocker::Paused);
         }
-        if self.executions.found_before(row).is_some() {
+        let state = &self.actual.after;
+        let copy = state.open_execution(row.id).filter(|_| self.is_copied(row.id));
+        if self.executions.found_before(row).is_some()
+            || copy.is_some_and(|it| state.found_before(it).is_some())
+        {
             return Some(Blocker::Busy);
         }
         // All attempts of a run belong together.
@@ -141,11 +171,11 @@ impl Model {
             let has_begun = other.outcome != Outcome::Waiting;
             other.group < row.group || (other.group != row.group && has_begun)
         };
-        let is_alone = job.spec.concurrency != Concurrency::Allow;
+        let is_alone = spec.concurrency != Concurrency::Allow;
         if is_alone && self.executions.open_of(job).any(comes_first) {
             return Some(Blocker::Busy);
         }
-        self.rules.is_full(&job.spec, Some(row.group)).then_some(Blocker::Limited)
+        self.rules.is_full(spec, Some(row.group)).then_some(Blocker::Limited)
     }
 
     /// Returns the job of an execution, unless it was deleted.
@@ -153,11 +183,17 @@ impl Model {
         self.jobs.get(&row.job).filter(|job| job.created == row.job_created)
     }
 
+    /// Returns the options of an execution: those of its step, or else of its job.
+    pub(crate) fn spec_of<'a>(&'a self, row: &'a ExpectedExecution) -> Option<&'a Arc<JobSpec>> {
+        self.job_of(row).map(|job| row.step.as_ref().unwrap_or(&job.spec))
+    }
+
     /// The leader has chosen nodes for a waiting execution, or gives it up.
     pub(crate) fn place(&mut self, context: &mut EntryContext<'_>, placement: &Placement) {
         let Some(row) = self.executions.waiting(placement.execution).cloned() else { return };
-        let Some(spec) = self.job_of(&row).map(|job| Arc::clone(&job.spec)) else { return };
-        let Some((_, others)) = placement.targets.split_first() else {
+        let spec = self.spec_of(&row).filter(|_| !self.is_copied(row.id));
+        let Some(spec) = spec.cloned() else { return };
+        if placement.targets.is_empty() && placement.begins.is_none() {
             let before =
                 row.cause.filter(|_| row.attempt > 1).and_then(|id| self.executions.get(id));
             let is_scheduled = row.trigger == Trigger::Schedule && self.level >= ONE_DEADLINE;
@@ -175,12 +211,28 @@ impl Model {
             };
             context.steps.push(Step::RuleEffect(RuleEffect::GivenUp(Box::new(given_up))));
             return self.give_up(context, &row, &placement.reason);
+        }
+        let (job, is_unchanged) =
+            (&self.jobs[&row.job], !self.actual.records.contains_key(&row.id));
+        let waits = match self.blocker_of(&row) {
+            // A retry does not wait for nodes whose turn has not come.
+            Some(Blocker::Busy) if self.executions.open_of(job).any(|it| it.is_in_turn) => {
+                is_unchanged
+            }
+            Some(Blocker::Limited) if self.declined.is_in_entry => is_unchanged,
+            Some(_) => true,
+            None => self.is_held(row.id, &spec, &placement.targets),
         };
-        if self.blocker_of(&row).is_some() {
+        // The job may have got or lost its steps since the leader has decided.
+        if waits || placement.begins.is_some() != (spec.is_workflow() && row.attempt == 1) {
             return;
         }
         self.rules.begin_run(&spec, row.group);
-        let new: Vec<ExecutionId> = others.iter().map(|_| context.draw()).collect();
+        if placement.begins.is_some() {
+            return self.executions.begin_steps(row, job, (context.index, context.stamp));
+        }
+        let new: Vec<ExecutionId> =
+            placement.targets.iter().skip(1).map(|_| context.draw()).collect();
         let ids = std::iter::once(row.id).chain(new.iter().copied());
         let nodes = placement.targets.iter().map(|target| target.id);
         self.executions.place(&row, ids.zip(nodes), (context.index, context.stamp));
@@ -277,7 +329,12 @@ impl Model {
         }
     }
 
-    fn end(&mut self, context: &mut EntryContext<'_>, row: &ExpectedExecution, result: &RunResult) {
+    pub(super) fn end(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        row: &ExpectedExecution,
+        result: &RunResult,
+    ) {
         let result = &row.cancelled_as(result);
         let has_job = self.job_of(row).is_some();
         self.executions.close(row, result, (context.index, context.stamp), has_job);
@@ -315,7 +372,9 @@ impl Model {
         counts_as: Outcome,
     ) {
         let Some(group) = self.leave_group(row.group, counts_as) else { return };
-        self.ended_runs.insert(row.id, group);
+        let has_failed = group.failed > 0 && counts_as != Outcome::Cancelled;
+        let is_paused = has_failed && self.pause_if_failing(context, &row.job);
+        self.ended_runs.insert(row.id, (group, is_paused));
         if let Some(job) = self.jobs.get_mut(&row.job) {
             job.last_group = Some((row.group, group));
         }
@@ -404,7 +463,7 @@ impl Model {
     /// Deletes an ephemeral job after its first success, unless it has children.
     fn settle(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
         let is_done = self.jobs.get(name).is_some_and(|job| job.spec.ephemeral && job.is_well());
-        if is_done && self.children_of(name).is_empty() {
+        if is_done && self.children_of(name).is_empty() && !self.runs_steps(name) {
             self.remove(context, name);
         }
     }

@@ -1,15 +1,18 @@
 //! The state of the reference model: [`Model`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::id::{ExecutionId, JobName, NodeName};
 use cronclave_core::jobs::access::Role;
 use cronclave_core::state::level::Level;
-use cronclave_core::time::Wall;
+use cronclave_core::time::{Mono, Wall};
 
 use super::access::ExpectedAccess;
+use super::actual::Actual;
 use super::child_runs::Workflows;
 use super::cluster_rules::ClusterRules;
+use super::declined::Declined;
 use super::executions::ExpectedExecutions;
 use super::history::KeptRecords;
 use super::job::Job;
@@ -36,8 +39,9 @@ pub(crate) struct Model {
     /// Number of executions that have ended, from the level on at which clusters count them.
     pub(crate) ends: Ends,
     pub(crate) days: Days,
-    /// The runs that the last entry has ended, each under the execution that ended it.
-    pub(crate) ended_runs: BTreeMap<ExecutionId, Group>,
+    /// The runs that the last entry has ended, each under the execution that ended it, and
+    /// whether its failure has paused its job.
+    pub(crate) ended_runs: BTreeMap<ExecutionId, (Group, bool)>,
     pub(crate) access: ExpectedAccess,
     pub(crate) history: KeptRecords,
     pub(crate) level: Level,
@@ -46,4 +50,11 @@ pub(crate) struct Model {
     pub(super) owned: Owned,
     /// The role of the client whose entry is being applied, if it has shown a credential.
     pub(super) role: Option<Role>,
+    /// The last entry as the product has applied it. It is set before the model applies it.
+    pub(crate) actual: Arc<Actual>,
+    pub(crate) declined: Declined,
+    /// Until when a leader may decide by the earlier drain or slots of a node, or the earlier teams.
+    pub(super) unsettled: BTreeMap<Option<NodeName>, Mono>,
+    /// The number of jobs that were ever created.
+    pub(crate) created: u64,
 }

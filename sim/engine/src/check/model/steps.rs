@@ -20,13 +20,21 @@ pub(crate) struct EntryContext<'a> {
     pub(crate) index: LogIndex,
     pub(crate) stamp: Wall,
     pub(super) slot: u32,
+    /// The executions that are [copied](super::declined) from the product, ascending.
+    pub(super) copies: &'a [ExecutionId],
     pub(crate) steps: &'a mut Vec<Step>,
 }
 
 impl EntryContext<'_> {
     pub(crate) fn draw(&mut self) -> ExecutionId {
-        self.slot += 1;
-        ExecutionId { claim: self.index, slot: self.slot - 1 }
+        let id = self.next_id();
+        self.slot = id.slot + 1;
+        id
+    }
+
+    pub(super) fn next_id(&self) -> ExecutionId {
+        let mut ids = (self.slot..).map(|slot| ExecutionId { claim: self.index, slot });
+        ids.find(|id| self.copies.binary_search(id).is_err()).unwrap_or_default()
     }
 }
 

@@ -12,14 +12,19 @@ use cronclave_core::jobs::definitions::{Definition, Edit, Item, Key, PauseOption
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::{ClusterRule, Command, Timing};
+use cronclave_core::state::command_result::Reject;
 use cronclave_core::state::level::Level;
 use cronclave_core::state::parts::Part;
 use cronclave_core::time::Wall;
 
 use super::cluster_rules::Limit;
+use super::job::Job;
+use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
+use super::teams::reaches;
 
 /// How long staged parts wait for the next one.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
@@ -43,37 +48,42 @@ impl Model {
         self.staged.retain(|_, (_, at)| now.saturating_since(*at) <= ABANDONED_AFTER);
     }
 
-    /// Returns whether the client of a command may make it. Simulated clients with a token make
-    /// only the commands that are named here.
+    /// Returns whether the client of a command may make it. For other commands than those
+    /// that are named here, the checkers `roles` and `teams` judge the product's answer.
     pub(super) fn permits(&mut self, by: Option<&Author>, command: &Command) -> bool {
         self.role = None;
         let is_checked =
             |by: &&Author| by.credential.is_some() && self.level >= Level::TRANSACTIONS;
         let Some(by) = by.filter(is_checked) else { return true };
         let Some(role) = self.access.role_of(by, self.last_stamp) else { return false };
-        let is_permitted = if let Command::Transaction(_) = command {
-            role.rank >= Rank::Operator
+        let is_denied = matches!(self.actual.refusal(), Some(Reject::Denied(_)));
+        let is_permitted = if role.is_of_teams() {
+            !is_denied
+        } else if let Command::Transaction(_) = command {
+            role.rank >= Rank::Operator && !(role.is_narrow() && is_denied)
         } else if let Command::DeleteJob { name } = command {
             self.may(&role, Rank::Editor, name)
         } else if let Command::ToggleJob { name, .. }
         | Command::Rule(ClusterRule::Pause { scope: Scope::Job(name), .. }) = command
         {
             self.may(&role, Rank::Operator, name)
-        } else if let Command::Claim(claims) = command {
-            claims.iter().all(|claim| self.may(&role, Rank::Operator, &claim.job))
+        } else if let Command::Claim(claims) = command
+            && let [Claim { job, plan: Plan::Run(_) | Plan::Force(_), .. }] = &claims[..]
+        {
+            self.may(&role, Rank::Operator, job)
         } else {
-            role == Role::whole(Rank::Admin)
+            role == Role::whole(Rank::Admin) || !is_denied
         };
         self.role = Some(role);
         is_permitted
     }
 
-    fn may(&self, role: &Role, rank: Rank, job: &JobName) -> bool {
+    pub(super) fn may(&self, role: &Role, rank: Rank, job: &JobName) -> bool {
         role.rank >= rank && self.jobs.get(job).is_none_or(|job| role.covers(&job.spec))
     }
 
     fn may_edit(&self, Edit { before, after, progress }: &Edit) -> bool {
-        let Some(role) = &self.role else { return true };
+        let Some(role) = self.role.as_ref().filter(|it| !it.is_of_teams()) else { return true };
         if let Definition::Job(name, new) = &after.definition {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
             let is_toggle = new.is_some() && new.as_ref().map(enabled) == before.job().map(enabled);
@@ -122,7 +132,7 @@ impl Model {
         let catch_up =
             edits.iter().filter(|(it, _)| it.progress.as_ref().is_some_and(|it| it.catches_up));
         for job in catch_up.filter_map(|(edit, _)| self.jobs.get(&edit.after.job()?.name)) {
-            if !self.rules.is_paused(&job.spec) {
+            if !self.rules.is_paused(&job.spec) && !self.declined.has(&job.spec.name) {
                 let id = context.draw();
                 self.executions.wait(id, job, (Trigger::Manual, context.stamp), context.stamp);
                 context.steps.push(Step::Opened(id));
@@ -153,7 +163,8 @@ impl Model {
         copy.rules.calendars.clone_from(&self.rules.calendars);
         copy.rules.pauses.clone_from(&self.rules.pauses);
         copy.rules.secrets.clone_from(&self.rules.secrets);
-        copy.access = self.access.clone();
+        copy.rules.teams.clone_from(&self.rules.teams);
+        (copy.access, copy.actual) = (self.access.clone(), Arc::clone(&self.actual));
         copy.owned.clone_from(&self.owned);
         copy.rules.misfire = self.rules.misfire;
         for (label, Limit { max, .. }) in &self.rules.limits {
@@ -176,9 +187,11 @@ impl Model {
             && counts.is_none_or(|(spec, progress)| self.count(&spec.name, progress.counts))
     }
 
-    /// Renames a job that is in no workflow, and whose times do not depend on its name.
+    /// Renames a job, also in its children and in the roles and secrets that name it.
     fn rename(&mut self, context: &mut EntryContext<'_>, from: &JobName, to: &JobName) -> bool {
-        if self.jobs.contains_key(to) || self.executions.open_named(to) > 0 {
+        let is_beyond_quota =
+            !reaches(&self.rules.teams, to.as_str(), from) && self.is_full_of_jobs(to);
+        if is_beyond_quota || self.jobs.contains_key(to) || self.executions.open_named(to) > 0 {
             return false;
         }
         let Some(mut job) = self.jobs.remove(from) else { return false };
@@ -199,9 +212,28 @@ impl Model {
         context.steps.extend([
             Step::RuleEffect(RuleEffect::Renamed(from.clone(), to.clone())),
             Step::Defined { job: from.clone(), revision: None },
-            Step::Defined { job: to.clone(), revision: Some(job.revision) },
         ]);
-        self.jobs.insert(to.clone(), job);
+        self.relate(from, &job.spec.rules().parents, &[]);
+        if job.spec.schedule.contains('~') && !job.spec.is_child() {
+            ask_anew(context, &mut job);
+        }
+        self.define(context, job);
+        for child in self.children_of(from) {
+            let mut child =
+                Job { revision: Revision(context.index.0), ..self.jobs[&child].clone() };
+            let mut rules = child.spec.rules().clone();
+            rules.parents.iter_mut().filter(|it| *it == from).for_each(|it| it.clone_from(to));
+            Arc::make_mut(&mut child.spec).set_rules(rules);
+            self.define(context, child);
+        }
+        let secrets = self.rules.secrets.values_mut().map(|it| &mut Arc::make_mut(it).jobs);
+        let patterns = secrets.chain(self.access.roles.values_mut().map(|it| &mut it.jobs));
+        for names in patterns.filter(|names| names.iter().any(|it| it == from.as_str())) {
+            names.retain(|it| it != to.as_str());
+            names.iter_mut().filter(|it| *it == from.as_str()).for_each(|it| *it = to.to_string());
+        }
+        let secrets = self.rules.secrets.keys().cloned().map(RuleEffect::Secret);
+        context.steps.extend(secrets.map(Step::RuleEffect));
         true
     }
 
@@ -222,11 +254,11 @@ impl Model {
             Definition::Pause(scope, pause) => self.rules.open(scope).is_some() == pause.is_some(),
             Definition::Secret(name, secret) => self.rules.secrets.get(name) == secret.as_ref(),
             Definition::Role(name, role) => self.access.roles.get(name) == role.as_ref(),
-            // Simulated clients change these only one by one.
+            // The checkers `access` and `notices` compare these.
             Definition::Notification(..)
             | Definition::Token(..)
             | Definition::Expelled(..)
-            | Definition::Team(..) => false,
+            | Definition::Team(..) => self.actual.before.item(seen).definition == *seen,
         }
     }
 }

@@ -59,7 +59,13 @@ impl Model {
         if has_past && from > to.as_secs() + 86_400 {
             self.zone_rules.offsets = vec![(i64::MIN, offset)];
             let (index, slot, steps) = (context.index, context.slot, &mut *context.steps);
-            self.follow_zone_rules(&mut EntryContext { index, stamp: to, slot, steps });
+            self.follow_zone_rules(&mut EntryContext {
+                copies: &[],
+                index,
+                stamp: to,
+                slot,
+                steps,
+            });
         }
     }
 

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Stamped;
 
+use crate::check::model::actual::Actual;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::raft::log_entries::hash;
@@ -38,12 +38,11 @@ pub(crate) struct EqualStates {
     /// The state after each of the last entries, oldest first. It is empty if the log is not known
     /// from its beginning. Then the servers are compared with each other.
     recent: VecDeque<State>,
-    /// The last two of them as they are after their passes, if they have one. The checkers get
-    /// these: what users see must not depend on how far a pass has come.
-    after_pass: [Option<State>; 2],
+    /// The last entry, with the states as they are after their passes. The checkers get these: what
+    /// users see must not depend on how far a pass has come.
+    actual: Arc<Actual>,
     is_whole: bool,
-    /// Changes of the history by the last entry.
-    changes: Vec<Change>,
+
     waiting: VecDeque<(usize, State)>,
     samples: BTreeMap<LogIndex, (usize, State)>,
 }
@@ -54,9 +53,9 @@ impl EqualStates {
             states: Count::new("equal states"),
             histories: Count::new("equal histories"),
             recent: VecDeque::from([State::default()]),
-            after_pass: [None, None],
+            actual: Arc::default(),
             is_whole: true,
-            changes: Vec::new(),
+
             waiting: VecDeque::new(),
             samples: BTreeMap::new(),
         }
@@ -66,24 +65,21 @@ impl EqualStates {
     pub(crate) fn give_up_replay(&mut self) {
         self.is_whole = false;
         self.recent.clear();
-        self.after_pass = [None, None];
     }
 
-    /// An entry was committed. `model` includes it, and `steps` are its effects.
+    /// An entry was committed. Returns what the product's code makes of it.
     pub(crate) fn on_entry(
         &mut self,
         judge: &mut Judge,
         (index, entry): (LogIndex, &Stamped),
-        model: &Model,
-        steps: &[Step],
-    ) {
-        let Some(mut applied) = self.recent.back().cloned() else { return };
-        self.changes = applied.apply(index, entry).1;
+    ) -> Option<Arc<Actual>> {
+        let mut applied = self.recent.back().cloned()?;
+        let result = applied.apply(index, entry);
         if is_sampled(index, &applied) {
             self.check_invariants(judge, "the state of the log", &applied);
         }
         let after_pass = applied.has_pass().then(|| applied.after_pass());
-        let state = after_pass.as_ref().unwrap_or(&applied);
+
         if let Some(state) = &after_pass {
             let due = applied.due_until(state.last_stamp() + AHEAD);
             let mut due = due.filter_map(|(_, name)| state.job(name)).map(|job| &job.spec);
@@ -95,6 +91,29 @@ impl EqualStates {
                 )
             });
         }
+        let after = after_pass.unwrap_or_else(|| applied.clone());
+        self.actual = Arc::new(Actual::new(self.actual.after.clone(), after, result));
+        self.recent.push_back(applied);
+        if self.recent.len() > RECENT_MAX {
+            self.recent.pop_front();
+        }
+        while self.waiting.front().is_some_and(|(_, state)| state.applied() <= Some(index)) {
+            if let Some((host, state)) = self.waiting.pop_front() {
+                self.on_state(judge, host, &state);
+            }
+        }
+        Some(Arc::clone(&self.actual))
+    }
+
+    /// The model has applied that entry too, with the effects `steps`.
+    pub(crate) fn on_steps(
+        &mut self,
+        judge: &mut Judge,
+        index: LogIndex,
+        model: &Model,
+        steps: &[Step],
+    ) {
+        let state = &model.actual.after;
         for step in steps {
             match step {
                 Step::Moved { spec, .. } => {
@@ -116,16 +135,6 @@ impl EqualStates {
                 | Step::Decided(_) => {}
             }
         }
-        self.recent.push_back(applied);
-        self.after_pass = [self.after_pass[1].take(), after_pass];
-        if self.recent.len() > RECENT_MAX {
-            self.recent.pop_front();
-        }
-        while self.waiting.front().is_some_and(|(_, state)| state.applied() <= Some(index)) {
-            if let Some((host, state)) = self.waiting.pop_front() {
-                self.on_state(judge, host, &state);
-            }
-        }
     }
 
     /// Has a state check its own indexes and invariants.
@@ -134,17 +143,6 @@ impl EqualStates {
         self.states.check(judge, broken.is_none(), || {
             format!("in {which} at entry {}, {}", say(state.applied()), say(broken))
         });
-    }
-
-    /// Returns the product's state after the last entry, and the changes of the history by that
-    /// entry.
-    pub(crate) fn newest(&self) -> Option<(&State, &[Change])> {
-        Some((self.after_pass[1].as_ref().or(self.recent.back())?, &self.changes))
-    }
-
-    /// Returns the product's state before the last entry.
-    pub(crate) fn previous(&self) -> Option<&State> {
-        self.after_pass[0].as_ref().or(self.recent.iter().nth_back(1))
     }
 
     fn compare_job(

@@ -13,6 +13,7 @@
 use cronclave_core::id::Term;
 use cronclave_core::time::Mono;
 
+use crate::check::model::state::Model;
 use crate::check::nodes::availability::Availability;
 
 /// Time and term of a decision, and the nodes that were available.
@@ -22,6 +23,7 @@ pub(crate) struct DecisionContext<'a> {
     /// The term of the leader that made the decision.
     pub(crate) term: Term,
     pub(crate) availability: &'a Availability,
+    pub(crate) model: &'a Model,
 }
 
 impl DecisionContext<'_> {

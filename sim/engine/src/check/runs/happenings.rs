@@ -54,6 +54,17 @@ impl Happenings {
         } else if let Command::Mark(marked) = command {
             reported.extend(marked.iter().map(|(id, _)| *id));
         }
+        for new in model.actual.records.values().filter(|it| it.node.is_none()) {
+            let has_begun = before.open_execution(new.id).map(|old| old.started_at.is_some());
+            if new.is_approval() && new.outcome.is_open() && has_begun.is_none() {
+                add(new.id, &[Occasion::Approval][..]);
+            } else if new.course.workflow.is_some() && new.started_at.is_some() {
+                reported.insert(new.id);
+                if has_begun == Some(false) {
+                    add(new.id, &[Occasion::Start]);
+                }
+            }
+        }
         for old in reported.into_iter().filter_map(|id| before.open_execution(id)) {
             if old.outcome == Outcome::Claimed && matches!(command, Command::Started { .. }) {
                 add(old.id, &[Occasion::Start]);
@@ -75,12 +86,21 @@ impl Happenings {
                 all.push(Happening { execution: row.id, job, occasions: &[Occasion::Missed] });
             }
         }
+        // A workflow reports for its steps. Which events a declined job has is not checked.
+        for it in &mut all {
+            if model.executions.get(it.execution).is_some_and(|row| row.is_step())
+                && !matches!(it.occasions, [Occasion::Approval | Occasion::Overdue])
+            {
+                it.occasions = &[];
+            }
+        }
+        all.retain(|it| !it.job.as_ref().is_some_and(|job| model.declined.has(job)));
         all
     }
 
     /// Returns the ends of runs.
     fn ends(&mut self, before: &State, model: &Model, steps: &[Step]) -> Vec<Happening> {
-        use Occasion::{Failure, Lost, Recovery, Success};
+        use Occasion::{Failure, Lost, Paused, Recovery, Success};
         let (mut all, mut has_failed) = (Vec::new(), BTreeMap::new());
         for step in steps {
             if let Step::RuleEffect(RuleEffect::Renamed(from, to)) = step {
@@ -98,7 +118,9 @@ impl Happenings {
             let corrected =
                 job.last_group.filter(|(group, _)| *is_corrected && *group == row.group);
             let ended = model.ended_runs.get(id).copied();
-            let Some(ends) = ended.or(corrected.map(|(_, ends)| ends)) else { continue };
+            let Some((ends, is_paused)) = ended.or(corrected.map(|(_, ends)| (ends, false))) else {
+                continue;
+            };
             let is_good = ends.succeeded > 0 && ends.failed == 0;
             let was_bad = has_failed.insert(&row.job, !is_good).unwrap_or_else(|| {
                 let status = before.job(&row.job).map(|job| job.status);
@@ -117,6 +139,8 @@ impl Happenings {
             let occasions: &[Occasion] = match (is_good, was_bad) {
                 (true, true) => &[Recovery, Success],
                 (true, false) => &[Success],
+                (false, _) if is_paused && row.outcome == Outcome::Lost => &[Paused, Lost, Failure],
+                (false, _) if is_paused => &[Paused, Failure],
                 (false, _) if row.outcome == Outcome::Lost => &[Lost, Failure],
                 (false, _) => &[Failure],
             };

@@ -4,8 +4,6 @@
 
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::execution::Outcome;
-use cronclave_core::jobs::execution_totals::Totals;
-use cronclave_core::jobs::job::Job as Shown;
 use cronclave_core::jobs::run_status::JobStatus;
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
@@ -25,27 +23,6 @@ fn status_of(job: &Job) -> JobStatus {
         (true, false) => JobStatus::Success,
         (true, true) => JobStatus::PartiallyFailed,
         (false, _) => JobStatus::Failed,
-    }
-}
-
-impl Ends {
-    /// Returns the totals that the product shows.
-    fn of(shown: &Totals) -> Self {
-        let Totals { succeeded, failed, lost, cancelled, .. } = *shown;
-        Self { succeeded, failed, lost, cancelled }
-    }
-}
-
-impl RunCounts {
-    /// Returns the counters that the product shows for a job.
-    fn of(shown: &Shown) -> Self {
-        Self {
-            ends: Ends::of(&shown.totals),
-            succeeded: shown.success_count,
-            failed: shown.error_count,
-            last_success: shown.last_success,
-            last_error: shown.last_error,
-        }
     }
 }
 
@@ -100,7 +77,7 @@ impl JobCounters {
         steps: &[Step],
         id: ExecutionId,
     ) {
-        let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs));
+        let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs) && !row.is_step());
         let Some(row) = row.filter(|_| state.level() >= Level::PROBLEMS) else { return };
         let is_last = |job: &&Job| job.last_group.is_some_and(|(group, _)| group == row.group);
         let Some(job) = model.jobs.get(&row.job).filter(is_last) else { return };

@@ -24,6 +24,7 @@ use super::ledger_end::BOOKED_MAX;
 use super::targets::Wants;
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::Actual;
 use crate::check::model::cluster_rules::has_label;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
@@ -90,7 +91,7 @@ impl JobRules {
             Some(job)
         });
         self.workflows.on_entry(judge, applied, defined);
-        for row in model.executions.made_by(applied.index) {
+        for row in model.executions.made_by(applied.index).filter(|row| row.copy.is_none()) {
             let (theirs, time) = (applied.find(row.id), model.workflows.time_of(row));
             let holds = theirs.is_some_and(|theirs| row.is_like(theirs) && theirs.time() == time);
             if let Some(rule) = rule_of(model, row).or((!holds).then_some(Rule::Queue)) {
@@ -144,6 +145,16 @@ impl JobRules {
     /// Compares the limits, with the runs that count for them, and the pauses.
     fn compare_rules(&mut self, judge: &mut Judge, applied: &AppliedEntry<'_>, model: &Model) {
         for (label, max, count) in applied.state.limits().iter() {
+            let Actual { before, records, .. } = &*model.actual;
+            let has_grown = before.limits().iter().any(|it| it.0 == label && it.2 < count);
+            let is_kept =
+                count <= max || !has_grown || records.values().any(|it| it.course.is_forced);
+            self.check(judge, Rule::Limit, is_kept, || {
+                format!(
+                    "entry {} starts run {count} of the {max} that {label} allows",
+                    applied.index
+                )
+            });
             let ours = model.rules.limits.get(label);
             let ours = ours.map(|limit| (limit.max, limit.runs.len()));
             self.check(judge, Rule::Limit, ours == Some((max, count as usize)), || {
@@ -280,7 +291,10 @@ impl JobRules {
         }
         self.free.retain(|id, _| model.executions.waiting(*id).is_some());
         for row in model.executions.all_waiting() {
-            if row.not_before <= model.last_stamp && model.blocker_of(row).is_none() {
+            if row.not_before <= model.last_stamp
+                && model.blocker_of(row).is_none()
+                && !model.is_at_quota(&row.job)
+            {
                 self.free.entry(row.id).or_insert(at);
             } else {
                 self.free.remove(&row.id);
@@ -365,18 +379,28 @@ impl JobRules {
 }
 
 /// Returns whether a node that can run a waiting execution is well.
-fn has_node(
+pub(crate) fn has_node(
     model: &Model,
     availability: &Availability,
     row: &ExpectedExecution,
     is_well: impl Fn(NodeId) -> bool,
 ) -> bool {
-    let Some(spec) = model.jobs.get(&row.job).map(|job| &job.spec) else { return false };
+    let Some(spec) = model.spec_of(row) else { return false };
+    let is_approval = row.copy.as_ref().is_some_and(|it| it.is_approval());
+    if is_approval || row.is_rerun() || (spec.is_workflow() && row.attempt == 1) {
+        // The leader alone ends this wait.
+        return availability.up().any(|(id, _)| is_well(id));
+    }
     let Some(wants) = Wants::of(spec) else { return false };
     let name = |id| availability.profile_of(id).map(|node| &node.name);
     let may_run = |id| wants.most.is_some() || row.wants.is_none_or(|own| name(own) == name(id));
-    let mut nodes = availability.up().filter(|(id, node)| wants.fits(node) && may_run(*id));
-    nodes.any(|(id, _)| is_well(id))
+    let nodes = || {
+        availability
+            .up()
+            .filter(|(id, node)| wants.can_have(model, node) && may_run(*id) && is_well(*id))
+    };
+    let mut required = row.copy.iter().flat_map(|it| it.required_nodes());
+    nodes().next().is_some() && required.all(|name| nodes().any(|(_, node)| node.name == *name))
 }
 
 /// Returns the rule that applies to a run of this job; `None` if there is none.

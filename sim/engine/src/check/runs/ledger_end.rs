@@ -132,7 +132,7 @@ impl Ledger {
                 let heard = if end.is_heard { "seen by its node" } else { "not seen by its node" };
                 is_late.then(|| format!("{id} ended at {}, {heard}", end.at))
             }
-            None if self.starts.contains_key(&id) => None,
+            None if self.starts.contains_key(&id) || model.executions.waits_on_node(row) => None,
             None => {
                 let opened = *self.opened.get(&id)?;
                 let is_due = row.not_before + BOOKED_MAX < wall;
@@ -171,7 +171,9 @@ impl Ledger {
             let was_forgotten = row.outcome == Outcome::Lost && fell;
             let was_ended = row.outcome == Outcome::Cancelled && outcome == Outcome::Failed;
             let was_ended = was_ended && row.cancelled.is_some();
-            let kept = row.outcome == outcome || was_forgotten || was_ended;
+            // A step fails without the results that it has declared.
+            let lacks_results = row.is_step() && row.exit_code == Some(0);
+            let kept = row.outcome == outcome || lacks_results || was_forgotten || was_ended;
             self.count.check(judge, kept, || {
                 format!(
                     "{id} ended on n{} as {}, but is recorded as {row:?}",
@@ -192,6 +194,8 @@ impl Ledger {
         for row in model.executions.all() {
             let (start, end) = (self.starts.get(&row.id), self.ends.get(&row.id));
             let holds = match row.outcome {
+                // The run of a workflow, or a step that needs no process.
+                _ if row.node.is_none() => true,
                 Outcome::Succeeded => {
                     start.is_some() && end.is_some_and(|end| end.outcome == Outcome::Succeeded)
                 }
@@ -255,7 +259,9 @@ impl Ledger {
         for (id, found) in shown {
             let known = model.executions.get(id);
             let later = known.is_some_and(|row| {
-                row.closed_by.max(row.forgotten_by) > upto || !row.is_of(&model.jobs)
+                row.closed_by.max(row.forgotten_by) > upto
+                    || !row.is_of(&model.jobs)
+                    || row.is_rerun()
             });
             self.count.check(judge, later, || {
                 format!("n{} shows {found:?}, but the log says {known:?}", host + 1)

@@ -8,6 +8,7 @@
 //! This holds for each recipient of mail: one that accepts mail in the end gets each notification,
 //! and none gets it again only because another was deferred.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_core::planted::stress::{Limit, limit};
-use cronclave_core::state::State;
+
 use cronclave_core::state::command::{ClusterRule, Command};
 use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::time::Mono;
@@ -25,6 +26,8 @@ use super::happenings::Happening;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::cluster_rules::has_label;
+use crate::check::model::state::Model;
+use crate::check::model::teams::{is_named, reaches};
 use crate::check::observations::Receipt;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -112,15 +115,15 @@ impl Notifications {
         Self { count: Count::new("notices"), rules: BTreeMap::new(), elections: Vec::new() }
     }
 
-    /// An entry with these events was applied to the state `before`.
+    /// An entry with these events was applied.
     pub(crate) fn on_entry(
         &mut self,
         judge: &mut Judge,
         coverage: &mut Coverage,
-        (before, applied): (&State, &AppliedEntry<'_>),
+        (model, applied): (&Model, &AppliedEntry<'_>),
         (command, happenings): (&Command, &[Happening]),
     ) {
-        for (name, old) in before.outlets() {
+        for (name, old) in model.actual.before.outlets() {
             let deliveries = self.rules.entry(name.clone()).or_default();
             let new = applied.state.outlet(name).map(Arc::as_ref);
             for Happening { execution, job, occasions } in happenings {
@@ -129,13 +132,25 @@ impl Notifications {
                     deliveries.optional.extend(keys.map(|occasion| (*execution, *occasion)));
                     continue;
                 };
-                if let Some(occasion) = keys.next().filter(|_| covers(&old.rule, &job.spec)) {
+                if let Some(occasion) = keys.next().filter(|_| {
+                    covers(&old.rule, &job.spec)
+                        && reaches(&model.rules.teams, name, &job.spec.name)
+                }) {
                     let key = (*execution, *occasion);
                     deliveries.due.insert(key, (job.spec.name.clone(), judge.at));
                     deliveries.unsent.insert(key);
                 }
             }
-            let is_saved = saved_rule(command) == Some(name);
+            let added = new.into_iter().flat_map(|it| it.waiting.iter().rev());
+            let added = added.take_while(|it| it.at == model.last_stamp);
+            for notice in added.filter(|it| model.declined.has(&it.job)) {
+                if let Entry::Vacant(free) = deliveries.due.entry(notice.id()) {
+                    free.insert((notice.job.clone(), judge.at));
+                    deliveries.unsent.insert(notice.id());
+                }
+            }
+            let is_saved =
+                saved_rule(command) == Some(name) || new.is_none_or(|it| it.rule != old.rule);
             if is_saved && queued(old).next().is_some() {
                 deliveries.changes.push(judge.at);
                 coverage.note(match new {
@@ -231,12 +246,9 @@ fn saved_rule(command: &Command) -> Option<&String> {
     Some(name)
 }
 
-/// Returns whether a rule is for a job. Simulated patterns have `*` only at their end.
+/// Returns whether a rule is for a job.
 fn covers(rule: &Notify, spec: &JobSpec) -> bool {
-    let is_named = |pattern: &String| match pattern.strip_suffix('*') {
-        Some(prefix) => spec.name.as_str().starts_with(prefix),
-        None => spec.name.as_str() == pattern,
-    };
+    let is_named = |pattern: &String| is_named(pattern, spec.name.as_str());
     (rule.jobs.is_empty() || rule.jobs.iter().any(is_named))
         && (rule.labels.is_empty() || rule.labels.iter().any(|label| has_label(spec, label)))
 }

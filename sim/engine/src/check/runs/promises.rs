@@ -60,7 +60,8 @@ impl Promises {
         let is_outside = row.due < pause.from || pause.until.is_some_and(|until| until <= row.due);
         let has_waited = row.id.claim < applied.index;
         let is_on_time = row.trigger == Trigger::Schedule && is_outside && !has_waited;
-        let is_allowed = row.course.is_forced || row.attempt > 1 || is_on_time;
+        let is_allowed =
+            row.course.is_forced || row.attempt > 1 || row.course.step.is_some() || is_on_time;
         self.pauses.check(judge, is_allowed, || {
             format!("entry {} starts {row:?} during {pause:?}", applied.index)
         });
@@ -74,7 +75,7 @@ impl Promises {
         row: &Execution,
     ) {
         let had_run = before.open_execution(row.id).is_some() && row.node.is_some();
-        let job = before.job(&row.job).filter(|_| had_run && row.outcome == Outcome::Failed);
+        let job = before.job_of(row).filter(|_| had_run && row.outcome == Outcome::Failed);
         let Some(job) = job.filter(|_| !row.is_spare()) else { return };
         let is_next = |next: &Execution| {
             (next.course.after, next.group, next.attempt)

@@ -63,6 +63,8 @@ impl Cause {
         let causes = [
             ("misfire grace", Self::TooLate),
             ("no node", Self::NoNode),
+            ("is drained", Self::NoNode),
+            ("max-runs", Self::NoNode),
             ("too many late runs", Self::TooManyWait),
             ("was changed before", Self::Changed),
             ("concurrency forbid", Self::Forbidden),
@@ -333,7 +335,15 @@ mod tests {
         let span = Span { first: due, last: due, count: 1 };
         let decision = Decision { claim, spec: job, ..decision_of(span) };
         let term = if late == 31 { Term(2) } else { Term(1) };
-        wrong_in(&DecisionContext { at: at(100), term, availability: &availability }, &decision)
+        wrong_in(
+            &DecisionContext {
+                at: at(100),
+                term,
+                model: &Default::default(),
+                availability: &availability,
+            },
+            &decision,
+        )
     }
 
     fn miss(reason: &str) -> Plan {

@@ -162,7 +162,7 @@ pub(crate) fn duties(
             _ if !runs(node) => Some(Duty::GiveUp(id)),
             _ if !is_well(node) => None,
             (_, true) => Some(Duty::Record(id)),
-            (false, false) => Some(Duty::Start(id)),
+            (false, false) => (!model.executions.waits_on_node(row)).then_some(Duty::Start(id)),
             (true, false) => None,
         }
     });

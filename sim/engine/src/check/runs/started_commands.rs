@@ -17,6 +17,7 @@ use cronclave_core::jobs::wildcard::matches;
 
 use crate::check::model::state::Model;
 use crate::check::model::steps::{RuleEffect, Step};
+use crate::check::model::teams::reaches;
 use crate::check::observations::Start;
 use crate::check::raft::log_entries::hash;
 use crate::check::violations::{Count, Judge, Verdict};
@@ -77,6 +78,11 @@ impl StartedCommands {
     /// A process starts. The run ledger checks executions that the log does not know.
     pub(crate) fn on_start(&mut self, judge: &mut Judge, model: &Model, start: &Start) {
         let Some(row) = model.executions.get(start.execution) else { return };
+        self.check_secrets(judge, model, start);
+        // The checker `steps` knows the version that a step has to run.
+        if row.is_step() {
+            return;
+        }
         let names: BTreeSet<&JobName> = row.earlier_names.iter().chain([&row.job]).collect();
         let all = names.into_iter().filter_map(|name| self.defined.get(name)).flatten();
         let is_renamed = !row.earlier_names.is_empty();
@@ -102,12 +108,11 @@ impl StartedCommands {
         self.count.check(judge, row.attempt == start.attempt, || {
             format!("{start:?} is attempt {} according to the log", row.attempt)
         });
-        self.check_secrets(judge, start);
     }
 
     /// Checks that each secret has a value that it had at some time since the claim, and that the
     /// job can use it.
-    fn check_secrets(&mut self, judge: &mut Judge, start: &Start) {
+    fn check_secrets(&mut self, judge: &mut Judge, model: &Model, start: &Start) {
         let named: BTreeSet<&str> = start.config.values().flat_map(|text| names(text)).collect();
         let more = start.secrets.keys().find(|name| !named.contains(name.as_str()));
         self.count.check(judge, more.is_none(), || {
@@ -126,7 +131,9 @@ impl StartedCommands {
                 secret.as_ref().filter(may_use).map(|secret| &secret.sealed) == told
             };
             let is_good = all[claimed.saturating_sub(1)..].iter().any(is_it);
-            self.count.check(judge, is_good, || {
+            // The checker `teams` sees to it that it is withheld.
+            let is_withheld = told.is_none() && !reaches(&model.rules.teams, name, &start.job);
+            self.count.check(judge, is_good || is_withheld, || {
                 format!("{start:?} gets {told:?} as the secret {name}, which was {all:?}")
             });
         }

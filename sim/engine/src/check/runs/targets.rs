@@ -44,6 +44,7 @@ pub(crate) struct Targets {
 /// The nodes that a job requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wants<'a> {
+    spec: &'a JobSpec,
     tags: Vec<(&'a str, &'a str)>,
     /// The most nodes that run it; `None` for all.
     pub(crate) most: Option<usize>,
@@ -52,7 +53,7 @@ pub(crate) struct Wants<'a> {
 impl<'a> Wants<'a> {
     /// Reads the tags of a job. Returns `None` if no node can ever match.
     pub(crate) fn of(spec: &'a JobSpec) -> Option<Self> {
-        let mut wants = Self { tags: Vec::new(), most: None };
+        let mut wants = Self { spec, tags: Vec::new(), most: None };
         for (key, value) in &spec.tags {
             let mut parts = value.splitn(2, ':');
             wants.tags.push((key, parts.next().unwrap_or_default()));
@@ -68,10 +69,15 @@ impl<'a> Wants<'a> {
         self.tags.iter().all(|(key, value)| bears(node, key, value))
     }
 
+    /// Returns whether a node matches, and nothing can keep the job from it.
+    pub(crate) fn can_have(&self, model: &Model, node: &NodeProfile) -> bool {
+        self.fits(node) && model.admits(&node.name, self.spec, self.most)
+    }
+
     /// Returns the matching nodes that every working leader knows to be available.
     pub(crate) fn surely_met(&self, context: &DecisionContext<'_>) -> BTreeSet<NodeId> {
         let there = context.availability.surely_there(context.at);
-        there.filter(|(_, node)| self.fits(node)).map(|(id, _)| id).collect()
+        there.filter(|(_, node)| self.can_have(context.model, node)).map(|(id, _)| id).collect()
     }
 }
 
@@ -98,7 +104,11 @@ impl Targets {
         context: &DecisionContext<'_>,
         decision: &Decision,
     ) {
-        let Plan::Run(targets) = &decision.claim.plan else { return };
+        // Only the steps of a workflow need nodes.
+        let (Plan::Run(targets), false) = (&decision.claim.plan, decision.spec.is_workflow())
+        else {
+            return;
+        };
         let (spec, due) = (&decision.spec, decision.claim.due);
         let wrong = wrong_in(context, spec, targets);
         self.count.check(judge, wrong.is_none(), || {
@@ -121,6 +131,7 @@ impl Targets {
     ) {
         let (Plan::Run(targets), spec) = (&decision.claim.plan, &decision.spec) else { return };
         let can_wait = decision.knows_late
+            && !spec.is_workflow()
             && decision.claim.trigger == Trigger::Schedule
             && decision.late_by() + URGENT < decision.lateness.grace;
         let is_fresh =
@@ -130,7 +141,9 @@ impl Targets {
             return;
         };
         let there = context.availability.surely_there(context.at);
-        let known = there.filter(|(_, node)| wants.fits(node) && state.node(&node.name).is_some());
+        let known = there.filter(|(_, node)| {
+            wants.can_have(context.model, node) && state.node(&node.name).is_some()
+        });
         let least = known.count().min(wants.most.unwrap_or(usize::MAX));
         self.count.check(judge, targets.len() >= least, || {
             let (name, due, count) = (&spec.name, decision.claim.due, targets.len());
@@ -272,7 +285,12 @@ mod tests {
 
     fn wrong(tags: &[(&str, &str)], on: &[u64]) -> Option<String> {
         let availability = cluster();
-        let context = DecisionContext { at: LATER, term: Term(1), availability: &availability };
+        let context = DecisionContext {
+            at: LATER,
+            term: Term(1),
+            availability: &availability,
+            model: &Model::default(),
+        };
         let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let spec = JobSpec { tags: tags.collect(), ..spec("a", "@manually") };
         let target =

@@ -69,12 +69,14 @@ impl WorkflowRuns {
             return;
         }
         for change in applied.changes {
-            if let Change::Put(row) = change {
+            if let Change::Put(row) = change
+                && row.course.step.is_none()
+            {
                 self.on_record(state, row);
             }
         }
         for row in state.waiting().filter(|row| row.id.claim == applied.index) {
-            if row.trigger == Trigger::Parent {
+            if row.trigger == Trigger::Parent && row.course.step.is_none() {
                 self.check_start(judge, state, row);
             }
         }
@@ -91,6 +93,8 @@ impl WorkflowRuns {
         *self.ended.entry(key.clone()).or_default() |= row.outcome == Outcome::Succeeded;
         // A run by hand that is refused is an answer to its client, and no run of the workflow.
         let is_refused = row.trigger == Trigger::Manual && row.node.is_none();
+        let is_refused =
+            is_refused || row.course.request.as_ref().is_some_and(|it| it.is_without_children);
         if parents_of(state, &row.job).is_empty() && !is_refused && !self.begun.contains_key(&key) {
             self.begun.insert(key.clone(), row.group.claim);
             self.unchecked.insert(key);

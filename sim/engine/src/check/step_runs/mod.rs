@@ -19,7 +19,6 @@ mod rounds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave_core::history::change::Change;
 use cronclave_core::id::ExecutionId;
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::Concurrency;
@@ -27,12 +26,13 @@ use cronclave_core::jobs::run_values::Values;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped};
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
-use cronclave_core::time::{Mono, Wall};
+use cronclave_core::time::Wall;
 
 use self::processes::Processes;
 use self::requests::Requests;
 use self::rounds::Round;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::Actual;
 use crate::check::violations::{Count, Judge, Verdict};
 
 #[derive(Debug)]
@@ -53,8 +53,6 @@ pub(crate) struct StepRuns {
 /// What is known of a run.
 #[derive(Debug)]
 struct Run {
-    /// When it was created or last repeated.
-    since: Mono,
     /// The time and the parameters with which it was created.
     time: Wall,
     params: Values,
@@ -76,23 +74,20 @@ impl StepRuns {
         }
     }
 
-    /// A log entry was applied to the state `before`.
+    /// A log entry was applied.
     pub(crate) fn on_entry(
         &mut self,
         judge: &mut Judge,
-        (before, applied): (&State, &AppliedEntry<'_>),
+        (actual, applied): (&Actual, &AppliedEntry<'_>),
         entry: &Stamped,
     ) {
-        let ended = applied.changes.iter().filter_map(|change| match change {
-            Change::Put(record) => Some(record),
-            Change::Forget(_) | Change::Did(_) | Change::Rename { .. } => None,
-        });
-        let is_changed = |it: &&Arc<Execution>| {
-            self.records.get(&it.id).is_none_or(|known| !Arc::ptr_eq(known, it))
-        };
-        let changed = ended.chain(applied.state.open().filter(is_changed));
+        let (open, ended): (Vec<_>, Vec<_>) =
+            actual.records.values().partition(|it| it.outcome.is_open());
+        let changed = ended.into_iter().chain(open);
         let (steps, runs): (Vec<_>, Vec<_>) = changed.partition(|it| it.course.step.is_some());
-        self.note_cancels(before, &entry.command);
+        if let Command::Run(_) | Command::Cancel { .. } = entry.command {
+            self.note_cancels(&actual.before, &entry.command);
+        }
         for record in &runs {
             self.on_run(judge, applied.state, record);
         }
@@ -102,12 +97,15 @@ impl StepRuns {
                 self.check_end(judge, record);
             }
         }
-        for id in &self.active {
-            self.count.check(judge, applied.state.open_execution(*id).is_some(), || {
-                format!("the active run {id} is gone after entry {}", applied.index)
+        let touched: BTreeSet<ExecutionId> = actual.records.values().map(|it| it.run()).collect();
+        for id in touched.intersection(&self.active) {
+            let job = applied.state.open_execution(*id).and_then(|it| applied.state.job(&it.job));
+            let mut open = job.into_iter().flat_map(|job| applied.state.open_of(job));
+            self.count.check(judge, open.any(|it| it.run() == *id && it.id != *id), || {
+                format!("the active run {id} has no open step after entry {}", applied.index)
             });
         }
-        self.check_requests(judge, (before, applied), entry);
+        self.check_requests(judge, (actual, applied), entry);
     }
 
     /// Notes which executions a command cancels, and whether it is the second time for a run.
@@ -135,7 +133,6 @@ impl StepRuns {
         self.check_result(judge, record);
         let (id, job) = (record.run(), state.job(&record.job));
         let run = self.runs.entry(id).or_insert_with(|| Run {
-            since: judge.at,
             time: record.time(),
             params: record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default(),
             at_once: None,
@@ -151,10 +148,7 @@ impl StepRuns {
         if !run.rounds.contains_key(&progress.round) {
             let round = match run.rounds.values().last() {
                 None => Round::first(job.spec.rules().steps.clone(), job.revision),
-                Some(earlier) => {
-                    run.since = judge.at;
-                    earlier.repeated(progress)
-                }
+                Some(earlier) => earlier.repeated(progress),
             };
             run.rounds.insert(progress.round, round);
         }
@@ -181,16 +175,6 @@ impl StepRuns {
                 )
             });
         }
-    }
-
-    /// Returns a run that was created or repeated before `end`, and has not ended.
-    pub(crate) fn unended(&self, state: &State, end: Mono) -> Option<String> {
-        let is_old = |id| self.runs.get(&id).is_some_and(|run| run.since <= end);
-        let newest = state.open().filter(|it| is_old(it.run())).last()?;
-        let Execution { id, job, outcome, node, .. } = &**newest;
-        let (run, outcome) = (newest.run(), outcome.as_str());
-        let open: Vec<_> = state.open().filter(|it| it.job == *job).take(8).collect();
-        Some(format!("run {run} of {job} has not ended: {id} is {outcome} on {node:?}: {open:?}"))
     }
 
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {

@@ -74,12 +74,13 @@ impl StepRuns {
         }
     }
 
-    /// Checks that a recorded success on a node is that of its process, with its results.
+    /// Checks that a recorded success on a node has the results of its process.
     pub(super) fn check_result(&mut self, judge: &mut Judge, record: &Execution) {
-        if record.outcome == Outcome::Succeeded && record.node.is_some() {
-            let given = self.processes.given.get(&record.id);
+        if record.outcome == Outcome::Succeeded
+            && let Some(given) = self.processes.given.get(&record.id)
+        {
             let kept = record.course.results.as_deref().cloned().unwrap_or_default();
-            let wrong = (given != Some(&kept))
+            let wrong = (*given != kept)
                 .then(|| format!("has succeeded with {kept:?}, but its process with {given:?}"));
             self.report(judge, record, wrong);
         }

@@ -21,6 +21,7 @@ use cronclave_core::time::Wall;
 
 use super::StepRuns;
 use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::Actual;
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::Judge;
 
@@ -48,7 +49,9 @@ struct Times {
 
 impl StepRuns {
     pub(crate) fn on_asked(&mut self, op: OpId, request: &Request) {
-        if let Request::Write(Write::RunAs(_, options)) = request {
+        if let Request::Write(Write::RunAs(_, options))
+        | Request::WriteBy(_, Write::RunAs(_, options)) = request
+        {
             self.requests.asked.insert(op, Arc::clone(options));
         }
     }
@@ -85,17 +88,16 @@ impl StepRuns {
     pub(super) fn check_requests(
         &mut self,
         judge: &mut Judge,
-        (before, applied): (&State, &AppliedEntry<'_>),
+        (actual, applied): (&Actual, &AppliedEntry<'_>),
         entry: &Stamped,
     ) {
-        if let Command::Run(command) = &entry.command {
-            let result = before.clone().apply(applied.index, entry).0;
-            self.on_plan(applied.index, command, &result);
+        if let (Command::Run(command), Some(result)) = (&entry.command, &actual.answer) {
+            self.on_plan(applied.index, command, result);
         }
         let is_first = |it: &&Arc<Execution>| it.id == it.run() && it.trigger == Trigger::Manual;
-        let created: BTreeMap<_, _> =
-            applied.created().filter(is_first).map(|it| (it.id, it)).collect();
-        for record in created.into_values() {
+        for record in
+            actual.records.values().filter(|it| it.id.claim == applied.index).filter(is_first)
+        {
             let wrong = match record.backfill() {
                 Some(backfill) => self.requests.on_backfill_run(backfill, record),
                 None => self.requests.on_run_by_hand(record, &entry.command),
@@ -108,7 +110,7 @@ impl StepRuns {
         }
         for backfill in applied.state.backfills() {
             let Some(times) = self.requests.backfills.get_mut(&backfill.id) else { continue };
-            let wrong = times.wrong((before, applied.state), backfill, &entry.command);
+            let wrong = times.wrong((&actual.before, applied.state), backfill, &entry.command);
             self.count.check(judge, wrong.is_none(), || {
                 let (id, job, index) = (backfill.id, &backfill.plan.job, applied.index);
                 format!("backfill {id} of {job} {} after entry {index}", wrong.unwrap_or_default())

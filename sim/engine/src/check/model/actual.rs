@@ -1,0 +1,153 @@
+//! What the reference model takes from the product: [`Actual`].
+//!
+//! The model leaves a few choices open. It takes them from the product, and predicts all that
+//! follows from them. Another checker judges each of these choices:
+//!
+//! | choice | checker |
+//! |---|---|
+//! | the executions of steps, and the result of their run | `steps` |
+//! | the runs of a job with a backfill or a rerun: see [`declined`](super::declined) | `steps` |
+//! | whether slots or a drain hold a run back; when failures pause a job | `fleet` |
+//! | whether a quota holds a run back, and what a member of a team may change | `teams` |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName, NodeName};
+use cronclave_core::jobs::execution::{Execution, Outcome, Target};
+use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::nodes::KnownNode;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::state::State;
+use cronclave_core::state::command_result::{Applied, Reject};
+
+use super::state::Model;
+use super::steps::EntryContext;
+use super::teams::{is_for, team_of};
+
+/// A leader may have decided by drains and teams that were changed this long ago.
+const OUTDATED_FOR: Duration = Duration::from_secs(3);
+
+/// One entry as the product has applied it.
+#[derive(Debug, Default)]
+pub(crate) struct Actual {
+    pub(crate) before: State,
+    pub(crate) after: State,
+    pub(crate) answer: Option<Applied>,
+    pub(crate) changes: Vec<Change>,
+    /// The executions that it has created, changed or ended.
+    pub(crate) records: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// The executions that are no longer open.
+    pub(super) closed: Vec<ExecutionId>,
+}
+
+impl Actual {
+    pub(crate) fn new(before: State, after: State, result: (Applied, Vec<Change>)) -> Self {
+        let (answer, changes) = result;
+        let (mut records, mut closed) = (BTreeMap::new(), Vec::new());
+        for change in &changes {
+            if let Change::Put(record) = change {
+                records.insert(record.id, Arc::clone(record));
+            }
+        }
+        let mut old = before.open().peekable();
+        for new in after.open() {
+            closed.extend(std::iter::from_fn(|| old.next_if(|it| it.id < new.id)).map(|it| it.id));
+            if !old.next_if(|it| it.id == new.id).is_some_and(|it| Arc::ptr_eq(it, new)) {
+                records.insert(new.id, Arc::clone(new));
+            }
+        }
+        closed.extend(old.map(|it| it.id));
+        Self { before, after, answer: Some(answer), changes, records, closed }
+    }
+
+    pub(super) fn refusal(&self) -> Option<Reject> {
+        let Some(Applied::Rejected(reject)) = self.answer else { return None };
+        Some(reject)
+    }
+}
+
+impl Model {
+    /// Returns whether the team of a job has a quota of runs.
+    pub(crate) fn has_quota(&self, job: &JobName) -> bool {
+        let team = team_of(&self.rules.teams, job.as_str());
+        team.is_some_and(|(_, it)| it.quotas.runs.or(it.quotas.runs_per_minute).is_some())
+    }
+
+    /// Returns whether the team of a job is shown to have used up a quota of runs.
+    pub(crate) fn is_at_quota(&self, job: &JobName) -> bool {
+        team_of(&self.rules.teams, job.as_str()).is_some_and(|(name, team)| {
+            let used = self.actual.after.usage(name, self.last_stamp);
+            team.quotas.runs.is_some_and(|most| used.runs >= most)
+                || team.quotas.runs_per_minute.is_some_and(|most| used.runs_this_minute >= most)
+        })
+    }
+
+    /// Returns whether the product has skipped the next execution of a job for a quota.
+    pub(super) fn is_beyond_quota(&self, context: &EntryContext<'_>, job: &JobName) -> bool {
+        let next = self.actual.records.get(&context.next_id());
+        self.has_quota(job)
+            && next.is_some_and(|it| it.outcome == Outcome::Skipped && it.reason.contains("team"))
+    }
+
+    /// Returns whether the product has not started an execution on `targets`, and there is a quota,
+    /// a drain, a number of slots or an order of turns that can be the cause.
+    pub(super) fn is_held(&self, id: ExecutionId, spec: &JobSpec, targets: &[Target]) -> bool {
+        let record = self.actual.records.get(&id).or(self.actual.after.open_execution(id));
+        let mut nodes = targets.iter().filter_map(|it| self.actual.before.known_node(&it.name));
+        record.is_some_and(|it| it.node.is_none() && it.started_at.is_none())
+            && (self.has_quota(&spec.name)
+                || nodes.any(|it| it.drain.is_some() || it.profile.max_runs.is_some())
+                || (self.rules.is_limited(spec) && !self.knows_queue_of(spec)))
+    }
+
+    /// Returns whether the model knows which runs come before one of this job at its limits.
+    pub(super) fn knows_queue_of(&self, spec: &JobSpec) -> bool {
+        !self.declined.is_in_entry && team_of(&self.rules.teams, spec.name.as_str()).is_none()
+    }
+
+    /// Pauses a job whose run has failed, and returns true, if it asks for that and the product has.
+    pub(super) fn pause_if_failing(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        job: &JobName,
+    ) -> bool {
+        let scope = Scope::Job(job.clone());
+        self.jobs.get(job).is_some_and(|job| job.spec.rules().pause_after_failures.is_some())
+            && self.actual.after.pauses().get(&scope).is_some()
+            && self.rules.open(&scope).is_none()
+            && self.pause(context, &scope, None)
+    }
+
+    /// An entry may change drains, slots or, with `is_of_teams`, whose jobs the nodes run.
+    pub(super) fn change_nodes(&mut self, is_of_teams: bool) {
+        let until = self.rules.at + OUTDATED_FOR;
+        let is_special = |it: &KnownNode| is_shunned(it) || it.profile.max_runs.is_some();
+        let nodes = self.actual.before.known_nodes().filter(|it| is_special(it));
+        self.unsettled.extend(nodes.map(|it| (Some(it.profile.name.clone()), until)));
+        self.unsettled.extend(is_of_teams.then_some((None, until)));
+    }
+
+    /// Returns whether no team, drain or lack of slots can keep a run of a job from a node. `count`
+    /// is the number of nodes that it needs, if not all.
+    pub(crate) fn admits(&self, node: &NodeName, spec: &JobSpec, count: Option<usize>) -> bool {
+        let (state, known) = (&self.actual.after, self.actual.after.known_node(node));
+        let max = known.and_then(|it| it.profile.max_runs);
+        let has_room = match count {
+            None => max.is_none_or(|max| spec.slots() <= max),
+            Some(1) => max.is_none(),
+            Some(_) => state.known_nodes().all(|it| it.profile.max_runs.is_none()),
+        };
+        let is_settled = |key| self.unsettled.get(&key).is_none_or(|until| *until < self.rules.at);
+        has_room
+            && !known.is_some_and(|it| is_shunned(it))
+            && [None, Some(node.clone())].into_iter().all(is_settled)
+            && is_for(&self.rules.teams, node.as_str(), &spec.name)
+    }
+}
+
+fn is_shunned(node: &KnownNode) -> bool {
+    node.drain.is_some() || node.avoided.is_some() || !node.profile.runs_jobs
+}

@@ -1,0 +1,183 @@
+//! The executions that the reference model copies instead of predicting them: [`Declined`].
+//!
+//! These are the executions of steps, and those of a declined job. A job is declined while it has a
+//! backfill or a rerun. If it has parents or children then, or when it is renamed, all these jobs
+//! are declined until they are deleted. Their definitions and scheduled times are still predicted,
+//! and a copy is compared with processes, histories and answers like any other execution.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
+use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
+use cronclave_core::state::State;
+use cronclave_core::state::command::Command;
+
+use super::executions::ExpectedExecution;
+use super::run_counts::{Days, Ends, Group, RunCounts};
+use super::state::Model;
+use super::steps::{EntryContext, RuleEffect, Step};
+
+/// See the [module](self).
+#[derive(Debug, Default)]
+pub(crate) struct Declined {
+    /// The jobs, each with whether it has had parents or children since.
+    jobs: BTreeMap<JobName, bool>,
+    /// All that were ever declined, with the entries that created them.
+    pub(crate) ever: BTreeSet<(JobName, LogIndex)>,
+    /// Whether the last entry has changed a copy.
+    pub(super) is_in_entry: bool,
+}
+
+impl Declined {
+    pub(crate) fn has(&self, job: &JobName) -> bool {
+        self.jobs.contains_key(job)
+    }
+
+    fn covers(&self, record: &Execution) -> bool {
+        record.course.step.is_some() || self.has(&record.job)
+    }
+}
+
+/// Returns the parents and the children of a job.
+fn relatives(state: &State, job: &JobName) -> Vec<JobName> {
+    let parents = state.job(job).into_iter().flat_map(|job| &job.spec.rules().parents);
+    parents.chain(state.children_of(job)).cloned().collect()
+}
+
+impl Model {
+    /// Returns whether an execution is copied from the product.
+    pub(crate) fn is_copied(&self, id: ExecutionId) -> bool {
+        self.executions.get(id).is_some_and(|row| row.copy.is_some() || self.declined.has(&row.job))
+    }
+
+    /// Decides which jobs are declined in an entry. Returns the ids of the copies that it changes.
+    pub(super) fn decline(&mut self, command: &Command) -> Vec<ExecutionId> {
+        let actual = Arc::clone(&self.actual);
+        let (before, after) = (&actual.before, &actual.after);
+        self.declined.jobs.retain(|job, has_relatives| {
+            (*has_relatives && self.jobs.contains_key(job)) || self.executions.open_named(job) > 0
+        });
+        let is_beyond = |it: &&Arc<Execution>| {
+            let is_rerun = it.course.workflow.as_ref().is_some_and(|run| run.round > 1);
+            it.course.step.is_none()
+                && (is_rerun || it.backfill().is_some() || self.is_copied(it.id))
+        };
+        let mut open: Vec<JobName> = self.declined.jobs.keys().cloned().collect();
+        open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
+        let backfills = before.backfills().filter(|it| !it.status.has_ended());
+        open.extend(backfills.map(|it| it.plan.job.clone()));
+        if let Command::Run(command) = command
+            && before.backfill_of(command.job()) != after.backfill_of(command.job())
+        {
+            open.push(command.job().clone());
+        }
+        let renames = before.edits_of(command).filter_map(|(edit, _)| edit.renames());
+        for (from, to) in renames.filter(|_| actual.refusal().is_none()) {
+            if open.contains(from)
+                || self.workflows.knows(from)
+                || !relatives(before, from).is_empty()
+            {
+                self.declined.jobs.insert(to.clone(), true);
+                open.extend([from.clone(), to.clone()]);
+            }
+        }
+        let mut seen = BTreeSet::new();
+        while let Some(job) = open.pop() {
+            if seen.insert(job.clone()) {
+                let others = [relatives(before, &job), relatives(after, &job)].concat();
+                let is_related = !others.is_empty() || self.workflows.knows(&job);
+                self.declined.ever.extend(self.jobs.get(&job).map(|it| (job.clone(), it.created)));
+                *self.declined.jobs.entry(job).or_default() |= is_related;
+                open.extend(others);
+            }
+        }
+        let copies = actual.records.values().filter(|it| self.declined.covers(it));
+        let copies: Vec<ExecutionId> = copies.map(|it| it.id).collect();
+        self.declined.is_in_entry = !copies.is_empty();
+        copies
+    }
+
+    /// Brings the copies up to date, with the limits and counters that depend on them.
+    pub(super) fn copy_records(&mut self, context: &mut EntryContext<'_>) {
+        let actual = Arc::clone(&self.actual);
+        for id in context.copies {
+            self.copy(context, &actual.records[id]);
+        }
+        for &id in &actual.closed {
+            let row = self.executions.get(id).filter(|_| self.is_copied(id));
+            let Some(row) = row.cloned() else { continue };
+            // Its job is deleted, so it has no record.
+            if self.executions.is_open(&row) {
+                let result = RunResult::new(Outcome::Cancelled, String::new());
+                self.executions.close(&row, &result, (context.index, context.stamp), false);
+                context.steps.push(Step::Closed { id, has_row: false, is_corrected: false });
+            }
+            if !self.executions.has_open(row.group) {
+                self.rules.end_run(row.group);
+            }
+        }
+    }
+
+    fn copy(&mut self, context: &mut EntryContext<'_>, record: &Arc<Execution>) {
+        let (id, old) = (record.id, self.executions.get(record.id));
+        let (was, is_open) = (old.map(|it| it.outcome), record.outcome.is_open());
+        let was_open = was.is_some_and(Outcome::is_open);
+        if is_open && !was_open {
+            context.steps.push(Step::Opened(id));
+        } else if !is_open && was.is_some() {
+            context.steps.push(Step::Closed { id, has_row: true, is_corrected: !was_open });
+        }
+        if is_open
+            && record.course.cancelled.is_some()
+            && old.is_some_and(|it| it.cancelled.is_none())
+        {
+            context.steps.push(Step::RuleEffect(RuleEffect::Cancelled(id)));
+        }
+        let mut row = ExpectedExecution::copy_of(record, old, context.index);
+        if row.is_step() && row.step.is_none() {
+            row.step = self.actual.after.job_of(record).map(|job| Arc::clone(&job.spec));
+        }
+        let has_waited = was.map_or(row.attempt == 1, |it| it == Outcome::Waiting);
+        let begins = is_open && row.outcome != Outcome::Waiting && has_waited;
+        if let Some(spec) = self.spec_of(&row).filter(|_| begins).cloned() {
+            self.rules.begin_run(&spec, row.group);
+        }
+        self.executions.replace(row);
+    }
+
+    /// Takes the counters of the declined jobs whose executions have ended in this entry.
+    pub(super) fn copy_counts(&mut self, context: &mut EntryContext<'_>) {
+        let actual = Arc::clone(&self.actual);
+        let records = context.copies.iter().map(|id| &actual.records[id]);
+        for record in records.filter(|it| it.course.step.is_none() && !it.outcome.is_open()) {
+            (self.ends, self.days) = (Ends::of(actual.after.totals()), Days::of(&actual.after));
+            self.pause_if_failing(context, &record.job);
+            match (self.jobs.get_mut(&record.job), actual.after.job(&record.job)) {
+                (Some(job), Some(shown)) => {
+                    job.counts = RunCounts::of(shown);
+                    if let Some(last) = shown.last_group {
+                        let (succeeded, failed) = (last.succeeded, last.failed);
+                        job.last_group = Some((last.id, Group { open: 0, succeeded, failed }));
+                    }
+                }
+                (Some(job), None) if job.spec.ephemeral => drop(self.remove(context, &record.job)),
+                (_, _) => {}
+            }
+        }
+    }
+
+    /// Ends the runs whose steps have ended. A run that this entry cancels has to be cancelled first.
+    pub(super) fn end_workflows(&mut self, context: &mut EntryContext<'_>) {
+        let actual = Arc::clone(&self.actual);
+        for record in actual.closed.iter().filter_map(|id| actual.records.get(id)) {
+            let is_over = |row: &&ExpectedExecution| {
+                row.runs_steps() && row.cancelled.is_some() == record.course.cancelled.is_some()
+            };
+            let row = self.executions.get(record.id).filter(is_over);
+            if let Some(row) = row.filter(|row| !self.is_copied(row.id)).cloned() {
+                self.end(context, &row, &RunResult::new(record.outcome, record.reason.clone()));
+            }
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Whose a name or a node is, by `docs/teams.md`.
+
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::teams::{Team, Teams};
+
+/// Returns the team of a job or setting, with its name.
+pub(crate) fn team_of<'a>(teams: &'a Teams, name: &str) -> Option<(&'a str, &'a Team)> {
+    let mut all = teams.iter().map(|(name, team)| (name, &**team));
+    all.find(|(_, team)| team.prefixes.iter().any(|prefix| name.starts_with(prefix)))
+}
+
+/// Returns the name of the team of a job or setting.
+pub(crate) fn owner<'a>(teams: &'a Teams, name: &str) -> Option<&'a str> {
+    team_of(teams, name).map(|(name, _)| name)
+}
+
+/// Returns whether a limit, secret or notification rule can apply to a job.
+pub(crate) fn reaches(teams: &Teams, setting: &str, job: &JobName) -> bool {
+    owner(teams, setting).is_none_or(|team| owner(teams, job.as_str()) == Some(team))
+}
+
+/// Returns the name of the team of a node.
+pub(crate) fn owner_of_node<'a>(teams: &'a Teams, node: &str) -> Option<&'a str> {
+    teams.iter().find(|(_, it)| it.nodes.iter().any(|it| is_named(it, node))).map(|(name, _)| name)
+}
+
+/// Returns whether a node may run a job. On a shared node, a team needs an account.
+pub(crate) fn is_for(teams: &Teams, node: &str, job: &JobName) -> bool {
+    match owner_of_node(teams, node) {
+        None => team_of(teams, job.as_str()).is_none_or(|(_, team)| !team.account.is_empty()),
+        team => team == owner(teams, job.as_str()),
+    }
+}
+
+/// Returns whether a name matches a pattern. Simulated patterns have at most one `*`.
+pub(crate) fn is_named(pattern: &str, name: &str) -> bool {
+    match pattern.split_once('*') {
+        Some((head, tail)) => name.strip_prefix(head).is_some_and(|rest| rest.ends_with(tail)),
+        None => name == pattern,
+    }
+}
