@@ -24,9 +24,8 @@ ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 SUBCOMMAND = "sim/src/bin/cronclave-sim/digest.rs"
 
-# Lower seeds leave out some features and faults.
-FIRST_SEED = 100_001
-# Generated plans begin at the newest level or the one before. One seed in this many is moved to an older one.
+FIRST_SEED = 1
+# Most generated plans begin at the newest level. One seed in this many is moved to an older one.
 OLD_LEVEL_EVERY = 10
 OLD_LEVELS = range(1, 9)
 # Outputs that say more to a reader than the frame or log record that differs before them.
@@ -214,7 +213,7 @@ def main() -> int:
     base.add_argument("--base-program", type=Path, metavar="FILE", help="a built cronclave-sim instead of BASE")
     parser.add_argument("--program", type=Path, metavar="FILE", help="a built cronclave-sim instead of the tree's")
     parser.add_argument("--seeds", type=int, default=300, metavar="N", help="number of seeds (default: 300)")
-    parser.add_argument("--only", default="", metavar="REGEX", help="selects plans by path, or as seed-100001")
+    parser.add_argument("--only", default="", metavar="REGEX", help="selects plans by path, or as seed-7")
     parser.add_argument("--plant", metavar="FAULT", help="plants a fault on the side of the working tree")
     parser.add_argument("--jobs", type=int, default=2, metavar="N", help="number of parallel runs (default: 2)")
     given = parser.parse_args()

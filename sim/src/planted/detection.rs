@@ -9,7 +9,7 @@ use cronclave_sim_engine::plan::{Plan, generate};
 use cronclave_sim_engine::planted::{Fault, Mutant, OpenraftFault, WorldFault};
 
 /// Seeds whose plans are tried with a fault that has no plan of its own.
-const SEEDS: RangeInclusive<u64> = 1..=200;
+const SEEDS: RangeInclusive<u64> = 1..=1_000;
 
 /// Bugs that an earlier version of this project had.
 const CRONCLAVE: &str = "Cronclave";
@@ -59,7 +59,7 @@ impl From<WorldFault> for Detection {
         match fault {
             // Peers let no vote through that is older than its candidate's log, so a cluster that
             // has forgotten its terms stands still before it elects twice.
-            WorldFault::VotesForgotten => by(&["election", "progress"]),
+            WorldFault::VotesForgotten => by(&["election", "progress", "service", "settles"]),
             WorldFault::EarlyCompletion => by(&["committed on quorum", "durability"]),
             WorldFault::SnapshotUnsynced => {
                 by(&["committed entries immutable", "halts", "durability"])
@@ -279,8 +279,7 @@ impl From<Fault> for Detection {
                 .seen_in(CRONCLAVE),
             Fault::NextInAnotherZone => by(&["next instants"]),
             Fault::NodeWaitCutShort => by(&["reasons"]).plan("scenarios/lost_runs_end_after_all"),
-            // Only one seed in three has notifications.
-            Fault::NoticeForgottenWhenSent => by(&["notices"]).drawn(3..=60),
+            Fault::NoticeForgottenWhenSent => by(&["notices"]),
             Fault::NoticeWaitsForAWrongClock => by(&["settles"])
                 .plan_with("corpus/notice-of-clocks-that-were-ahead", 1..=5)
                 .seen_in(CRONCLAVE),
@@ -351,8 +350,7 @@ impl From<Fault> for Detection {
                 by(&["clock changes"]).plan("scenarios/clocks_put_back_over_midnight")
             }
             Fault::RoleInUseDeleted => by(&["access"]).plan("scenarios/administrator_at_work"),
-            // Only one seed in three has secrets.
-            Fault::SecretForEveryJob => by(&["what is started"]).drawn(3..=60),
+            Fault::SecretForEveryJob => by(&["what is started"]),
             Fault::MinoritySetsClock => {
                 by(&["run ledger"]).plan("corpus/two-of-five-clocks-ahead").seen_in(CRONCLAVE)
             }
@@ -463,17 +461,13 @@ impl From<OpenraftFault> for Detection {
     }
 }
 
-/// One of these checkers has to find the fault, in the plan of one of [`SEEDS`] unless a plan or
-/// other seeds are named.
+/// One of these checkers has to find the fault, in the plan of one of [`SEEDS`] unless a plan is
+/// named.
 fn by(checkers: &'static [&'static str]) -> Detection {
     Detection { found_by: FoundBy::Checkers(checkers), runs: Runs::Drawn(SEEDS), seen_in: None }
 }
 
 impl Detection {
-    fn drawn(self, seeds: RangeInclusive<u64>) -> Self {
-        Self { runs: Runs::Drawn(seeds), ..self }
-    }
-
     fn plan(self, path: &'static str) -> Self {
         Self { runs: Runs::Plan(path), ..self }
     }

@@ -15,9 +15,12 @@ const ASKED: &str = "CRONCLAVE_SIM_HASH_OF";
 /// The text before the hash.
 const ANSWER: &str = "hash of the run: ";
 
-/// Returns the plan of a seed with crashes, partitions and slow disks.
+/// Returns the first plan from this seed on with three servers, workflows and many faults.
 fn plan(seed: u64) -> Plan {
-    generate(seed)
+    let is_rich = |plan: &Plan| {
+        plan.options.servers == 3 && plan.faults() >= 10 && plan.to_string().contains(" steps=")
+    };
+    (seed..seed + 1_000).map(generate).find(is_rich).expect("such plans are common")
 }
 
 /// Returns the hash of all inputs, outputs and random numbers.

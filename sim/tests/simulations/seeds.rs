@@ -30,22 +30,19 @@ fn seed(seed: u64) {
 }
 
 /// Runs every other seed, so that two threads share the work.
-fn seeds(fixed: &[u64], place: usize) {
-    match given() {
-        Some(seeds) => seeds.skip(place).step_by(2).for_each(seed),
-        None => fixed.iter().copied().skip(place).step_by(2).for_each(seed),
-    }
+fn seeds(place: usize) {
+    given().unwrap_or(FIXED).skip(place).step_by(2).for_each(seed);
 }
 
-/// Short plans for clusters of all sizes, with most kinds of faults.
-const FIXED: [u64; 8] = [3, 4, 7, 12, 16, 20, 25, 46];
+/// The first seeds, whatever they draw.
+const FIXED: Range<u64> = 1..25;
 
 #[test]
 fn every_other_seed_is_green() {
-    seeds(&FIXED, 0);
+    seeds(0);
 }
 
 #[test]
 fn the_seeds_between_are_green() {
-    seeds(&FIXED, 1);
+    seeds(1);
 }

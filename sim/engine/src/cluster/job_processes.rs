@@ -33,6 +33,9 @@ const SLOW_KILL: Range = Range::micros(100_000, 8_000_000);
 /// Duration of a process with the feature `long-run`.
 const LONG_RUN: Range = Range::micros(4_000_000, 20_000_000);
 
+/// The longest duration of a process that starts after the end of the plan.
+const LAST_RUNS: Duration = Duration::from_millis(400);
+
 /// A running process.
 #[derive(Clone, Debug)]
 pub(crate) struct Process {
@@ -104,6 +107,8 @@ impl Sim {
         self.give(host, Input::RunStarted { execution, at });
         let range = if self.process_uses("long-run") { LONG_RUN } else { self.options.run };
         let runs = self.draws.run.span(range);
+        // Like all faults, an overload ends with the plan.
+        let runs = if self.now < self.end { runs } else { runs.min(LAST_RUNS) };
         self.after(runs, Event::ProcessEnds { host, execution, serial });
     }
 

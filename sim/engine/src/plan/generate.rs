@@ -22,8 +22,7 @@ use super::{
 const SETTLED: Duration = Duration::from_secs(3);
 
 /// The times with faults in seconds, each with the number of plans in a thousand that have it.
-const SPANS: [(u64, u64, u32); 4] =
-    [(4, 15, 850), (16, 63, 130), (64, 1_000, 19), (4_096, 8_000, 1)];
+const SPANS: [(u64, u64, u32); 4] = [(2, 8, 780), (9, 32, 190), (33, 900, 29), (4_096, 8_000, 1)];
 
 /// A variant has at most this many steps, so that mutations do not grow it for ever.
 const STEPS_MAX: usize = 400;
@@ -33,8 +32,9 @@ pub fn generate(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(seed);
     let density = pick(rng, &[0.1, 0.3, 0.5, 0.9]);
     let (from, to, _) = *SPANS.choose_weighted(rng, |span| span.2).expect("there are weights");
-    let span = wide(rng, from * 1_000, to * 1_000);
     let mut options = machines(seed, rng, density);
+    // A lone server is cheap, so its jobs get more time.
+    let span = wide(rng, from * 1_000, to * 1_000) + if options.servers == 1 { 6_000 } else { 0 };
     add_load(&mut options, rng, density, span);
     options.draw_stress(rng, density);
 
@@ -65,8 +65,9 @@ pub fn generate(seed: u64) -> Plan {
 fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
     let rare =
         |rng: &mut StdRng, ppm| u32::from(rng.random_ratio(1, 6)) * rng.random_range(1..=ppm);
-    let servers = pick(rng, &[1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
-    let agents = pick(rng, &[0, 1, 1, 1, 2, 2, 2, 3, 4]);
+    let servers =
+        pick(rng, &[1, 1, 1, 1, 1, 1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
+    let agents = pick(rng, &[0, 0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 4]);
     let sync = pick(rng, &[1_000, 5_000, 5_000, 20_000, 60_000]);
     let latency = pick(rng, &[500, 1_500, 1_500, 5_000, 15_000]);
     let mut options = Options {
@@ -74,7 +75,7 @@ fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
         servers,
         agents,
         spares: pick(rng, &[1, 1, 2]),
-        raft_multiplier: if rng.random_ratio(1, 12) { 3 } else { 1 },
+        raft_multiplier: if rng.random_ratio(1, 20) { 3 } else { 1 },
         latency: Range::micros(rng.random_range(50..=latency / 2), latency),
         loss: rare(rng, 20_000),
         duplicate: rare(rng, 200_000),
@@ -92,7 +93,7 @@ fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
         has_operator: true,
         ..Options::default()
     };
-    if rng.random_ratio(1, 8) {
+    if rng.random_ratio(1, 12) {
         (options.regions, options.round_trip) = (pick(rng, &[2, 3]), rng.random_range(20..=300));
     }
     if (4..=5).contains(&servers) && rng.random_ratio(1, 6) {
@@ -111,12 +112,14 @@ fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
     options
 }
 
-/// Draws the work for a plan with `span` milliseconds of faults. Longer plans have a lighter load.
+/// Draws the work for a plan with `span` milliseconds of faults. Longer plans and larger clusters
+/// have a lighter load, so that all cost about the same.
 fn add_load(options: &mut Options, rng: &mut StdRng, density: f64, span: u64) {
-    let period = (span / 20_000).clamp(1, 300);
-    let rest = wide(rng, 200_000, 800_000) * period;
+    let period = ((span + 10_000) * (options.servers as u64 + 1) / 35_000).clamp(1, 300);
+    let rest = wide(rng, 300_000, 1_000_000) * period;
     let run = wide(rng, 50_000, (8_000_000 * period).min(30_000_000));
-    (options.period, options.jobs) = (period as u32, wide(rng, 2, 12) as usize);
+    (options.period, options.jobs) =
+        (period as u32, wide(rng, 2, 7) as usize * pick(rng, &[1, 1, 1, 1, 1, 2]));
     (options.clients, options.reads) = (rng.random_range(2..=4), rng.random_range(5..=35));
     (options.rest, options.run) = (Range::micros(rest / 20, rest), Range::micros(run / 100, run));
     options.fails = pick(rng, &[0, 10, 30, 60]);
@@ -175,7 +178,7 @@ impl Outages<'_> {
             let original = self.rng.random_range(0..spare);
             if !options.dials_out(original) {
                 self.push(at, [Action::Copy(Target::Host(original), Target::Host(spare))]);
-                at += millis(self.rng, 1_000, 6_000);
+                at += millis(self.rng, 500, 4_000);
                 self.push(at, [Action::HealAll]);
             }
         }
@@ -226,21 +229,24 @@ impl Outages<'_> {
         self.push(at, [Action::HealAll]);
         let (secs, options) = (Duration::from_secs, self.options);
         let recovered = at + secs(10) * options.slowness();
-        match self.rng.random_range(0..40) {
-            0 if options.servers >= 3 && options.period == 1 && options.level == Level::KNOWN.0 => {
+        let rest = Range::micros(options.rest.from, options.rest.to * 3);
+        self.push(at, [Action::Rest(rest)]);
+        match self.rng.random_range(0..60) {
+            0 if options.servers >= 3 && options.level == Level::KNOWN.0 => {
                 let (it, other) = (Target::Host(0), Target::Host(options.servers - 1));
                 let disks = [Disk::Hang, Disk::Full].map(|fault| Action::Disk(it, fault));
                 let links = [Action::Cut(it, other), Action::Hang(it, other), Action::Move(it)];
                 let fault = pick(self.rng, &[&disks[..], &links, &[Action::Pause(it)]].concat());
                 self.push(recovered, [fault]);
+                self.push(recovered - secs(2), [Action::Tick(1)]);
                 self.push(recovered + secs(28), [Action::LoseSpare]);
                 let probed = recovered + secs(28) + secs(8) * options.slowness();
                 self.push(probed, [Action::Expect(Expect::Survivors)]);
                 probed + secs(9)
             }
             1..=7 => recovered + millis(self.rng, 4_000, 16_000),
-            _ if is_early => recovered,
-            _ => at + millis(self.rng, 500, 4_000),
+            _ if is_early => at + secs(7),
+            _ => at + millis(self.rng, 200, 3_000),
         }
     }
 }

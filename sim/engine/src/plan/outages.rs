@@ -75,8 +75,8 @@ impl Outages<'_> {
             self.marked_until = self.marked_until.max(at + turn * victims.len() as u32 + half * 2);
         }
         // Writes that are in progress make logs differ.
-        if self.rng.random_ratio(1, 5) {
-            let count = wide(self.rng, 2, 100) as u32;
+        if self.rng.random_ratio(1, 6) {
+            let count = wide(self.rng, 2, 63) as u32;
             let offset =
                 Duration::from_micros(self.rng.random_range(0..4 * self.options.sync.to + 1));
             let via = Target::After(self.rng.random_range(0..self.options.servers.min(2)));

@@ -21,7 +21,7 @@ use crate::check::observations::OpId;
 use crate::cluster::Sim;
 use crate::cluster::clients::TICK;
 use crate::cluster::machine::{POOL, SSD};
-use crate::plan::CHANGING_ZONE;
+use crate::plan::{CHANGING_ZONE, Options};
 use crate::random::RandomStream;
 
 /// Jobs with at least this interval in seconds get schedules with minutes and hours.
@@ -34,12 +34,14 @@ fn pool(is_for_agents: bool) -> (&'static str, &'static str) {
 
 /// Creates a job for one node whose display name and command contain the id of its write.
 fn plain_job(
-    draws: &mut RandomStream,
+    (draws, options): (&mut RandomStream, &Options),
     (name, schedule): (&str, String),
     is_for_agents: bool,
     op: OpId,
 ) -> JobSpec {
     let zones = ["", "", "", "UTC", "Europe/Berlin", "Asia/Kolkata"];
+    // An update of the rules compares each built-in zone in use for decades, day by day.
+    let zones = if options.features.get("zone-rules") > 0 { &zones[..4] } else { &zones };
     let is_tick = name == TICK;
     let timezone = zones[draws.index(zones.len())].into();
     let is_forbidden = !is_tick && draws.chance(250_000);
@@ -74,15 +76,24 @@ impl Sim {
         let options = &self.options;
         let are_free = options.max_runs.is_empty()
             && ["drain", "team"].iter().all(|it| options.features.get(it) == 0);
-        plain_job(&mut self.draws.load, (name, schedule), options.agents > 0 && are_free, op)
+        plain_job(
+            (&mut self.draws.load, options),
+            (name, schedule),
+            options.agents > 0 && are_free,
+            op,
+        )
     }
 }
 
 impl Client<'_> {
     pub(super) fn job(&mut self, name: &JobName) -> JobSpec {
         let (schedule, others) = (self.schedule(), self.used.len());
-        let plain =
-            plain_job(self.draws, (name.as_str(), schedule), self.options.agents > 0, self.op);
+        let plain = plain_job(
+            (self.draws, self.options),
+            (name.as_str(), schedule),
+            self.options.agents > 0,
+            self.op,
+        );
         let mut job = json!({
             "name": name.as_str(),
             "displayname": *plain.displayname,
