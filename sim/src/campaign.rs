@@ -92,6 +92,10 @@ pub struct Campaign {
     pub acked: u64,
     /// Started processes.
     pub starts: u64,
+    /// Jobs that were created.
+    pub jobs: u64,
+    /// Jobs that the reference model has declined.
+    pub declined: u64,
 }
 
 impl Campaign {
@@ -110,6 +114,8 @@ impl Campaign {
             self.met.entry(feature).or_default().extend(&report.features);
         }
         self.costs.push(core);
+        self.jobs += report.jobs.0;
+        self.declined += report.jobs.1;
         self.turns += report.counts.turns;
         self.acked += report.counts.acked;
         self.starts += report.counts.starts;
@@ -146,6 +152,8 @@ impl Campaign {
         self.with_assertions += other.with_assertions;
         self.in_both_worlds += other.in_both_worlds;
         self.in_madsim += other.in_madsim;
+        self.jobs += other.jobs;
+        self.declined += other.declined;
         self.turns += other.turns;
         self.acked += other.acked;
         self.starts += other.starts;
@@ -204,6 +212,8 @@ impl fmt::Display for Campaign {
             "under madsim {}, again in another process {}, with assertions {}, in both worlds {}",
             self.in_madsim, self.repeated, self.with_assertions, self.in_both_worlds
         )?;
+        let share = 100.0 * self.declined as f64 / self.jobs.max(1) as f64;
+        writeln!(f, "the reference model declined {share:.1} % of {} jobs", self.jobs)?;
         let mut costs = self.costs.clone();
         costs.sort_unstable();
         if let Some(longest) = costs.last() {

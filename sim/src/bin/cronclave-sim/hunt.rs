@@ -218,7 +218,7 @@ impl Hunt {
         all.in_both_worlds += u64::from(worlds == 2);
         for world in stored::WORLDS.into_iter().cycle().skip(world).take(worlds) {
             let begun = Instant::now();
-            if let Some(report) = judge(all, &plan, world, &again) {
+            if let Some(report) = judge(all, (&plan, &again), world, self.jobs <= 1) {
                 let cost = begun.elapsed();
                 self.learn(shared, (&plan, &file), world, (&report, cost)).map_err(stored)?;
             }
@@ -261,13 +261,21 @@ impl Hunt {
 }
 
 /// Runs a plan in one world and adds it to the campaign. Returns its report if nothing is violated.
-fn judge(campaign: &mut Campaign, plan: &Plan, world: World, again: &str) -> Option<Report> {
+fn judge(
+    campaign: &mut Campaign,
+    (plan, again): (&Plan, &str),
+    world: World,
+    is_alone: bool,
+) -> Option<Report> {
     let begun = Instant::now();
-    let (run, core) = timed(ClockId::ThreadCPUTime, || run_safely(plan, world, Look::default()));
-    // madsim runs in a thread of its own, so only the time on the clock is known.
+    let clock = if is_alone { ClockId::ProcessCPUTime } else { ClockId::ThreadCPUTime };
+    let (run, core) = timed(clock, || run_safely(plan, world, Look::default()));
+    // madsim runs in a thread of its own, so beside other runs only the time on the clock is known.
     let (again, core) = match world {
         World::Heap => (again.to_owned(), core),
-        World::Madsim => (format!("{again} --world madsim"), begun.elapsed()),
+        World::Madsim => {
+            (format!("{again} --world madsim"), if is_alone { core } else { begun.elapsed() })
+        }
     };
     campaign.in_madsim += u64::from(world == World::Madsim);
     match run {
