@@ -161,6 +161,9 @@ impl Level {
     /// The first level at which a scheduled run has one deadline, whatever it waits for.
     pub(crate) const ONE_DEADLINE: Self = Self(10);
 
+    /// The first level at which a new limit counts running steps by their own labels.
+    pub(super) const LIMITS_OF_STEPS: Self = Self(10);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(10);
 }

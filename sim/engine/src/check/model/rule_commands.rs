@@ -7,6 +7,7 @@ use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use super::cluster_rules::{Limit, Pause, is_under};
@@ -114,7 +115,9 @@ impl Model {
             return;
         }
         let is_of = |row: &&ExpectedExecution| {
-            let spec = row.step.as_ref().or(self.jobs.get(&row.job).map(|job| &job.spec));
+            // Older clusters count a step by the labels of its job.
+            let step = row.step.as_ref().filter(|_| self.level >= Level(10));
+            let spec = step.or(self.jobs.get(&row.job).map(|job| &job.spec));
             spec.is_some_and(|spec| is_under(&self.rules.teams, spec, label))
         };
         let started = self.executions.open_rows().filter(|row| row.outcome != Outcome::Waiting);

@@ -1,10 +1,9 @@
 //! Changes of the [cluster-wide settings](ClusterRule), and of tokens, roles and teams.
 
 use super::turn::Turn;
-use crate::id::JobName;
 use crate::jobs::access::AccessChange;
 use crate::jobs::definitions::Definition;
-use crate::jobs::execution::Outcome;
+use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::teams::Team;
 use crate::state::State;
@@ -87,12 +86,16 @@ impl State {
         if max.is_some() && self.limits().len() >= LIMITS_MAX && !is_change {
             return Err(Reject::TooManyRules(self.limits().len() as u64));
         }
-        let has_label = |job: &JobName| {
-            self.job(job).is_some_and(|it| it.spec.has_label(label))
-                && !self.teams().is_foreign(label, job.as_str())
+        let has_label = |record: &Execution| {
+            let job = match record.course.step.is_some() && self.level >= Level::LIMITS_OF_STEPS {
+                true => self.job_of(record),
+                false => self.job(&record.job).cloned(),
+            };
+            job.is_some_and(|it| it.spec.has_label(label))
+                && !self.teams().is_foreign(label, record.job.as_str())
         };
         let has_node = self.open().filter(|record| record.outcome != Outcome::Waiting);
-        let runs = has_node.filter(|record| has_label(&record.job)).map(|it| it.group).collect();
+        let runs = has_node.filter(|record| has_label(record)).map(|it| it.group).collect();
         self.capacity.set_limit(label, max, runs);
         self.sort_queues();
         Ok(())

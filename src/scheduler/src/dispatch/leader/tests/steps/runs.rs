@@ -162,6 +162,18 @@ fn label_of_a_step_takes_a_place_for_each_element() {
 }
 
 #[test]
+fn new_limit_counts_an_active_run_once_and_its_steps_by_their_labels() {
+    let step = json!({ "name": "a", "for_each": [1, 2], "metadata": { "db": "" } });
+    let mut cluster = Cluster::new(json!({ "metadata": { "api": "" }, "steps": [step] }));
+    cluster.run();
+    for label in ["api", "db"] {
+        cluster.apply(Command::Rule(ClusterRule::Limit { label: label.to_owned(), max: Some(2) }));
+    }
+    let limits: Vec<_> = cluster.bench.state.limits().iter().collect();
+    assert_eq!(limits, [("api", 2, 1), ("db", 2, 2)]);
+}
+
+#[test]
 fn late_success_of_a_lost_attempt_gives_the_results() {
     let steps = json!([
         { "name": "a", "results": ["n"], "retries": 1 },
