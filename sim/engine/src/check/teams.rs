@@ -13,6 +13,7 @@ use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, LogIndex};
 use cronclave_core::jobs::definitions::{Definition, Edit, Item};
 use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::Teams;
 use cronclave_core::state::command::Stamped;
 
@@ -88,7 +89,11 @@ impl TeamRules {
             let (key, had, has) = (new.key(), parents(&old), parents(&new));
             // The job of another team follows a rename or the loss of its parent.
             let is_child = had.iter().any(|it| is_own(it.as_str()) && !has.contains(it));
-            let may = is_own(&key.name) && !matches!(new.definition, Definition::Team(..));
+            let may = if let Definition::Pause(Scope::Job(job), _) = &new.definition {
+                is_own(job.as_str())
+            } else {
+                is_own(&key.name) && !matches!(new.definition, Definition::Team(..))
+            };
             self.count.check(judge, may || is_child, || format!("{team} has changed {key}"));
             for parent in has.iter().filter(|it| !had.contains(it) && !is_own(it.as_str())) {
                 let mut teams =

@@ -1,7 +1,8 @@
 //! The checker `owners`: no repository changes or prunes what belongs to another one, unless it
 //! takes it over. A change by hand leaves owners as they are.
 
-use cronclave_core::jobs::definitions::Edit;
+use cronclave_core::jobs::definitions::{Definition, Edit};
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Stamped;
 
@@ -27,7 +28,12 @@ impl Owners {
         let command = entry.by.as_ref().and_then(|by| by.name.strip_prefix("apply --owner="));
         let Some((owner, option)) = command.and_then(|it| it.split_once(' ')) else { return };
         for Edit { before, after, .. } in differences(before, applied.state) {
+            let is_gone = |job| applied.state.job(job).is_none();
             let is_right = match (owner, after.definition.exists()) {
+                // The pause of a job ends with the job.
+                _ if matches!(&after.definition, Definition::Pause(Scope::Job(job), None) if is_gone(job)) => {
+                    true
+                }
                 ("", _) => after.owner() == before.owner(),
                 (_, false) => before.owner() == owner,
                 (_, true) => {

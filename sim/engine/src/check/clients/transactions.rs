@@ -35,6 +35,7 @@ use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
 
 use super::linearizability::token;
+use crate::check::KnownFailure;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::{Count, Judge, Verdict};
@@ -269,7 +270,15 @@ impl Transactions {
         });
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
         left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
-        self.undo.check(judge, is_planned && left.is_empty(), || {
+        let is_detached = |it: &Edit| {
+            let jobs = it.before.job().zip(it.after.job());
+            jobs.is_some_and(|(old, new)| {
+                new.disabled && new.rules().parents.len() < old.rules().parents.len()
+            })
+        };
+        let known = (is_planned && left.iter().all(is_detached))
+            .then_some(KnownFailure::UndoLeavesOtherTeamBroken);
+        self.undo.check_known(judge, is_planned && left.is_empty(), known, || {
             format!("an undo of entry {index} leaves {left:?}, and is refused {:?}", plan.rejected)
         });
     }

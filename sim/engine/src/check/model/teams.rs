@@ -2,6 +2,7 @@
 
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::teams::{Team, Teams};
+use cronclave_core::jobs::wildcard::matches;
 
 /// Returns the team of a job or setting, with its name.
 pub(crate) fn team_of<'a>(teams: &'a Teams, name: &str) -> Option<(&'a str, &'a Team)> {
@@ -21,7 +22,7 @@ pub(crate) fn reaches(teams: &Teams, setting: &str, job: &JobName) -> bool {
 
 /// Returns the name of the team of a node.
 pub(crate) fn owner_of_node<'a>(teams: &'a Teams, node: &str) -> Option<&'a str> {
-    teams.iter().find(|(_, it)| it.nodes.iter().any(|it| is_named(it, node))).map(|(name, _)| name)
+    teams.iter().find(|(_, it)| it.nodes.iter().any(|it| matches(it, node))).map(|(name, _)| name)
 }
 
 /// Returns whether a node may run a job. On a shared node, a team needs an account.
@@ -29,13 +30,5 @@ pub(crate) fn is_for(teams: &Teams, node: &str, job: &JobName) -> bool {
     match owner_of_node(teams, node) {
         None => team_of(teams, job.as_str()).is_none_or(|(_, team)| !team.account.is_empty()),
         team => team == owner(teams, job.as_str()),
-    }
-}
-
-/// Returns whether a name matches a pattern. Simulated patterns have at most one `*`.
-pub(crate) fn is_named(pattern: &str, name: &str) -> bool {
-    match pattern.split_once('*') {
-        Some((head, tail)) => name.strip_prefix(head).is_some_and(|rest| rest.ends_with(tail)),
-        None => name == pattern,
     }
 }

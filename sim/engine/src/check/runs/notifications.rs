@@ -16,6 +16,7 @@ use std::time::Duration;
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
+use cronclave_core::jobs::wildcard::matches;
 use cronclave_core::planted::stress::{Limit, limit};
 
 use cronclave_core::state::command::{ClusterRule, Command};
@@ -27,7 +28,7 @@ use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::cluster_rules::has_label;
 use crate::check::model::state::Model;
-use crate::check::model::teams::{is_named, reaches};
+use crate::check::model::teams::reaches;
 use crate::check::observations::Receipt;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -248,7 +249,7 @@ fn saved_rule(command: &Command) -> Option<&String> {
 
 /// Returns whether a rule is for a job.
 fn covers(rule: &Notify, spec: &JobSpec) -> bool {
-    let is_named = |pattern: &String| is_named(pattern, spec.name.as_str());
+    let is_named = |pattern: &String| matches(pattern, spec.name.as_str());
     (rule.jobs.is_empty() || rule.jobs.iter().any(is_named))
         && (rule.labels.is_empty() || rule.labels.iter().any(|label| has_label(spec, label)))
 }

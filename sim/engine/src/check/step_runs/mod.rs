@@ -146,6 +146,9 @@ impl StepRuns {
         }
         let (Some(progress), Some(job)) = (&record.course.workflow, job) else { return };
         if !run.rounds.contains_key(&progress.round) {
+            // The job may have got more parameters since the run was created.
+            run.params = job.spec.rules().params.with_defaults(std::mem::take(&mut run.params));
+            run.params.retain(|name, _| progress.round == 1 || progress.params.contains_key(name));
             let round = match run.rounds.values().last() {
                 None => Round::first(job.spec.rules().steps.clone(), job.revision),
                 Some(earlier) => earlier.repeated(progress),
