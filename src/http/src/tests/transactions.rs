@@ -56,6 +56,17 @@ async fn renamed_job_keeps_everything_and_one_undo_gives_it_its_name_back() {
 }
 
 #[tokio::test]
+async fn undo_of_a_rename_leaves_a_rule_that_had_the_new_name_before() {
+    let bench = Bench::with_workflow().await;
+    let rule = json!({ "channel": "webhook", "to": "http://127.0.0.1:9/", "jobs": ["pull"] });
+    bench.change(Method::PUT, "/v1/notifications/later", rule).await;
+    let before = bench.get("/v1/export").await.json();
+    bench.apply_body(json!({ "rename": { "extract": "pull" } })).await;
+    bench.undo().await;
+    assert_eq!(bench.get("/v1/export").await.json(), before);
+}
+
+#[tokio::test]
 async fn renamed_from_in_a_file_renames_once_and_prunes_nothing() {
     let bench = Bench::with_workflow().await;
     let mut pull = job_with("pull", "Renamed_From", json!(" extract "));

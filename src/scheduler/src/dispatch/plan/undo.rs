@@ -12,7 +12,7 @@ use crate::codec::encode;
 use crate::history::audit_entry::{Act, AuditEntry};
 use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX};
 use crate::id::{ExecutionId, JobName, LogIndex};
-use crate::jobs::access::Role;
+use crate::jobs::access::{Rank, Role};
 use crate::jobs::definitions::{Definition, Item, Key};
 use crate::jobs::secrets::Secret;
 use crate::state::State;
@@ -189,10 +189,16 @@ impl Past {
     /// Adds the renames to `plan` that take back those of the changes, and returns the rest of the
     /// undo. A job whose old name is in use again is deleted and saved instead.
     pub fn undo(&self, plan: &mut Plan) -> Undo {
+        let mut undo = Undo::default();
+        let mut unchanged = BTreeMap::new();
         for (new, old) in &self.renames {
             let _ = plan.rename(new, old, &self.role);
+            // A setting that had the new name before the rename must not follow the job back.
+            unchanged.extend(self.state.settings_naming(new).into_iter().map(|it| (it.key(), it)));
         }
-        let mut undo = Undo::default();
+        unchanged.retain(|key, _| !self.items.contains_key(key) && !self.later.contains_key(key));
+        undo.wanted
+            .extend(unchanged.into_values().filter(|_| self.role == Role::whole(Rank::Admin)));
         for (key, (item, _)) in &self.items {
             let present = self.state.item(&item.definition);
             let later = self.later.get(key).filter(|(left, _)| ![left, item].contains(&&present));
