@@ -18,7 +18,7 @@ use cronclave_core::time::Mono;
 
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
-use crate::check::model::steps::Step;
+use crate::check::model::steps::{RuleEffect, Step};
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -31,6 +31,8 @@ pub(crate) struct ExecutionLists {
     /// The jobs of each name: the entry from which on it applies, and the entry that created the
     /// job, or `None` if there was no job from then on.
     lives: BTreeMap<JobName, Vec<(LogIndex, Option<LogIndex>)>>,
+    /// The last entry that has renamed a job of each name.
+    renamed: BTreeMap<JobName, LogIndex>,
 }
 
 #[derive(Clone, Debug)]
@@ -54,13 +56,14 @@ impl ExecutionLists {
             asked: BTreeMap::new(),
             answered: Vec::new(),
             lives: BTreeMap::new(),
+            renamed: BTreeMap::new(),
         }
     }
 
     /// A client requests a list. `known` is the last entry that any client knows.
     pub(crate) fn on_asked(&mut self, op: OpId, request: &Request, told: Option<LogIndex>) {
         if let Request::Executions { job, select, consistency: Consistency::Linearizable } = request
-            && !matches!(select, Select::Deeds { .. })
+            && matches!(select, Select::One(_) | Select::Part { .. })
         {
             let floor = told.unwrap_or_default();
             let question = Question { job: job.clone(), select: *select, floor };
@@ -97,6 +100,8 @@ impl ExecutionLists {
             if let Step::Defined { job, .. } = step {
                 let created = model.jobs.get(job).map(|job| job.created);
                 self.lives.entry(job.clone()).or_default().push((index, created));
+            } else if let Step::RuleEffect(RuleEffect::Renamed(from, _)) = step {
+                self.renamed.insert(from.clone(), index);
             }
         }
     }
@@ -127,6 +132,10 @@ impl ExecutionLists {
     fn is_true(&self, model: &Model, question: &Question, shown: &Shown) -> Option<bool> {
         let Question { job, floor, .. } = question;
         let lives = self.lives.get(job).map_or(&[][..], Vec::as_slice);
+        // The model has its executions under their new name only.
+        if self.renamed.get(job).is_some_and(|at| at > floor) {
+            return None;
+        }
         let mut changes: BTreeSet<LogIndex> = lives.iter().map(|(index, _)| *index).collect();
         for row in model.executions.named(job) {
             if row.is_rerun() {
@@ -176,7 +185,7 @@ fn is_page_of(
 ) -> Option<bool> {
     let total = rows.len() as u64;
     match *select {
-        // Simulated clients never request the audit log or a whole history.
+        // The checker `history queries` judges these.
         Select::Deeds { .. }
         | Select::Ended { .. }
         | Select::During { .. }

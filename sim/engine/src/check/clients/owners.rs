@@ -6,7 +6,7 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Stamped;
 
-use super::transactions::differences;
+use super::transactions::{differences, is_detached};
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -27,9 +27,12 @@ impl Owners {
     ) {
         let command = entry.by.as_ref().and_then(|by| by.name.strip_prefix("apply --owner="));
         let Some((owner, option)) = command.and_then(|it| it.split_once(' ')) else { return };
-        for Edit { before, after, .. } in differences(before, applied.state) {
+        for edit in differences(before, applied.state) {
+            let Edit { before, after, .. } = &edit;
             let is_gone = |job| applied.state.job(job).is_none();
             let is_right = match (owner, after.definition.exists()) {
+                // A job loses a parent that is no longer shared with its team.
+                _ if is_detached(&edit) && after.owner() == before.owner() => true,
                 // The pause of a job ends with the job.
                 _ if matches!(&after.definition, Definition::Pause(Scope::Job(job), None) if is_gone(job)) => {
                     true

@@ -270,12 +270,7 @@ impl Transactions {
         });
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
         left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
-        let is_detached = |it: &Edit| {
-            let jobs = it.before.job().zip(it.after.job());
-            jobs.is_some_and(|(old, new)| {
-                new.disabled && new.rules().parents.len() < old.rules().parents.len()
-            })
-        };
+
         let known = (is_planned && left.iter().all(is_detached))
             .then_some(KnownFailure::UndoLeavesOtherTeamBroken);
         self.undo.check_known(judge, is_planned && left.is_empty(), known, || {
@@ -294,10 +289,10 @@ impl Transactions {
             new.apply(LogIndex(index), &Stamped { stamp: now, id: None, command, by: None });
         }
         let restore = backup_of(state, |_| true).plan(&new, now, &Role::whole(Rank::Admin), false);
-        let Some(restore) = restore.ok().filter(|restore| restore.left_out.is_empty()) else {
-            self.restore.check(judge, false, || format!("the state at {now} cannot be restored"));
-            return;
-        };
+        let left_out = restore.as_ref().map(|it| &it.left_out);
+        let is_whole = left_out.is_ok_and(BTreeMap::is_empty);
+        self.restore.check(judge, is_whole, || format!("a restore leaves out {left_out:?}"));
+        let (Ok(restore), true) = (restore, is_whole) else { return };
         for job in state.jobs() {
             let [old, new] = [state, &restore.plan.after].map(|state| {
                 let job = state.job(&job.spec.name)?;
@@ -385,6 +380,14 @@ pub(crate) fn differences(before: &State, after: &State) -> Vec<Edit> {
     edits.filter(|edit| edit.before != edit.after).collect()
 }
 
+/// Returns whether a job has lost a parent, and was disabled with that.
+pub(super) fn is_detached(edit: &Edit) -> bool {
+    let jobs = edit.before.job().zip(edit.after.job());
+    jobs.is_some_and(|(old, new)| {
+        new.disabled && new.rules().parents.len() < old.rules().parents.len()
+    })
+}
+
 /// Returns a job with the option `confined`.
 fn confined(spec: &Arc<JobSpec>) -> Item {
     let (mut spec, mut rules) = (JobSpec::clone(spec), spec.rules().clone());
@@ -396,7 +399,11 @@ fn confined(spec: &Arc<JobSpec>) -> Item {
 /// Returns the jobs and settings as these edits leave them.
 fn wanted_by(edits: &[Edit]) -> impl Iterator<Item = Item> {
     let mut wanted = BTreeMap::new();
-    for Edit { before, after, .. } in edits {
+    for edit @ Edit { before, after, .. } in edits {
+        // A rename changes the settings and children that earlier edits have saved.
+        if edit.renames().is_some() {
+            wanted.clear();
+        }
         wanted.insert(before.key(), Item::from(before.definition.clone().deleted()));
         wanted.insert(after.key(), after.clone());
     }

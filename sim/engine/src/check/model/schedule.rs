@@ -131,6 +131,9 @@ impl Schedule {
 
     /// Returns the schedule after new rules have given [`CHANGING_ZONE`] these offsets.
     pub(crate) fn with_offsets(mut self, offsets: &[(i64, i64)]) -> Self {
+        if self.zone.name == CHANGING_ZONE {
+            self.zone.updates = offsets.to_vec();
+        }
         if let Rule::Cron(cron) = &mut self.rule
             && cron.zone.name == CHANGING_ZONE
         {
@@ -150,8 +153,9 @@ impl Schedule {
             if at > end {
                 return Next::Never;
             }
-            // In the job's time zone, a day can only begin at a full quarter of an hour.
-            let mut quarter = at.as_secs().div_euclid(QUARTER) * QUARTER + QUARTER;
+            // A day begins at a full quarter of an hour in the job's time zone.
+            let mut quarter = at.as_secs() + QUARTER
+                - (at.as_secs() + self.zone.offset(at.as_secs())).rem_euclid(QUARTER);
             while self.rests_at(Wall::from_secs(quarter)) && quarter <= end.as_secs() {
                 quarter += QUARTER;
             }

@@ -49,7 +49,7 @@ pub(crate) struct Model {
     pub(crate) staged: Staged,
     pub(super) owned: Owned,
     /// The role of the client whose entry is being applied, if it has shown a credential.
-    pub(super) role: Option<Role>,
+    pub(crate) role: Option<Role>,
     /// The last entry as the product has applied it. It is set before the model applies it.
     pub(crate) actual: Arc<Actual>,
     pub(crate) declined: Declined,

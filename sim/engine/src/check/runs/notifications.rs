@@ -8,7 +8,6 @@
 //! This holds for each recipient of mail: one that accepts mail in the end gets each notification,
 //! and none gets it again only because another was deferred.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +23,7 @@ use cronclave_core::state::outlet::NotificationQueue;
 use cronclave_core::time::Mono;
 
 use super::happenings::Happening;
+use crate::check::KnownFailure;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::cluster_rules::has_label;
@@ -71,6 +71,8 @@ struct Deliveries {
     /// Those that may be sent and need not be: their job or rule was deleted, or they were dropped.
     optional: BTreeSet<Key>,
     sent: BTreeMap<Key, Sent>,
+    /// Those that a declined job has had for more than one event.
+    shared: BTreeSet<Key>,
     /// The times at which the rule was changed while it had notifications.
     changes: Vec<Mono>,
 }
@@ -143,12 +145,17 @@ impl Notifications {
                 }
             }
             let added = new.into_iter().flat_map(|it| it.waiting.iter().rev());
-            let added = added.take_while(|it| it.at == model.last_stamp);
+            let added = added.take_while(|it| {
+                it.at == model.last_stamp
+                    && !old.waiting.iter().rev().any(|known| Arc::ptr_eq(known, it))
+            });
             for notice in added.filter(|it| model.declined.has(&it.job)) {
-                if let Entry::Vacant(free) = deliveries.due.entry(notice.id()) {
-                    free.insert((notice.job.clone(), judge.at));
-                    deliveries.unsent.insert(notice.id());
+                let key = notice.id();
+                if deliveries.due.contains_key(&key) || deliveries.sent.contains_key(&key) {
+                    deliveries.shared.insert(key);
                 }
+                deliveries.due.entry(key).or_insert((notice.job.clone(), judge.at));
+                deliveries.unsent.insert(key);
             }
             let is_saved =
                 saved_rule(command) == Some(name) || new.is_none_or(|it| it.rule != old.rule);
@@ -229,7 +236,9 @@ impl Notifications {
                 let causes = self.elections.iter().skip(1).chain(&deliveries.changes);
                 let most = 1 + unconfirmed + causes.filter(explains).count();
                 let count = replies.iter().map(|it| it.accepted).max().unwrap_or(0);
-                self.count.check(judge, count <= most, || {
+                let known =
+                    deliveries.shared.contains(key).then_some(KnownFailure::NotificationsShareAnId);
+                self.count.check_known(judge, count <= most, known, || {
                     format!("a recipient of {name} got {key:?} of {job} {count} times, not {most}")
                 });
             }

@@ -63,7 +63,7 @@ impl PlannedRuns {
                 edit.progress.is_none() && edit.renames().is_none() && !is_secret
             };
             return match edits.iter().all(is_plain) {
-                true => self.on_batch(judge, (before, applied), &edits, steps),
+                true => self.on_batch(judge, (before, applied), &edits, (model, steps)),
                 // The checker `transactions` has the promises of restores and renames.
                 false => self.promises.clear(),
             };
@@ -122,7 +122,7 @@ impl PlannedRuns {
         judge: &mut Judge,
         (before, applied): (&State, &AppliedEntry<'_>),
         edits: &[(Edit, Timing)],
-        steps: &[Step],
+        (model, steps): (&Model, &[Step]),
     ) {
         let AppliedEntry { index, state, changes, .. } = *applied;
         let items = |state: &State| -> Vec<Item> {
@@ -143,7 +143,8 @@ impl PlannedRuns {
         if old == new {
             return;
         }
-        let plan = Plan::new(before, new, now, &Role::whole(Rank::Admin)).ok();
+        let role = model.role.clone().unwrap_or_else(|| Role::whole(Rank::Admin));
+        let plan = Plan::new(before, new, now, &role).ok();
         let is_same = plan.as_ref().is_some_and(|plan| plan.after.items().eq(state.items()));
         self.count.check(judge, is_same, || format!("entry {index} does not do what was planned"));
         for runs in plan.iter().flat_map(|plan| compare(plan, now + AHEAD, &Durations::new())) {

@@ -89,7 +89,7 @@ impl StepRuns {
             self.note_cancels(&actual.before, &entry.command);
         }
         for record in &runs {
-            self.on_run(judge, applied.state, record);
+            self.on_run(judge, actual, record);
         }
         self.on_steps(judge, &steps, &entry.command);
         for record in runs.iter().filter(|it| !it.outcome.is_open()) {
@@ -128,10 +128,11 @@ impl StepRuns {
     }
 
     /// The record of a run, or of an execution of a job without steps, is new or has changed.
-    fn on_run(&mut self, judge: &mut Judge, state: &State, record: &Arc<Execution>) {
+    fn on_run(&mut self, judge: &mut Judge, actual: &Actual, record: &Arc<Execution>) {
+        let state = &actual.after;
         self.records.insert(record.id, Arc::clone(record));
         self.check_result(judge, record);
-        let (id, job) = (record.run(), state.job(&record.job));
+        let (id, job) = (record.run(), state.job(&record.job).or(actual.before.job(&record.job)));
         let run = self.runs.entry(id).or_insert_with(|| Run {
             time: record.time(),
             params: record.course.request.as_ref().map(|it| it.params.clone()).unwrap_or_default(),
