@@ -15,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 use super::outages::{FaultKind, Outages, millis, pick, wide};
 use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
-    Target,
+    Target, Way,
 };
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
@@ -39,9 +39,12 @@ pub fn generate(seed: u64) -> Plan {
     options.draw_stress(rng, density);
 
     // If the server that proposed to bootstrap loses its disk, there is never a cluster.
-    let is_early = options.bootstrap_expect > 0 || rng.random_ratio(1, 10);
-    let minority =
-        if !is_early && rng.random_bool(density) { (options.servers - 1) / 2 } else { 0 };
+    let is_early = options.bootstrap_expect == 0 && rng.random_ratio(1, 10);
+    let minority = if !is_early && options.bootstrap_expect == 0 && rng.random_bool(density) {
+        (options.servers - 1) / 2
+    } else {
+        0
+    };
     let fragile = (1..=minority).map(Target::Host).collect();
     let mut draft = Outages {
         rng,
@@ -84,7 +87,7 @@ fn machines(seed: u64, rng: &mut StdRng, density: f64) -> Options {
         sync: Range::micros(sync / 10, sync),
         turn: Range::micros(0, pick(rng, &[0, 0, 0, 500])),
         skew: pick(rng, &[0, 5, 5, 200]),
-        snapshot_kb: pick(rng, &[0, 0, 8, 16]),
+        snapshot_kb: pick(rng, &[0, 4, 8, 16]),
         segment_kb: pick(rng, &[16, 64]),
         grace: pick(rng, &[86_400, 86_400, 20]),
         lost_after: pick(rng, &[60, 3, 3]),
@@ -159,7 +162,7 @@ fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
         }
         "mistake" | "long-run" => &[10, 25],
         // These often find nothing to do.
-        "approve" | "rerun" | "backfill" | "save" => &[20, 60],
+        "approve" | "rerun" | "backfill" | "save" | "slow-kill" => &[30, 90],
         _ if RequestKind::ALL.iter().any(|kind| kind.1 == name) => &[5, 10, 25],
         _ => &[25, 50, 90],
     };
@@ -167,12 +170,21 @@ fn feature_value(rng: &mut StdRng, name: &str) -> u32 {
 }
 
 impl Outages<'_> {
-    /// Adds the faults that a cluster recognises only while nothing else fails (docs/identity.md):
-    /// a copy of a disk, and a disk that is set back. Returns the time at which others can begin.
+    /// Adds the faults that a cluster survives only while nothing else fails (docs/identity.md):
+    /// too many founders, and a disk that is copied or set back. Returns when others can begin.
     fn confuse_identities(&mut self, density: f64) -> Duration {
         let options = self.options;
         let is_reliable = (options.loss, options.tail) == (0, 0);
         let mut at = SETTLED * (options.slowness().min(2) + u32::from(!is_reliable));
+        // Servers refuse to bootstrap if they see more than `bootstrap-expect`.
+        if options.bootstrap_expect > 0 {
+            for surplus in (options.bootstrap_expect..options.servers).map(Target::Host) {
+                let way = pick(self.rng, &[Way::In, Way::Out, Way::Both]);
+                self.push(Duration::from_millis(1), [Action::Isolate(surplus, way)]);
+            }
+            self.push(at + SETTLED * 4, [Action::HealAll]);
+            return at + SETTLED * 4;
+        }
         if is_reliable && self.rng.random_bool(density / 2.0) {
             let spare = options.servers + options.agents;
             let original = self.rng.random_range(0..spare);
@@ -210,9 +222,15 @@ impl Outages<'_> {
             self.add(kind, at, longest);
         }
         if self.options.level < Level::KNOWN.0 && self.rng.random() {
-            let mut at = begin;
+            // One server may miss the upgrade of the others.
+            let (mut at, late) = (begin, Target::Host(self.options.servers - 1));
+            let is_away = self.rng.random_ratio(1, 3);
+            self.push(at, is_away.then_some(Action::Kill(late)));
             for host in 0..self.options.machines() {
                 let it = Target::Host(host);
+                if is_away && it == late {
+                    continue;
+                }
                 self.push(at, [Action::Config(it, Setting::Level(Level::KNOWN.0))]);
                 if host < self.options.servers + self.options.agents {
                     self.push(at, [Action::Stop(it)]);
@@ -258,7 +276,10 @@ fn is_mutable(plan: &Plan) -> bool {
         matches!(step.action, Wipe(_) | SetBack(_) | Detach(_) | Rot(..) | Lose(..) | Copy(..))
             || matches!(step.action, Config(_, Setting::Level(it)) if it < Level::KNOWN.0)
     };
-    plan.end.as_secs() <= 1_200 && plan.options.clients > 0 && !plan.steps.iter().any(needs_order)
+    plan.end.as_secs() <= 1_200
+        && plan.options.clients > 0
+        && plan.options.bootstrap_expect == 0
+        && !plan.steps.iter().any(needs_order)
 }
 
 /// Returns a plan that resembles `plan`, with the new seed. A third of them have the same steps,

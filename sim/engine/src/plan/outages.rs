@@ -8,7 +8,9 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::{Action, Clock, Disk, During, Files, Keep, Options, Place, Setting, Step, Target, Way};
+use super::{
+    Action, Clock, Disk, During, Files, Keep, Options, Place, Range, Setting, Step, Target, Way,
+};
 
 macro_rules! fault_kinds {
     ($($kind:ident)+) => {
@@ -24,8 +26,8 @@ macro_rules! fault_kinds {
 
 fault_kinds! {
     Crash Ambush Kill Restart Pause Suspend Move Jump Drift
-    Isolate Partition Cut Hang Lag Break Loss
-    DiskFull DiskHang DiskSlow FailSync FailRead FailExec Wipe Rot Lose
+    Isolate Partition Cut Hang Lag Break Loss FallBehind
+    DiskFull DiskHang DiskSlow FailSync FailRead FailExec Wipe Rot Forget Lose
     Lead Join Leave Remove Expel
 }
 
@@ -69,6 +71,12 @@ impl Outages<'_> {
         let shortest = pick(self.rng, &[10, longest / 8 + 10]);
         let half = millis(self.rng, shortest, longest.max(shortest)) / 2;
         let victims = self.victims(kind);
+        if let (FaultKind::Forget, [it]) = (kind, &victims[..]) {
+            return self.forget(*it, at, half);
+        }
+        // The others need time to elect a leader.
+        let half =
+            half + self.options.election_max() * 3 * u32::from(kind == FaultKind::FallBehind);
         let turn = pick(self.rng, &[Duration::ZERO, Duration::ZERO, half / 4, half * 3]);
         if matches!(victims.first(), Some(Target::After(_))) {
             self.push(at, (at >= self.marked_until).then_some(Action::Mark));
@@ -92,6 +100,31 @@ impl Outages<'_> {
         }
     }
 
+    /// Lets a bare quorum get the last writes. Then `it` loses the end of its log, and is left with
+    /// the servers that never had them. These must not elect a leader.
+    fn forget(&mut self, it: Target, at: Duration, lasts: Duration) {
+        let mut keepers = Vec::from_iter(
+            (0..self.options.servers).map(Target::Host).filter(|other| *other != it),
+        );
+        let rest = keepers.split_off(self.options.servers / 2);
+        let with = |block: &[Target]| [block, &[it]].concat();
+        let way = self.options.sync.to + 2 * self.options.latency.to;
+        let written = at + self.options.election_max();
+        let lost = written + Range::micros(way / 4, 2 * way).draw(self.rng);
+        self.push(at, [Action::Lead(keepers[0])]);
+        self.push(
+            written,
+            [Action::Partition(vec![with(&keepers), rest.clone()]), Action::Burst(keepers[0], 1)],
+        );
+        self.push(
+            lost,
+            [Action::Crash(it, Keep::None), Action::Rot(it, Place::End), Action::Rejoin(it)],
+        );
+        self.push(lost, [Action::Partition(vec![keepers, with(&rest)]), Action::Restart(it)]);
+        let over = lost + lasts + self.options.election_max() * 4;
+        self.push(over, with(&rest).into_iter().map(Action::Rejoin));
+    }
+
     #[expect(clippy::wildcard_enum_match_arm, reason = "most kinds can hit any machine")]
     fn victims(&mut self, kind: FaultKind) -> Vec<Target> {
         use FaultKind::*;
@@ -99,14 +132,16 @@ impl Outages<'_> {
         let hosts = |range: std::ops::Range<usize>| Vec::from_iter(range.map(Target::Host));
         let (nodes, is_careful) = (servers + agents, !self.fragile.is_empty());
         let (mut all, may_be_group) = match kind {
-            Wipe | Rot | Lose => (self.fragile.clone(), false),
+            FallBehind => ((0..servers.min(2)).map(Target::After).collect(), false),
+            Wipe | Rot | Forget | Lose => (self.fragile.clone(), false),
             // The first server and the first agent stay.
             Leave if agents > 1 && self.rng.random() => (hosts(servers + 1..nodes), false),
             Leave | Remove | FailSync if is_careful => (self.fragile.clone(), false),
             Leave | Remove => (hosts(1..servers), false),
             Join => (hosts(nodes..self.options.machines()), true),
             Expel | FailExec => (hosts(servers..nodes), false),
-            Lead | Ambush | Loss | Partition | FailSync => (hosts(0..servers), false),
+            Ambush => (vec![Target::After(0)], false),
+            Lead | Loss | Partition | FailSync => (hosts(0..servers), false),
             _ => match self.rng.random_range(0..8) {
                 0 | 1 => (vec![Target::After(0)], false),
                 2 if servers > 1 => ((1..servers).map(Target::After).collect(), true),
@@ -137,8 +172,7 @@ impl Outages<'_> {
             let both = peers.iter().flat_map(|to| [(Way::In, it, *to), (Way::Out, *to, it)]);
             both.filter(|it| it.0 != way && it.1 != it.2).map(|it| action(it.1, it.2)).collect()
         };
-        let may_cut =
-            self.fragile.is_empty() || (self.fragile.contains(&it) && kind != FaultKind::Ambush);
+        let may_cut = self.fragile.is_empty() || self.fragile.contains(&it);
         let keep =
             if may_cut { pick(rng, &[Keep::None, Keep::All, Keep::Torn]) } else { Keep::All };
         let crash = Action::Crash(it, keep);
@@ -149,7 +183,29 @@ impl Outages<'_> {
                 let during = pick(rng, &[Write, Joint, Truncate, Send, Receive, Lead]);
                 let servers = (0..options.servers).map(|host| Action::Restart(Target::Host(host)));
                 let end = [Action::NoAmbush].into_iter().chain(servers).collect();
-                [vec![Action::Ambush(during, keep)], vec![], end]
+                let cause = match during {
+                    Lead => vec![
+                        Action::Burst(Target::After(1 % options.servers), 5),
+                        Action::KillAndReset(it),
+                    ],
+                    Joint if options.spares > 0 => vec![Action::Restart(Target::Host(nodes.len()))],
+                    Write | Joint | Truncate | Send | Receive => Vec::new(),
+                };
+                [[cause, vec![Action::Ambush(during, keep)]].concat(), vec![], end]
+            }
+            // It has to replace the end of its log, or needs a snapshot, and may crash at that.
+            FaultKind::FallBehind => {
+                let other = Target::After(usize::from(it == Target::After(0)) % options.servers);
+                let during = pick(rng, &[During::Truncate, During::Send, During::Receive]);
+                let ambush = rng.random::<bool>().then_some(Action::Ambush(during, keep));
+                [
+                    vec![
+                        Action::Isolate(it, Way::Both),
+                        Action::Burst(it, rng.random_range(1..=20)),
+                    ],
+                    vec![Action::Burst(other, pick(rng, &[5, 80]))],
+                    ambush.into_iter().chain([Action::Rejoin(it)]).collect(),
+                ]
             }
             FaultKind::Kill => {
                 two(pick(rng, &[Action::Kill(it), Action::KillAndReset(it)]), restart)
@@ -220,6 +276,7 @@ impl Outages<'_> {
                 let begin = vec![crash, Action::Disk(it, Disk::FailRead)];
                 down(begin, vec![restart, well])
             }
+            FaultKind::Forget => Phases::default(),
             FaultKind::Wipe => two(Action::Wipe(it), restart),
             FaultKind::Rot if rng.random() => {
                 down(vec![crash, Action::Rot(it, Place::End)], vec![])

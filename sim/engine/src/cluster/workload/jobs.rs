@@ -209,7 +209,7 @@ impl Client<'_> {
 
     /// Chooses parents among the jobs with lower numbers, or by mistake any name.
     fn parents(&mut self, name: &JobName) -> Option<BTreeSet<String>> {
-        if self.uses("mistake", Level::RULES) {
+        if self.errs() {
             let any = self.name();
             return (any != *name).then(|| [any.to_string()].into());
         }

@@ -223,6 +223,13 @@ impl Client<'_> {
         is_used
     }
 
+    /// Decides whether to make a mistake. It counts as used though the request is refused.
+    fn errs(&mut self) -> bool {
+        let errs = self.happens(self.features.get("mistake"));
+        self.memory.usage.used.extend(errs.then_some("mistake"));
+        errs
+    }
+
     fn name(&mut self) -> JobName {
         job_name(self.options, self.draws.index(self.options.jobs))
     }

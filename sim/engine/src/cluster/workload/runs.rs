@@ -17,7 +17,6 @@ use cronclave_core::jobs::workflow_run::RepeatFrom;
 use cronclave_core::node::request::{Consistency, Request, RunOptions, Write};
 use cronclave_core::state::acknowledgements::Acknowledge;
 use cronclave_core::state::command::Counts;
-use cronclave_core::state::level::Level;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
 use serde_json::{Value, json};
@@ -46,7 +45,7 @@ impl Client<'_> {
     pub(super) fn run_as(&mut self, name: JobName) -> Option<Write> {
         let (job, mut options) = (self.state.job(&name)?, RunOptions::default());
         options.params = self.run_params(job);
-        if self.uses("mistake", Level::STEPS) {
+        if self.errs() {
             options.params.insert("mode".to_owned(), Datum::from(&json!("unknown")));
         }
         options.is_hook = job.spec.rules().hook.is_some() && self.happens(50);
@@ -106,7 +105,9 @@ impl Client<'_> {
         }
         let jobs =
             (0..self.options.jobs).filter_map(|it| self.state.job(&job_name(self.options, it)));
-        for run in jobs.flat_map(|job| self.state.active_runs(job)) {
+        for run in
+            jobs.filter(|job| job.spec.is_workflow()).flat_map(|job| self.state.active_runs(job))
+        {
             if self.memory.runs.iter().all(|(_, id)| *id != run.id) {
                 self.memory.runs.push_front((run.job.clone(), run.id));
             }

@@ -32,7 +32,7 @@ pub(in crate::cluster) struct Usage {
     pub(super) requests: BTreeMap<OpId, Vec<&'static str>>,
     /// The features of the jobs that have not run yet, by their write and their name.
     pub(super) jobs: BTreeMap<(OpId, JobName), Vec<&'static str>>,
-    used: BTreeSet<&'static str>,
+    pub(super) used: BTreeSet<&'static str>,
     #[cfg(test)]
     pub(in crate::cluster) asked: Vec<cronclave_core::node::request::Request>,
 }
