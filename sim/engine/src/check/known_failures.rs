@@ -13,4 +13,6 @@ pub enum KnownFailure {
     UndoLeavesOtherTeamBroken,
     /// A team loses its turns when its runs need both a shared limit and the slots of a node.
     TeamStarvesAtLimitAndSlots,
+    /// A server that does not know yet that it has a vote grants `leave` at once, and keeps it.
+    EarlyLeaverStaysVoter,
 }

@@ -111,6 +111,11 @@ impl Clients {
         self.counts
     }
 
+    /// Returns whether [`TICK`] was saved with its last interval.
+    pub(super) fn has_tick(&self) -> bool {
+        self.tick.1.is_some()
+    }
+
     /// Returns the interval of [`TICK`] in seconds.
     pub(super) fn tick_secs(&self) -> u32 {
         self.tick.0
@@ -209,6 +214,9 @@ impl Sim {
         let Some(host) = &mut self.machines[via].host else {
             return self.answered(op, &Answer::Unheard);
         };
+        if request == Request::Leave && !host.status().voters.contains(&host.id) {
+            self.end_checks.early_leavers.push(via);
+        }
         let id = host.open(op);
         let request = self.layer.request(request);
         // The audit log has the name of the client.

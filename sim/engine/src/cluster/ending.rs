@@ -14,8 +14,9 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::{Event, Sim};
+use crate::check::KnownFailure;
 use crate::check::observations::FinalState;
-use crate::plan::Action;
+use crate::plan::{Action, Setting};
 
 /// Interval between two checks.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -40,6 +41,8 @@ type Rows = (Option<LogIndex>, Vec<Arc<Execution>>);
 #[derive(Debug, Default)]
 pub(super) struct EndChecks {
     since: Option<Mono>,
+    /// The nodes that were asked to leave while they knew of no vote of their own.
+    pub(super) early_leavers: Vec<usize>,
     states: BTreeMap<usize, State>,
     histories: BTreeMap<usize, Rows>,
 }
@@ -53,6 +56,7 @@ impl Sim {
         let since = *self.end_checks.since.get_or_insert(self.now);
         self.is_settling = true;
         let passed = self.now.saturating_since(since);
+        self.repair_members(passed);
         let missing = self.what_is_missing(passed);
         match missing {
             None => self.is_over = true,
@@ -73,15 +77,46 @@ impl Sim {
         }
     }
 
-    /// A run with almost no successful requests has tested almost nothing.
+    /// A run with almost no successful requests has tested almost nothing. That is a violation
+    /// unless its faults have left the cluster no time to work.
     fn judge_workload(&mut self) {
         self.own_checks.compared("workload", 1);
-        if !self.clients.is_enough() {
+        if !self.clients.is_enough() && self.health.has_served {
             let counts = self.counts();
             self.violated("workload", &format!("too few requests succeeded: {counts:?}"));
         }
         if self.layer.complains_of(self.options.seed) {
             self.violated("canary", "the planted checker complains");
+        }
+    }
+
+    /// Does what is left to an operator: upgrades servers that the cluster rejects as too old, and
+    /// starts those again that have left too early.
+    fn repair_members(&mut self, passed: Duration) {
+        for host in self.members() {
+            if self.is_too_old(host) {
+                self.exit(host, "it is upgraded");
+                self.machines[host].configure(Setting::Level(Level::KNOWN.0));
+                self.boot(host);
+            }
+        }
+        for host in self.end_checks.early_leavers.clone() {
+            let machine = &self.machines[host];
+            if passed < TOGETHER_MAX || !machine.has_left || machine.host.is_some() {
+                continue;
+            }
+            let nodes = self.machines.iter().filter_map(|it| it.host.as_deref());
+            let voters = Vec::from_iter(nodes.flat_map(|it| it.status().voters.iter().copied()));
+            let has_vote = voters.iter().any(|id| self.ids.contains(&(*id, host)));
+            if has_vote {
+                let text = format!("n{} has left, and is still a voter", host + 1);
+                self.checkers.note_known(KnownFailure::EarlyLeaverStaysVoter, text);
+            }
+            // A bootstrap needs all founders.
+            if has_vote || voters.is_empty() {
+                self.machines[host].has_left = false;
+                self.boot(host);
+            }
         }
     }
 
@@ -184,7 +219,7 @@ impl Sim {
         let (stamp, wall) = (state.last_stamp(), self.wall());
         let (ahead, behind) = (stamp.saturating_since(wall), wall.saturating_since(stamp));
         let rests = Duration::from_secs(self.clients.tick_secs().into());
-        let is_old = self.options.clients > 0 && behind > CLOCK_OFF_MAX + rests * 2;
+        let is_old = self.clients.has_tick() && behind > CLOCK_OFF_MAX + rests * 2;
         let is_wrong = ahead > CLOCK_OFF_MAX || is_old;
         is_wrong.then(|| format!("the cluster's clock shows {stamp}, but the time is {wall}"))
     }

@@ -58,6 +58,11 @@ impl Sim {
         }
     }
 
+    /// Returns whether the level was raised beyond the version of a server that had no vote then.
+    pub(super) fn is_too_old(&self, host: usize) -> bool {
+        self.options.is_server(host) && self.machines[host].level < self.node_checks.level
+    }
+
     /// Checks the time stamp of the last committed entry.
     pub(super) fn check_cluster_clock(&mut self) {
         if self.node_checks.had_wrong_clock {

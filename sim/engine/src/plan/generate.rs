@@ -188,7 +188,8 @@ impl Outages<'_> {
         if is_reliable && self.rng.random_bool(density / 2.0) {
             let spare = options.servers + options.agents;
             let original = self.rng.random_range(0..spare);
-            if !options.dials_out(original) {
+            // Nobody can tell the copy of a lone server from its original.
+            if !options.dials_out(original) && (original, options.servers) != (0, 1) {
                 self.push(at, [Action::Copy(Target::Host(original), Target::Host(spare))]);
                 at += millis(self.rng, 500, 4_000);
                 self.push(at, [Action::HealAll]);
@@ -204,6 +205,13 @@ impl Outages<'_> {
     }
 
     fn add_outages(&mut self, begin: Duration, span: u64, density: f64) {
+        // A failover is timed only if nothing else is broken.
+        if begin >= SETTLED && self.rng.random_ratio(1, 8) {
+            let (it, down) = (Target::After(0), millis(self.rng, 200, 2_000));
+            self.push(begin, [Action::Mark, Action::KillAndReset(it)]);
+            self.push(begin + down, [Action::Restart(it)]);
+            self.marked_until = begin + down;
+        }
         let mut kinds = FaultKind::ALL.to_vec();
         kinds.retain(|_| self.rng.random_bool(density));
         kinds.shuffle(self.rng);

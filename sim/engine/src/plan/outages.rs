@@ -138,6 +138,7 @@ impl Outages<'_> {
             Leave if agents > 1 && self.rng.random() => (hosts(servers + 1..nodes), false),
             Leave | Remove | FailSync if is_careful => (self.fragile.clone(), false),
             Leave | Remove => (hosts(1..servers), false),
+            Jump if self.rng.random_ratio(1, 3) => return hosts(0..nodes),
             Join => (hosts(nodes..self.options.machines()), true),
             Expel | FailExec => (hosts(servers..nodes), false),
             Ambush => (vec![Target::After(0)], false),

@@ -118,9 +118,12 @@ impl Client<'_> {
         self.commit(&plan.edits)
     }
 
-    /// Encrypts the value of a secret with another key.
+    /// Encrypts the value of a secret with another key, or sets the first one.
     pub(super) fn rekey(&mut self) -> Option<Request> {
-        let (name, old) = self.one_of(self.state.secrets())?;
+        let Some((name, old)) = self.one_of(self.state.secrets()) else {
+            self.used.clear();
+            return Some(Request::Write(self.secret()));
+        };
         let secret = Secret { sealed: self.op.0.to_le_bytes().to_vec(), ..Secret::clone(old) };
         let after = Definition::Secret(name.clone(), Some(Arc::new(secret)));
         self.commit(&[Edit::new(self.state.item(&after), after.into())])
