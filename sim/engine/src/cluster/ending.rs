@@ -41,6 +41,8 @@ type Rows = (Option<LogIndex>, Vec<Arc<Execution>>);
 #[derive(Debug, Default)]
 pub(super) struct EndChecks {
     since: Option<Mono>,
+    /// Whether a server that had left was needed again.
+    was_blocked: bool,
     /// The nodes that were asked to leave while they knew of no vote of their own.
     pub(super) early_leavers: Vec<usize>,
     states: BTreeMap<usize, State>,
@@ -78,10 +80,10 @@ impl Sim {
     }
 
     /// A run with almost no successful requests has tested almost nothing. That is a violation
-    /// unless its faults have left the cluster no time to work.
+    /// unless the cluster had to wait for a server that has left.
     fn judge_workload(&mut self) {
         self.own_checks.compared("workload", 1);
-        if !self.clients.is_enough() && self.health.has_served {
+        if !self.clients.is_enough() && !self.end_checks.was_blocked {
             let counts = self.counts();
             self.violated("workload", &format!("too few requests succeeded: {counts:?}"));
         }
@@ -115,6 +117,7 @@ impl Sim {
             // A bootstrap needs all founders.
             if has_vote || voters.is_empty() {
                 self.machines[host].has_left = false;
+                self.end_checks.was_blocked = true;
                 self.boot(host);
             }
         }

@@ -28,8 +28,6 @@ const CLOCK_OFF_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Health {
     /// Each of them, with the life of its node and the time since which it is in service.
     serving: Vec<(usize, u64, Mono)>,
-    /// Whether machines have been in service and recovered before the end of the plan.
-    pub(super) has_served: bool,
     /// The last server that was seen to lead.
     leader: Option<usize>,
     /// Since when all machines are well and reach each other, if they do.
@@ -95,7 +93,6 @@ impl Sim {
             hosts.clear();
         }
         hosts.iter().for_each(|host| self.checkers.recovered(at, *host));
-        self.health.has_served |= !hosts.is_empty() && self.now < self.end;
         self.check_cancels(&hosts);
         let lost_after = Duration::from_secs(self.options.lost_after.into());
         let calm = self.calm_since().map(|since| {
