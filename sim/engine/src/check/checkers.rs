@@ -24,6 +24,8 @@ use super::clients::access::AccessRules;
 use super::coverage::{Coverage, Situation};
 use super::known_failures::KnownFailure;
 use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, OpId, Start};
+use super::promises::Requests;
+use super::promises::runs::Runs;
 use super::runs::clock_changes::ClockChanges;
 use super::runs::retention::Retention;
 use super::setup::Setup;
@@ -108,6 +110,8 @@ pub struct Checkers {
     happenings: Happenings,
     notifications: Notifications,
     promises: Promises,
+    requests: Requests,
+    runs: Runs,
     owners: Owners,
     views: Views,
     event_streams: EventStreams,
@@ -159,6 +163,8 @@ impl Checkers {
             happenings: Happenings::default(),
             notifications: Notifications::new(),
             promises: Promises::new(),
+            requests: Requests::new(),
+            runs: Runs::new(),
             owners: Owners::new(),
             views: Views::new(),
             event_streams: EventStreams::new(),
@@ -195,6 +201,7 @@ impl Checkers {
             Observation::Answered { op, answer } => self.on_answered(op, answer),
             Observation::Started(start) => self.on_start(start),
             Observation::Ended { execution, host, result, is_heard } => {
+                self.runs.on_ended(execution);
                 self.ledger.on_end(&mut self.judge, (execution, host), result, is_heard);
                 self.step_runs.on_ended(execution, result);
                 // An execution that ended with its machine is counted when the node goes down.
@@ -359,6 +366,7 @@ impl Checkers {
         if self.has_log() {
             self.durability.on_end(&mut self.judge, &self.model, &ending.states);
             self.linearizability.on_end(&mut self.judge);
+            self.requests.on_end(&mut self.judge);
             self.transactions.on_end(&mut self.judge);
             let world = (&self.model, &self.availability);
             self.ledger.on_ending(&mut self.judge, &self.setup, world, ending);
@@ -429,6 +437,8 @@ impl Checkers {
                 self.clock_changes.verdict(judge),
                 self.access.verdict(judge),
                 self.execution_lists.verdict(judge),
+                self.requests.verdict(judge),
+                self.runs.verdict(judge),
                 self.views.verdict(judge),
                 self.event_streams.verdict(judge),
                 self.step_runs.verdict(judge),
@@ -463,6 +473,7 @@ impl Checkers {
         self.execution_lists.on_asked(op, request, self.linearizability.told());
         self.linearizability.on_asked(op, request);
         self.durability.on_asked(op, request);
+        self.requests.on_asked(judge.at, op, self.disks.machine(via).id, request);
         self.transactions.on_asked(op, request);
         self.situations.on_asked(judge, (op, via), request, self.setup.lease);
         let node = self.disks.machine(via).id;
@@ -470,6 +481,7 @@ impl Checkers {
     }
 
     fn on_answered(&mut self, op: OpId, answer: &Answer) {
+        self.requests.on_answered(self.judge.at, op, answer);
         self.situations.on_answered(op, answer);
         if self.has_log() {
             let upto = self.commits.watermark();
@@ -490,6 +502,7 @@ impl Checkers {
             self.access.on_start(&mut self.judge, &self.model.access, start);
             self.job_rules.on_start(&mut self.judge, &self.model, start.execution);
         }
+        self.runs.on_start(start.execution);
         self.situations.on_start(start);
     }
 

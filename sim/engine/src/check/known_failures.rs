@@ -11,6 +11,42 @@ pub enum KnownFailure {
     NotificationsShareAnId,
     /// An undo brings a shared job back, but not the jobs of other teams that followed it.
     UndoLeavesOtherTeamBroken,
+    /// `concurrency` does not count a lost execution whose node is back and still runs it.
+    RunStartsBesideLostRun,
+    /// A cancel of a lost execution is refused, although its node is back and still runs it.
+    LostRunCannotBeCancelled,
+    /// A run for all nodes has no record for one that is briefly away.
+    AbsentNodeIsLeftOut,
+    /// A step with `same_node_as` is missed because that node was drained during its run.
+    DrainStrandsRun,
+    /// A step or an item is missed at a limit that its own run fills.
+    StepIsMissedBehindOwnRun,
+    /// Each of two workflows holds the limit for which a step of the other waits.
+    LimitsDeadlock,
+    /// The pause of a label does not hold back the steps with that label.
+    PauseIgnoresStepLabel,
+    /// The quota of jobs refuses a change that also deletes enough jobs.
+    QuotaRefusesSmallerSet,
+    /// A job that is renamed out of its team gets the rights of its node.
+    RenameLiftsConfinement,
+    /// A rerun overwrites the record of its run.
+    RerunErasesResult,
+    /// With `concurrency: replace`, a run for an old time cancels the run for a later one.
+    RerunReplacesNewerRun,
+    /// A rerun repeats an undone step, and keeps the steps that have read its old results.
+    RerunKeepsStaleStep,
+    /// A rerun keeps the approval of a step whose command has changed.
+    ApprovalCoversOtherCommand,
+    /// A lost step stays failed when its success arrives.
+    LateSuccessOfStepIsIgnored,
+    /// A successful backfill resets the count of `pause_after_failures`.
+    BackfillResetsFailures,
+    /// A backfill does not wait for its children, so `concurrency: forbid` skips them.
+    BackfillDropsChild,
+    /// A run for an old time counts for a later run of a job with independent parents.
+    OldRunOpensLaterJoin,
+    /// With `may_fail`, one failed item discards the results of the others.
+    FailedItemLosesAllResults,
     /// A team loses its turns when its runs need both a shared limit and the slots of a node.
     TeamStarvesAtLimitAndSlots,
     /// A server that does not know yet that it has a vote grants `leave` at once, and keeps it.

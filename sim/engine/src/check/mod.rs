@@ -8,6 +8,8 @@
 //! | `membership` | a server that gets, keeps or loses its vote against the rules |
 //! | `equal states`, `equal histories` | states that differ, also from the log, or are corrupt |
 //! | `durability`, `linearizability` | an answer to a client that contradicts the log |
+//! | `requests` | a request without a lasting effect; a refusal without a cause |
+//! | `runs` | a live process that does not count; a stranded run; a harmful rerun or backfill |
 //! | `lists of executions` | a list that is out of date, or that was never right |
 //! | `what clients have done` | an audit log with a wrong, missing or repeated record |
 //! | `run ledger` | a run that starts twice, too early or never; a lost scheduled time or result |
@@ -43,6 +45,7 @@
 //! | `runs` | checkers of runs |
 //! | `step_runs`, `teams`, `fleet` | the checkers of jobs with steps, of teams, and of slots |
 //! | `clients` | checkers of the answers that clients get |
+//! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
 //! | `known_failures` | bugs that checkers find, and that are not fixed yet |
 //! | [`coverage`] | situations that a campaign must have met |
@@ -60,6 +63,7 @@ mod known_failures;
 mod model;
 pub(crate) mod nodes;
 pub mod observations;
+mod promises;
 mod raft;
 pub(crate) mod runs;
 mod setup;

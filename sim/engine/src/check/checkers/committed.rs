@@ -87,6 +87,8 @@ impl Checkers {
         self.step_runs.on_entry(judge, (&self.model.actual, &made), entry);
         self.fleet.on_entry(judge, (&self.model, &made), self.setup.early_max);
         self.transactions.on_entry(judge, (before, &made), entry);
+        self.requests.on_entry(judge, (&self.model.actual, &made), entry);
+        self.runs.on_entry(judge, (before, &made), (&entry.command, &self.availability));
         self.owners.on_entry(judge, (before, &made), entry);
         self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
         let (command, world) = (&entry.command, (&self.model, &self.steps[..]));

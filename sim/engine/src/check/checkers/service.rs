@@ -31,6 +31,8 @@ impl Checkers {
         let duties = duties(world, runs, hosts, wall);
         self.service.on_duties(&mut self.judge, in_service, duties);
         if self.has_log() {
+            let cluster = (&self.model.actual.after, &self.availability);
+            self.requests.check_answers(&mut self.judge, cluster, in_service.calm.map(|it| it.0));
             let is_in =
                 |id| self.availability.host_of(id).is_some_and(|it| in_service.hosts.contains(&it));
             let nodes = self.availability.up().map(|(id, _)| id).filter(|id| is_in(*id));

@@ -10,7 +10,7 @@ use cronclave_core::id::{JobName, LogIndex, Revision};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError, View, Write};
 use cronclave_core::state::State;
-use cronclave_core::state::command::{Command, Stamped};
+use cronclave_core::state::command::{Command, Counts, Stamped};
 use cronclave_core::state::command_result::{Applied, Reject};
 
 use crate::check::coverage::Situation;
@@ -59,7 +59,7 @@ impl Run {
 
     /// A client saves a job, and gets the acknowledgement.
     fn put(&mut self, op: u64, job: &str) -> Applied {
-        let spec = spec(job, "@manually");
+        let spec = JobSpec { displayname: format!("op-{op}").into(), ..spec(job, "@manually") };
         self.cluster.ask(op, &request(&spec));
         let applied = self.apply(&put(op, 0, &spec, None));
         self.cluster.answer(op, &written(applied.clone()));
@@ -86,6 +86,26 @@ impl Run {
         let verdicts = self.finish();
         verdicts.into_iter().find(|it| it.checker == checker).unwrap().violations
     }
+}
+
+#[test]
+fn write_needs_an_entry_with_its_effect_and_its_answer() {
+    let complaints = |logged: Option<u64>, answer: Applied| {
+        let mut run = Run::new();
+        run.put(1, "a");
+        let counts = |errors| Counts { errors, ..Counts::default() };
+        run.cluster.ask(2, &Request::Write(Write::Count(name("a"), counts(7))));
+        if let Some(errors) = logged {
+            let command = Command::Count { name: name("a"), counts: counts(errors) };
+            run.apply(&Stamped { command, ..put(2, 0, &spec("a", "@manually"), None) });
+        }
+        run.cluster.answer(2, &written(answer));
+        run.complaints("requests").len()
+    };
+    assert_eq!(complaints(Some(7), Applied::Repeated), 0);
+    assert_eq!(complaints(Some(6), Applied::Repeated), 1);
+    assert_eq!(complaints(None, Applied::Repeated), 1);
+    assert_eq!(complaints(Some(7), Applied::Rejected(Reject::JobNotFound)), 1);
 }
 
 #[test]

@@ -1,0 +1,479 @@
+//! The checker `runs`: what users expect of runs, whichever features meet. It reads the records and
+//! watches the processes. Each method states its rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::{Concurrency, JobSpec};
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
+use cronclave_core::state::State;
+use cronclave_core::state::command::Command;
+use cronclave_core::time::Mono;
+
+use super::{ended, suits};
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::known_failures::KnownFailure::{self, *};
+use crate::check::nodes::availability::Availability;
+use crate::check::runs::targets::Wants;
+use crate::check::violations::{Count, Judge, Verdict};
+
+/// A node that was up this long ago is only briefly away.
+const BRIEFLY: Duration = Duration::from_secs(5);
+
+/// Time from a decision of a working leader to its commit.
+const DECIDED_WITHIN: Duration = Duration::from_secs(2);
+
+/// How often another team may get slots while a run waits. A leader decides some entries ahead.
+const TURNS_MAX: u32 = 8;
+
+#[derive(Debug)]
+pub(crate) struct Runs {
+    count: Count,
+    /// The live processes, each with whether its node has reported it since it was given up.
+    live: BTreeMap<ExecutionId, bool>,
+    /// The last record of each execution that has ended.
+    ended: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// When the nodes, their drains or their teams last changed.
+    nodes_changed: Mono,
+    /// How often the second team has got slots since the first one waits for them.
+    overtaken: BTreeMap<(String, String), u32>,
+}
+
+/// One entry under judgement.
+struct Case<'a> {
+    judge: &'a mut Judge,
+    runs: &'a mut Runs,
+    before: &'a State,
+    after: &'a AppliedEntry<'a>,
+    nodes: &'a Availability,
+}
+
+impl Runs {
+    pub(crate) fn new() -> Self {
+        let (live, ended, nodes_changed, overtaken) = Default::default();
+        Self { count: Count::new("runs"), live, ended, nodes_changed, overtaken }
+    }
+
+    pub(crate) fn on_start(&mut self, id: ExecutionId) {
+        self.live.insert(id, false);
+    }
+
+    pub(crate) fn on_ended(&mut self, id: ExecutionId) {
+        self.live.remove(&id);
+    }
+
+    /// An entry with `command` was applied to the state `before`.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the rules are about few commands")]
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        (before, after): (&State, &AppliedEntry<'_>),
+        (command, nodes): (&Command, &Availability),
+    ) {
+        let mut case = Case { judge, runs: self, before, after, nodes };
+        match command {
+            Command::Node(..)
+            | Command::Nodes(_)
+            | Command::Access(_)
+            | Command::Transaction(_) => {
+                case.runs.nodes_changed = case.judge.at;
+            }
+            Command::Started { execution, .. } | Command::Finished { execution, .. } => {
+                let is_found = matches!(command, Command::Started { .. })
+                    && before.open_execution(*execution).is_none();
+                case.runs.live.entry(*execution).and_modify(|it| *it = is_found);
+            }
+            Command::Cancel { execution, .. } => case.on_cancel(*execution),
+            Command::Claim(claims) => claims.iter().for_each(|claim| case.on_new_runs(&claim.job)),
+            Command::Run(command) => case.on_new_runs(command.job()),
+            Command::Place(all) => {
+                let placed = all.iter().filter_map(|it| after.state.open_execution(it.execution));
+                placed.for_each(|it| case.on_slots(it));
+                let waited = all.iter().filter_map(|it| before.open_execution(it.execution));
+                let waited = waited.filter(|it| it.outcome == Outcome::Waiting);
+                waited
+                    .filter_map(|it| after.state.open_execution(it.id))
+                    .for_each(|it| case.on_placed(it));
+            }
+            _ => {}
+        }
+        ended(after).for_each(|record| case.on_end(record));
+        if ended(after).any(|it| before.children_of(&it.job).next().is_some()) {
+            let children =
+                after.created().filter(|it| it.trigger == Trigger::Parent && it.begins_run());
+            children.filter(|it| it.outcome.is_open()).for_each(|it| case.on_child(it));
+        }
+        // A rename gives a job no rights. Further edits may do so on purpose.
+        let mut edits = before.edits_of(command).map(|it| it.0.renames());
+        if let (Some(Some((from, to))), None) = (edits.next(), edits.next()) {
+            let is_confined = |it: &State, job| it.job(job).map(|job| it.is_confined(&job.spec));
+            let gains = before.job(to).is_none()
+                && is_confined(before, from).zip(is_confined(after.state, to))
+                    == Some((true, false));
+            let known = before.teams().of_job(from).map(|_| RenameLiftsConfinement);
+            self.count.check_known(judge, !gains, known, || {
+                format!("{from} gets the rights of its node as {to}")
+            });
+        }
+    }
+
+    pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
+        self.count.verdict(judge)
+    }
+}
+
+impl Case<'_> {
+    fn never(&mut self, is_so: bool, record: &Execution, what: &str, known: Option<KnownFailure>) {
+        let (Execution { id, job, .. }, index) = (record, self.after.index);
+        self.runs.count.check_known(self.judge, !is_so, known, || {
+            format!("with entry {index}, {id} of {job} {what}")
+        });
+    }
+
+    /// Returns the record of a live process, unless it is lost and its node is still away.
+    fn reachable(&self, id: ExecutionId) -> Option<Arc<Execution>> {
+        let record = self.before.open_execution(id).or(self.runs.ended.get(&id))?;
+        let is_back = *self.runs.live.get(&id)?
+            || self.nodes.is_surely_there(self.judge.at, record.node.as_ref()?.id);
+        (record.outcome != Outcome::Lost || is_back).then(|| Arc::clone(record))
+    }
+
+    /// A live process can be cancelled.
+    fn on_cancel(&mut self, id: ExecutionId) {
+        let Some(record) = self.reachable(id) else { return };
+        let known = (record.outcome == Outcome::Lost).then_some(LostRunCannotBeCancelled);
+        self.never(!record.outcome.is_open(), &record, "still runs, but counts as ended", known);
+    }
+
+    /// A run for an old time cancels no run for a later one.
+    fn on_new_runs(&mut self, job: &JobName) {
+        let (before, after) = (self.before, self.after);
+        let Some(job) = before.job(job) else { return };
+        for new in after
+            .state
+            .open_of(job)
+            .filter(|it| it.id == it.run() && before.open_execution(it.id).is_none())
+        {
+            let earlier = self.runs.ended.get(&new.id).and_then(|it| it.course.workflow.clone());
+            if earlier.is_some() || (new.time() < new.due && new.trigger == Trigger::Manual) {
+                let is_cancelled = |it: &Execution| {
+                    it.course.cancelled.is_some() || it.outcome == Outcome::Cancelled
+                };
+                let mut later =
+                    before.open_of(job).filter(|it| it.time() > new.time() && !is_cancelled(it));
+                let cancels = later.any(|it| after.find(it.id).is_some_and(|it| is_cancelled(it)));
+                let replaces =
+                    job.spec.concurrency == Concurrency::Replace && new.backfill().is_none();
+                self.never(
+                    cancels,
+                    new,
+                    "cancels a run for a later time",
+                    replaces.then_some(RerunReplacesNewerRun),
+                );
+            }
+            if let (Some(earlier), Some(next)) = (earlier, &new.course.workflow) {
+                self.on_rerun(new, &earlier, next);
+            }
+            self.on_placed(new);
+        }
+    }
+
+    /// A rerun keeps no step whose input it replaces, and no approval of another command.
+    fn on_rerun(&mut self, run: &Execution, earlier: &WorkflowRun, next: &WorkflowRun) {
+        use StepStatus::{Pending, Succeeded};
+        for (step, progress) in next.iter() {
+            let old = earlier.iter().find(|(it, _)| it.name == step.name);
+            let is_changed = old.is_some_and(|(it, _)| it.executor_config != step.executor_config);
+            for (at, (parent, of_parent)) in
+                step.parents.iter().filter_map(|at| Some((at, next.step(*at)?)))
+            {
+                let statuses = (of_parent.status, progress.status);
+                let is_stale = statuses == (Pending, Succeeded)
+                    && step.parents.len() == 1
+                    && !parent.results.is_empty();
+                let known = next
+                    .iter()
+                    .any(|(it, _)| it.undoes.contains(at))
+                    .then_some(RerunKeepsStaleStep);
+                self.never(is_stale, run, "keeps a step whose input it replaces", known);
+                let is_approved = statuses == (Succeeded, Pending) && parent.approval().is_some();
+                self.never(
+                    is_approved && is_changed,
+                    run,
+                    "runs another command than was approved",
+                    Some(ApprovalCoversOtherCommand),
+                );
+            }
+        }
+    }
+
+    /// Only with `concurrency: allow` does a run begin beside a live process of its job. A pause of
+    /// a label holds back the steps of later runs.
+    fn on_placed(&mut self, record: &Execution) {
+        let Some(job) = self.before.job_of(record) else { return };
+        let run = self.after.state.open_execution(record.run());
+        let Some(run) = run.filter(|it| !it.course.is_forced) else { return };
+        if record.outcome == Outcome::Waiting || record.attempt > 1 {
+            return;
+        }
+        if record.course.step.is_some() {
+            let mut pauses =
+                self.before.pauses().open().filter(|it| Some(it.from) < run.started_at);
+            let is_paused =
+                pauses.any(|it| matches!(&it.scope, Scope::Label(it) if job.spec.has_label(it)));
+            return self.never(
+                is_paused,
+                record,
+                "starts while its label is paused",
+                Some(PauseIgnoresStepLabel),
+            );
+        }
+        if job.spec.concurrency != Concurrency::Allow {
+            let live = self.runs.live.keys().filter_map(|id| self.reachable(*id));
+            let own = live.filter(|it| (it.job_created, &it.job) == (job.created, &record.job));
+            let other = own.min_by_key(|it| it.outcome == Outcome::Lost);
+            let known = other
+                .iter()
+                .any(|it| it.outcome == Outcome::Lost)
+                .then_some(RunStartsBesideLostRun);
+            self.never(other.is_some(), record, "begins beside a live process of its job", known);
+        }
+        if record.node.is_some() && Wants::of(&job.spec).is_some_and(|it| it.most.is_none()) {
+            self.on_run_for_all(record, &job.spec);
+        }
+    }
+
+    /// Teams take turns at the slots of a node.
+    fn on_slots(&mut self, record: &Execution) {
+        let (state, teams) = (self.after.state, self.after.state.teams());
+        let node = record.node.as_ref().and_then(|it| state.known_node(&it.name));
+        let Some((node, served)) = node.zip(teams.owner_of(record.job.as_str())) else { return };
+        let could_start = |it: &&Arc<Execution>| {
+            let Some((job, (name, team))) = state.job_of(it).zip(teams.of_job(&it.job)) else {
+                return false;
+            };
+            let has_rule = team.quotas != Default::default()
+                || job.spec.concurrency != Concurrency::Allow
+                || state.pauses().of(&job.spec).is_some()
+                || state.limits().concerns(&job.spec);
+            let is_plain = it.begins_run()
+                && !job.spec.is_workflow()
+                && Wants::of(&job.spec).is_some_and(|it| it.most == Some(1));
+            name != served && is_plain && !has_rule && suits(state, self.nodes, node, &job.spec)
+        };
+        let waiting =
+            state.waiting().filter(could_start).filter_map(|it| teams.owner_of(it.job.as_str()));
+        let waiting: BTreeSet<&str> = waiting.collect();
+        self.runs.overtaken.retain(|(team, _), _| waiting.contains(&**team));
+        if node.profile.max_runs.is_none() || node.avoided.is_some() || record.course.awaits_slots {
+            return;
+        }
+        for team in waiting {
+            let times =
+                self.runs.overtaken.entry((team.to_owned(), served.to_owned())).or_default();
+            *times += 1;
+            let starves = *times > TURNS_MAX;
+            let mut own =
+                state.waiting().filter(|it| teams.owner_of(it.job.as_str()) == Some(team));
+            let has_limit =
+                own.any(|it| state.job_of(it).is_some_and(|it| state.limits().concerns(&it.spec)));
+            self.never(
+                starves,
+                record,
+                &format!("gets slots again while {team} waits"),
+                has_limit.then_some(TeamStarvesAtLimitAndSlots),
+            );
+        }
+    }
+
+    /// A run for all nodes has a record for each one that is there, or only briefly away.
+    fn on_run_for_all(&mut self, record: &Execution, spec: &JobSpec) {
+        let (after, nodes, at) = (self.after, self.nodes, self.judge.at);
+        let state = after.state;
+        if at < self.runs.nodes_changed + DECIDED_WITHIN
+            || state.last_stamp() + DECIDED_WITHIN < self.judge.wall
+        {
+            return;
+        }
+        let own = state.job(&record.job).into_iter().flat_map(|job| state.open_of(job));
+        let own: Vec<_> =
+            own.filter(|it| it.group == record.group).flat_map(|it| &it.node).collect();
+        for node in state.known_nodes().filter(|it| own.iter().all(|on| on.name != it.profile.name))
+        {
+            let id = node.profile.id;
+            let is_expected = node.gone_since.is_none()
+                && nodes.was_up_within(at, id, BRIEFLY)
+                && suits(state, nodes, node, spec);
+            let is_away =
+                !(nodes.is_surely_there(at, id) && nodes.has_steady_leader(at, after.term));
+            self.never(
+                is_expected,
+                record,
+                "leaves out a node without a record",
+                is_away.then_some(AbsentNodeIsLeftOut),
+            );
+        }
+    }
+
+    /// Nothing erases a result, and a late success counts. A cancelled execution is not retried.
+    fn on_end(&mut self, record: &Arc<Execution>) {
+        let (before, after) = (self.before, self.after);
+        let earlier = self.runs.ended.insert(record.id, Arc::clone(record)).map(|it| it.outcome);
+        let erases = earlier.is_some_and(|it| it != Outcome::Lost && it != record.outcome);
+        let is_rerun = record.course.workflow.as_ref().is_some_and(|it| it.round > 1);
+        self.never(
+            erases,
+            record,
+            "loses its earlier result",
+            is_rerun.then_some(RerunErasesResult),
+        );
+        if let Some(run) = &record.course.workflow {
+            let loses = run.iter().enumerate().any(|(at, (step, it))| {
+                let mut good = it.parts.iter().filter(|it| it.status == StepStatus::Succeeded);
+                step.may_fail
+                    && it.status == StepStatus::Failed
+                    && good.any(|it| it.results.iter().any(|it| !it.1.is_empty()))
+                    && run.results_of(at).is_empty()
+            });
+            self.never(
+                loses,
+                record,
+                "loses the results of its good items",
+                Some(FailedItemLosesAllResults),
+            );
+        }
+        if record.course.cancelled.is_some() {
+            let is_retried =
+                after.created().any(|it| it.attempt > 1 && it.course.after == Some(record.id));
+            self.never(is_retried, record, "is retried after its cancel", None);
+        }
+        if let Some(step) = &record.course.step {
+            if (earlier, record.outcome) == (Some(Outcome::Lost), Outcome::Succeeded) {
+                let run = after.find(step.run).or(self.runs.ended.get(&step.run));
+                let run = run
+                    .and_then(|it| it.course.workflow.as_ref())
+                    .filter(|it| it.round == step.round);
+                let part = run.and_then(|it| it.step(step.position)?.1.parts.get(step.part));
+                let mut others =
+                    self.runs.ended.range(record.group..).filter(|it| it.1.group == record.group);
+                let is_ignored = part.is_some_and(|it| it.status == StepStatus::Failed)
+                    && others.all(|it| it.1.node == record.node);
+                let had_ended = before.open().all(|it| it.group != record.group);
+                self.never(
+                    is_ignored,
+                    record,
+                    "has succeeded, but its step has failed",
+                    had_ended.then_some(LateSuccessOfStepIsIgnored),
+                );
+            } else if record.outcome == Outcome::Missed {
+                self.on_missed_step(record);
+            }
+        } else {
+            self.on_end_beside_backfill(record);
+        }
+    }
+
+    /// A backfill does not count for `pause_after_failures`, and leaves out no child.
+    fn on_end_beside_backfill(&mut self, record: &Execution) {
+        let (before, after) = (self.before, self.after);
+        if record.backfill().is_some() && ended(after).all(|it| it.backfill().is_some()) {
+            let failures = |it: &State| {
+                it.job(&record.job).and_then(|it| {
+                    it.spec.rules().pause_after_failures.and(Some(it.recent.failures))
+                })
+            };
+            let counts =
+                failures(before).zip(failures(after.state)).filter(|(old, new)| old != new);
+            let known = counts.is_some_and(|(_, new)| new == 0).then_some(BackfillResetsFailures);
+            self.never(
+                counts.is_some(),
+                record,
+                "is a backfill, but changes the failures in a row",
+                known,
+            );
+        } else if record.trigger == Trigger::Parent && record.outcome == Outcome::Skipped {
+            let parent = record.course.after.and_then(|it| self.runs.ended.get(&it));
+            let is_dropped = parent.is_some_and(|it| it.backfill().is_some())
+                && record.reason.starts_with("concurrency");
+            self.never(
+                is_dropped,
+                record,
+                "is skipped in a backfill with children",
+                Some(BackfillDropsChild),
+            );
+        }
+    }
+
+    /// A parent's run for an old time does not let its child run for a later one.
+    fn on_child(&mut self, child: &Execution) {
+        let state = self.after.state;
+        let Some(job) = state.job(&child.job).filter(|it| it.spec.rules().parents.len() > 1) else {
+            return;
+        };
+        let newest = |job: JobName| {
+            self.runs
+                .ended
+                .values()
+                .rev()
+                .filter(move |it| it.job == job && it.course.step.is_none())
+        };
+        let since = newest(child.job.clone())
+            .find(|it| it.trigger == Trigger::Parent && it.node.is_some())
+            .map(|it| it.due);
+        let is_early = job.spec.rules().parents.iter().any(|parent| {
+            let mut runs = newest(parent.clone()).filter(|it| it.finished_at >= since).peekable();
+            runs.peek().is_some()
+                && runs.all(|it| {
+                    it.trigger == Trigger::Manual
+                        && it.course.lineage.is_none()
+                        && it.time() < it.due.min(child.time())
+                })
+        });
+        self.never(
+            is_early,
+            child,
+            "follows a parent's run for an older time",
+            Some(OldRunOpensLaterJoin),
+        );
+    }
+
+    /// A run that has begun can finish: in spite of a drain, of its own items, and of other runs.
+    fn on_missed_step(&mut self, record: &Execution) {
+        let state = self.before;
+        let is_drained = |node| state.known_node(node).is_some_and(|it| it.drain.is_some());
+        let is_stranded = record.required_nodes().iter().any(is_drained);
+        self.never(
+            is_stranded,
+            record,
+            "is missed because the node of its run is drained",
+            Some(DrainStrandsRun),
+        );
+        let holders = holders_for(state, record);
+        let is_own = !holders.is_empty() && holders.iter().all(|it| it.run() == record.run());
+        self.never(is_own, record, "is missed behind its own run", Some(StepIsMissedBehindOwnRun));
+        let mut waiting = state.waiting().filter(|it| holders.iter().any(|run| run.id == it.run()));
+        let is_cycle =
+            waiting.any(|it| holders_for(state, it).iter().any(|it| it.id == record.run()));
+        self.never(
+            is_cycle,
+            record,
+            "waits for a run that waits for its own",
+            Some(LimitsDeadlock),
+        );
+    }
+}
+
+/// Returns the executions that fill the limits for which `record` waits.
+fn holders_for<'a>(state: &'a State, record: &Execution) -> Vec<&'a Arc<Execution>> {
+    let has = |it: &Execution, label| state.job_of(it).is_some_and(|job| job.spec.has_label(label));
+    let full =
+        || state.limits().iter().filter(|(label, max, used)| used >= max && has(record, label));
+    state
+        .open()
+        .filter(|it| it.outcome != Outcome::Waiting && full().any(|(label, ..)| has(it, label)))
+        .collect()
+}

@@ -1,0 +1,541 @@
+//! What the manual promises for each write: [`Promise::of`].
+//!
+//! A comment names the checker that judges what follows from a write later on.
+
+// The lint names a new variant of the enums for which the compiler demands a catch-all arm.
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName, NodeName, Revision};
+use cronclave_core::jobs::access::{AccessChange, Rank, Token};
+use cronclave_core::jobs::backfill::{BackfillStatus, BackfillTimes};
+use cronclave_core::jobs::definitions::{Definition, Edit, PauseOptions};
+use cronclave_core::jobs::execution::{Outcome, Trigger};
+use cronclave_core::jobs::job::{Concurrency, Job, JobSpec};
+use cronclave_core::jobs::nodes::NodeChange;
+use cronclave_core::jobs::pause_scope::Scope;
+use cronclave_core::jobs::teams::Team;
+use cronclave_core::jobs::valid;
+use cronclave_core::node::request::{RunOptions, Write};
+use cronclave_core::node::{job_problems::Kind, problems};
+use cronclave_core::planted::stress::{Limit, limit};
+use cronclave_core::schedule::Replaces;
+use cronclave_core::state::State;
+use cronclave_core::state::command::ClusterRule;
+use cronclave_core::state::command_result::{Applied, Fate, Reject};
+use cronclave_core::state::limits::OPEN_PER_JOB_MAX;
+use cronclave_core::state::run_command::{BackfillChange, RunCommand};
+use cronclave_core::time::Wall;
+
+use super::facts::Fact;
+use crate::check::applied_entry::AppliedEntry;
+
+/// Refusals are compared without their values.
+const STALE: Reject = Reject::StaleRevision(Revision(0));
+
+/// How long the acknowledgement of a problem holds.
+const NOTE_LASTS: Duration = Duration::from_secs(86_400);
+
+type Effect<'a> = Box<dyn Fn(&AppliedEntry<'_>, &Applied) -> bool + 'a>;
+
+/// The promise for a write that arrives at one state.
+pub(super) struct Promise<'a> {
+    state: &'a State,
+    now: Wall,
+    /// The rank that its client needs, and the job for which it does.
+    pub(super) rank: Rank,
+    pub(super) job: Option<&'a Job>,
+    /// The refusals that have a cause, each with whether the write has to be refused for it.
+    pub(super) refusals: Vec<(Reject, bool)>,
+    /// Whether it may be refused as invalid.
+    pub(super) may_be_invalid: bool,
+    /// What is true when it is acknowledged, and what stays true.
+    pub(super) effects: Vec<(&'static str, Effect<'a>)>,
+    pub(super) facts: Vec<Fact>,
+}
+
+impl<'a> Promise<'a> {
+    pub(super) fn of(write: &'a Write, state: &'a State, now: Wall) -> Self {
+        let (rank, (job, refusals, may_be_invalid, effects, facts)) =
+            (Rank::Admin, Default::default());
+        let mut it = Self { state, now, rank, job, refusals, may_be_invalid, effects, facts };
+        let mut options = RunOptions::default();
+        match write {
+            // `linearizability`: reads show the job. `run ledger`: it runs at its times.
+            Write::PutJob(spec) => it.save(spec),
+            Write::DeleteJob(name) => it.delete(name, false),
+            Write::DeleteTree(name) => it.delete(name, true),
+            Write::ToggleJob(name) => {
+                it.may_refuse(STALE, true);
+                it.change_job(Rank::Operator, name, |old, new| {
+                    *new.spec
+                        == JobSpec { disabled: !old.spec.disabled, ..JobSpec::clone(&old.spec) }
+                });
+            }
+            Write::ForgetRuns(name) => {
+                it.change_job(Rank::Editor, name, |_, new| counters(new) == (0, 0, None, None));
+                it.forget_history(name);
+            }
+            Write::Count(name, to) => it.change_job(Rank::Editor, name, |old, new| {
+                let (successes, errors, success, error) = counters(old);
+                let (success, error) = (success.max(to.last_success), error.max(to.last_error));
+                counters(new)
+                    == (successes.max(to.successes), errors.max(to.errors), success, error)
+            }),
+            // `service`: the run starts in time. `steps`: its time, and one run for each id.
+            Write::RunAs(name, options) => it.run(name, RunOptions::clone(options)),
+            Write::RunJob(name) | Write::ForceJob(name) => {
+                options.is_forced = matches!(write, Write::ForceJob(_));
+                it.run(name, options);
+            }
+            Write::RunWith { name, is_forced, settings } => {
+                (options.is_forced, options.settings) = (*is_forced, Some(Arc::clone(settings)));
+                it.run(name, options);
+            }
+            // `service`: the process ends in time. `runs`: no retry follows.
+            Write::Cancel { execution, .. } => it.cancel(*execution),
+            // `next instants`: jobs follow the zone and its rules.
+            Write::SetTimezone(zone) => {
+                it.may_be_invalid = state.zones().get(zone).is_err();
+                it.set(Definition::Timezone(zone.clone()));
+            }
+            Write::ZoneRules(update) => {
+                it.may_be_invalid = update.replaces != Replaces::Any;
+                it.may_refuse(Reject::OlderZoneRules, it.may_be_invalid);
+                it.then("the rules apply", |after, _| {
+                    after.state.zones().rules() == Some(&update.rules)
+                });
+            }
+            // `all or nothing` and `roles`: the edits are saved together, if the client may.
+            Write::Batch(edits) => it.edit(edits),
+            Write::Part(part) => it.edit(&part.edits),
+            Write::Rule(rule) => it.rule(rule),
+            Write::Access(change) => it.access(change),
+            Write::Run(command) => it.run_command(command),
+            Write::Node(name, change) => it.node(name, change),
+            Write::Acknowledge(seen) => {
+                it.rank = Rank::Operator;
+                it.may_be_invalid = match seen.jobs.is_empty() {
+                    true => !problems::NAMES.contains(&&*seen.problem),
+                    false => Kind::ALL.iter().all(|kind| kind.as_str() != seen.problem),
+                };
+                it.refuse(
+                    Reject::JobNotFound,
+                    seen.jobs.iter().any(|job| state.job(job).is_none()),
+                );
+                let note = seen.note.clone().map(|note| (note, now + NOTE_LASTS));
+                let jobs =
+                    seen.jobs.iter().cloned().map(Some).chain(seen.jobs.is_empty().then_some(None));
+                it.facts
+                    .extend(jobs.map(|job| Fact::Note(job, seen.problem.clone(), note.clone())));
+            }
+        }
+        it
+    }
+
+    fn rule(&mut self, rule: &'a ClusterRule) {
+        match rule {
+            // `paused never runs` and `pauses`: no run starts in a pause, or waits after it.
+            ClusterRule::Pause { scope, reason, allows_edits } => {
+                self.pause(scope, reason, *allows_edits, None)
+            }
+            ClusterRule::PauseUntil { scope, reason, allows_edits, end } => {
+                self.pause(scope, reason, *allows_edits, Some(end.time(self.now)));
+            }
+            ClusterRule::Resume { scope } => {
+                self.rank = Rank::Operator;
+                self.set(Definition::Pause(scope.clone(), None));
+            }
+            // The facts of the pauses hold until their ends.
+            ClusterRule::EndPauses { .. } => {}
+            // `limits`: no more runs start.
+            ClusterRule::Limit { label, max } => {
+                self.facts.push(Fact::Setting(Definition::Limit(label.clone(), *max)))
+            }
+            // `run ledger`: nothing is scheduled on its days.
+            ClusterRule::Calendar { name, days } => {
+                let uses = |job: &Arc<Job>| job.spec.rules().calendars.contains(name);
+                self.refuse(Reject::CalendarInUse, days.is_none() && self.state.jobs().any(uses));
+                self.set(Definition::Calendar(name.clone(), days.clone()));
+            }
+            // `reasons` and `never too late`: late runs follow it.
+            ClusterRule::Misfire(misfire) => self.set(Definition::Misfire(*misfire)),
+            // `what is started`: processes get the value.
+            ClusterRule::Secret { name, secret } => {
+                self.set(Definition::Secret(name.clone(), secret.clone()))
+            }
+            // `notices`: its events arrive.
+            ClusterRule::Notify { name, rule } => {
+                self.set(Definition::Notification(name.clone(), rule.clone()))
+            }
+        }
+    }
+
+    /// Each later write is judged by the tokens and roles of its moment.
+    fn access(&mut self, change: &'a AccessChange) {
+        let access = self.state.access();
+        let mut roles = access.tokens.values().flat_map(|token| token.role.split(','));
+        match change {
+            AccessChange::Grant { name, token } => {
+                self.refuse(Reject::RuleNotFound, access.role(&token.role).is_none());
+                self.then("the cluster needs tokens", |after, _| after.state.access().is_closed);
+                self.set(Definition::Token(
+                    name.clone(),
+                    Some(Token { used: None, ..token.clone() }),
+                ));
+            }
+            AccessChange::Revoke { name } => self.set(Definition::Token(name.clone(), None)),
+            AccessChange::Used { name, at } => {
+                let used = move |state: &State| Some(state.access().tokens.get(name)?.used);
+                let latest = used(self.state).map(|old| old.max(Some(*at)));
+                self.refuse(Reject::RuleNotFound, latest.is_none());
+                self.then("the latest use is shown", move |after, _| used(after.state) == latest);
+            }
+            AccessChange::SetRole { name, role } => {
+                self.set(Definition::Role(name.clone(), Some(role.clone())))
+            }
+            AccessChange::DropRole { name } => {
+                self.refuse(Reject::RoleInUse, roles.any(|role| role == name));
+                self.set(Definition::Role(name.clone(), None));
+            }
+            // `access`: the agent starts nothing more.
+            AccessChange::Expel { node, at } => {
+                let until = access.expelled.get(node).max(Some(at));
+                self.set(Definition::Expelled(node.clone(), until.copied()));
+            }
+            // `teams`: its jobs keep to its nodes and quotas.
+            AccessChange::SetTeam { name, team } => {
+                let is_member = |role: &str| role.split_once(':').is_some_and(|it| it.0 == name);
+                self.refuse(Reject::RoleInUse, team.is_none() && roles.any(is_member));
+                if let Some(team) = team {
+                    let is_valid = Team::clone(team).checked(name).as_ref() == Ok(&**team);
+                    self.refuse(
+                        Reject::BadTeam,
+                        !is_valid || access.teams.conflict(name, team).is_some(),
+                    );
+                }
+                self.set(Definition::Team(name.clone(), team.clone()));
+            }
+        }
+    }
+
+    /// `steps`: which steps and times run afterwards.
+    fn run_command(&mut self, command: &'a RunCommand) {
+        let (state, name) = (self.state, command.job());
+        let (job, last) = (self.on_job(Rank::Operator, name), state.backfill_of(name));
+        let open = || job.into_iter().flat_map(|job| state.open_of(job));
+        match command {
+            RunCommand::Approve { execution: id, is_approved, .. } => {
+                self.rank = Rank::Viewer;
+                self.refuse(Reject::Ended, !open().any(|it| it.id == *id && it.is_approval()));
+                let outcome = if *is_approved { Outcome::Succeeded } else { Outcome::Failed };
+                self.then("the step is decided", move |after, _| {
+                    after.find(*id).is_some_and(|it| it.outcome == outcome)
+                });
+            }
+            RunCommand::Repeat(repeat) => {
+                let forbids = job.is_some_and(|job| job.spec.concurrency == Concurrency::Forbid);
+                self.refuse(Reject::JobIsPaused, self.is_paused());
+                self.refuse(
+                    Reject::RunIsActive,
+                    forbids && open().any(|it| it.backfill().is_none()),
+                );
+                let mut rounds = open().filter_map(|it| it.course.workflow.as_ref());
+                self.may_refuse(
+                    Reject::RunIsActive,
+                    rounds.any(|it| it.times == repeat.round.times),
+                );
+                let began = repeat.round.revision;
+                self.may_refuse(STALE, job.is_some_and(|job| job.revision != began));
+                self.may_refuse(
+                    Reject::JobNotFound,
+                    job.is_some_and(|job| job.created.0 > began.0),
+                );
+                self.may_refuse(Reject::Changed, true);
+                self.then("the next round is open", |after, _| {
+                    after
+                        .state
+                        .waiting()
+                        .any(|it| it.course.workflow.as_ref() == Some(&repeat.round))
+                });
+            }
+            RunCommand::Backfill(plan) => {
+                let is_active = last.is_some_and(|it| !it.status.has_ended());
+                self.refuse(Reject::BackfillIsActive, is_active);
+                self.may_refuse(Reject::BackfillIsActive, open().any(|it| it.backfill().is_some()));
+                self.backfill(plan);
+            }
+            RunCommand::ChangeBackfill(_, id, change) => {
+                let last = last.filter(|it| it.id == *id);
+                self.refuse(Reject::RuleNotFound, last.is_none());
+                self.refuse(Reject::BackfillHasEnded, last.is_some_and(|it| it.status.has_ended()));
+                match change {
+                    BackfillChange::Pause => {}
+                    BackfillChange::Cancel => self.then("its runs are cancelled", |after, _| {
+                        let mut own = after.state.open().filter(|it| it.backfill() == Some(*id));
+                        own.all(|it| it.course.step.is_some() || it.course.cancelled.is_some())
+                    }),
+                    BackfillChange::Resume(position, plan) => {
+                        let has_run =
+                            last.and_then(|it| it.reached).map(|it| plan.times.contains(&it));
+                        let has_moved = last.is_some_and(|it| it.position != *position);
+                        self.refuse(Reject::Changed, has_moved || has_run == Some(true));
+                        self.may_refuse(Reject::Changed, has_run.is_some());
+                        return self.backfill(plan);
+                    }
+                    _ => unreachable!("{change:?} has no promise"),
+                }
+                self.facts.push(Fact::Stopped(name.clone(), *id));
+            }
+            _ => unreachable!("{command:?} has no promise"),
+        }
+    }
+
+    /// `fleet`: a drained node gets no new runs, and a drain ends in time.
+    fn node(&mut self, name: &'a NodeName, change: &NodeChange) {
+        self.refuse(Reject::NodeNotFound, self.state.known_node(name).is_none());
+        self.rank = Rank::Operator;
+        let mut drain = None;
+        match change {
+            NodeChange::Drain { lasts, .. } => drain = Some(lasts.map(|lasts| self.now + lasts)),
+            NodeChange::Resume => self.then("the node is not avoided", |after, _| {
+                after.state.known_node(name).is_some_and(|it| it.avoided.is_none())
+            }),
+            NodeChange::Forget => {
+                self.rank = Rank::Admin;
+                self.then("the node is no member", |after, _| {
+                    after.state.known_node(name).is_none()
+                });
+            }
+            _ => unreachable!("{change:?} has no promise"),
+        }
+        self.facts.push(Fact::Drain(name.clone(), drain));
+    }
+
+    fn save(&mut self, spec: &'a JobSpec) {
+        let (state, name, rules) = (self.state, &spec.name, spec.rules());
+        (self.rank, self.job) = (Rank::Editor, state.job(name).map(Arc::as_ref));
+        self.may_be_invalid = valid::check_schedule(spec).is_err();
+        let is_new = self.job.is_none();
+        self.refuse(Reject::ParentNotFound, rules.parents.iter().any(|it| state.job(it).is_none()));
+        self.refuse(Reject::Circle, tree(state, name).iter().any(|it| rules.parents.contains(it)));
+        self.refuse(
+            Reject::RuleNotFound,
+            rules.calendars.iter().any(|it| state.calendar(it).is_none()),
+        );
+        let team = state.teams().of_job(name).filter(|(_, team)| !has_room(state, team, 1));
+        self.refuse(Reject::QuotaOfJobs(0), is_new && team.is_some());
+        let kept = self.job.map(counters).unwrap_or_default();
+        self.then("the job is saved, and keeps its counters", move |after, answer| {
+            let Some(job) = after.state.job(name) else { return false };
+            // A restricted role can neither save a job that is not confined, nor lift that.
+            let (mut spec, mut rules) = (spec.clone(), rules.clone());
+            rules.confined |= job.spec.rules().confined;
+            spec.set_rules(rules);
+            let is_told = matches!(answer, Applied::Put { created, .. } if *created == is_new);
+            *job.spec == spec && counters(job) == kept && is_told
+        });
+    }
+
+    fn delete(&mut self, name: &'a JobName, with_children: bool) {
+        let state = self.state;
+        self.on_job(Rank::Editor, name);
+        // The jobs of other teams stay, unless the client may delete them too.
+        let team = |job: &JobName| state.teams().owner_of(job.as_str());
+        let all = tree(state, name);
+        let is_own = all.iter().all(|job| team(job) == team(name));
+        for job in all {
+            let is_meant = job == name || (with_children && is_own);
+            let mut open = state.job(job).into_iter().flat_map(|job| state.open_of(job));
+            if job != name && !with_children {
+                self.refusals.push((Reject::HasChildren, is_own));
+            } else if open.any(|it| it.course.step.is_some()) {
+                self.refusals.push((Reject::RunIsActive, is_meant));
+            } else if is_meant {
+                self.then("the job is gone", |after, _| after.state.job(job).is_none());
+                self.forget_history(job);
+            }
+        }
+    }
+
+    fn run(&mut self, name: &'a JobName, asked: RunOptions) {
+        let rank = if asked.settings.is_some() { Rank::Editor } else { Rank::Operator };
+        let Some(job) = self.on_job(rank, name) else { return };
+        self.may_be_invalid = !asked.time.is_empty() || asked.clone().check(job).is_err();
+        self.may_refuse(STALE, true);
+        self.may_refuse(Reject::TooManyDeliveries(0), asked.is_hook);
+        // A request with a known id gets its first run instead.
+        let causes = [
+            (Reject::Disabled, job.spec.disabled),
+            (Reject::RuleNotFound, job.spec.rules().hook.is_none()),
+        ];
+        for (reject, has_cause) in causes {
+            self.refusals
+                .extend((asked.is_hook && has_cause).then_some((reject, asked.id.is_empty())));
+        }
+        let is_active = self.state.open_of(job).any(|it| it.backfill().is_none());
+        let is_forbidden = is_active && job.spec.concurrency == Concurrency::Forbid;
+        let is_skipped = !asked.is_forced && (self.is_paused() || is_forbidden);
+        // Quotas and the limit of open executions also hold for a forced run.
+        let quotas = self.state.teams().of_job(name).map(|it| it.1.quotas).unwrap_or_default();
+        let most_open = self.state.open_count() + self.state.nodes().count();
+        let is_full = quotas.runs.or(quotas.runs_per_minute).is_some()
+            || most_open >= limit(Limit::OpenPerJob, OPEN_PER_JOB_MAX);
+        self.then("the run exists as asked, or a rule has skipped it", move |after, answer| {
+            let Applied::Claimed(claims) = answer else { return false };
+            let [Ok(rows)] = claims[..] else { return false };
+            if rows.fate == Fate::Known {
+                return !asked.id.is_empty() && after.created().next().is_none();
+            }
+            rows.count > 0
+                && rows.ids().all(|id| {
+                    let run = after
+                        .find(id)
+                        .filter(|it| it.job == *name && it.trigger == Trigger::Manual);
+                    let Some(run) = run else { return false };
+                    if !run.outcome.is_open() {
+                        return rows.fate == Fate::Ends && (is_skipped || is_full);
+                    }
+                    let param =
+                        |name| run.course.request.as_ref()?.params.get(name).map(|it| it.text());
+                    !is_skipped
+                        && (run.course.is_forced, &run.course.with)
+                            == (asked.is_forced, &asked.settings)
+                        && asked.params.iter().all(|(name, it)| param(name) == Some(it.text()))
+                })
+        });
+    }
+
+    fn cancel(&mut self, id: ExecutionId) {
+        let record = self.state.open_execution(id);
+        self.rank = Rank::Operator;
+        self.job = record.and_then(|it| self.state.job(&it.job)).map(Arc::as_ref);
+        self.refuse(Reject::Ended, record.is_none());
+        self.may_refuse(Reject::ExecutionNotFound, Some(id.claim) > self.state.applied());
+        self.then("the execution is cancelled", move |after, _| {
+            after
+                .find(id)
+                .is_some_and(|it| it.outcome == Outcome::Cancelled || it.course.cancelled.is_some())
+        });
+    }
+
+    fn pause(&mut self, scope: &'a Scope, reason: &str, allows_edits: bool, until: Option<Wall>) {
+        self.rank = Rank::Operator;
+        if let Scope::Job(name) = scope {
+            self.on_job(Rank::Operator, name);
+        }
+        if until.is_none_or(|until| self.now < until) {
+            let options = PauseOptions { reason: reason.to_owned(), allows_edits, until };
+            self.set(Definition::Pause(scope.clone(), Some(options)));
+        }
+    }
+
+    fn backfill(&mut self, plan: &'a BackfillTimes) {
+        self.refuse(STALE, self.job.is_some_and(|job| job.revision != plan.revision));
+        self.then("the backfill runs these times", |after, _| {
+            after.state.backfill_of(&plan.job).is_some_and(|it| {
+                let goes_on = it.status == BackfillStatus::Running || it.position > 0;
+                (it.plan == *plan && goes_on) || it.status == BackfillStatus::Done
+            })
+        });
+    }
+
+    /// Edits depend on each other, so a change may be refused like any write of their kinds.
+    fn edit(&mut self, edits: &[Edit]) {
+        use Reject::*;
+        self.rank = Rank::Operator;
+        self.may_refuse(PartsDropped, true);
+        self.may_refuse(TooManyParts, self.state.staged_parts() > 0);
+        for (at, edit) in edits.iter().enumerate() {
+            if self.state.item(&edit.before.definition) != edit.before {
+                self.refusals.push((Changed, at == 0));
+            }
+            let possible: &[Reject] = match (&edit.after.definition, edit.renames()) {
+                (_, Some(_)) => &[NameTaken, Changed, QuotaOfJobs(0)],
+                (Definition::Job(_, Some(_)), _) => {
+                    &[ParentNotFound, Circle, RuleNotFound, QuotaOfJobs(0)]
+                }
+                (Definition::Job(_, None), _) => &[HasChildren, RunIsActive, Changed],
+                (it, _) if it.exists() => &[JobNotFound, RuleNotFound, BadTeam],
+                _ => &[CalendarInUse, RoleInUse],
+            };
+            self.refusals.extend(possible.iter().map(|reject| (*reject, false)));
+        }
+    }
+
+    fn refuse(&mut self, reject: Reject, has_cause: bool) {
+        self.refusals.extend(has_cause.then_some((reject, true)));
+    }
+
+    fn may_refuse(&mut self, reject: Reject, has_cause: bool) {
+        self.refusals.extend(has_cause.then_some((reject, false)));
+    }
+
+    fn then(
+        &mut self,
+        text: &'static str,
+        effect: impl Fn(&AppliedEntry<'_>, &Applied) -> bool + 'a,
+    ) {
+        self.effects.push((text, Box::new(effect)));
+    }
+
+    /// The write saves a setting, or deletes one that has to exist.
+    fn set(&mut self, setting: Definition) {
+        let exists = setting.exists() || self.state.item(&setting).definition.exists();
+        self.refuse(Reject::RuleNotFound, !exists);
+        self.facts.push(Fact::Setting(setting));
+    }
+
+    /// The write needs a job, and this rank for it.
+    fn on_job(&mut self, rank: Rank, name: &JobName) -> Option<&'a Job> {
+        (self.rank, self.job) = (rank, self.state.job(name).map(Arc::as_ref));
+        self.refuse(Reject::JobNotFound, self.job.is_none());
+        self.job
+    }
+
+    fn change_job(
+        &mut self,
+        rank: Rank,
+        name: &'a JobName,
+        is_done: impl Fn(&Job, &Job) -> bool + 'a,
+    ) {
+        let Some(old) = self.on_job(rank, name) else { return };
+        self.then("the job is changed as asked", move |after, _| {
+            after.state.job(name).is_some_and(|new| is_done(old, new))
+        });
+    }
+
+    fn forget_history(&mut self, job: &'a JobName) {
+        self.then("the history is deleted", |after, _| {
+            after.changes.contains(&Change::Forget(job.clone()))
+        });
+    }
+
+    fn is_paused(&self) -> bool {
+        self.job.is_some_and(|job| self.state.pauses().open().any(|it| it.scope.covers(&job.spec)))
+    }
+}
+
+fn counters(job: &Job) -> (u64, u64, Option<Wall>, Option<Wall>) {
+    (job.success_count, job.error_count, job.last_success, job.last_error)
+}
+
+/// Returns whether the quota of a team allows `more` jobs.
+pub(super) fn has_room(state: &State, team: &Team, more: i64) -> bool {
+    team.quotas
+        .jobs
+        .is_none_or(|most| state.jobs_under(&team.prefixes).count() as i64 + more <= most.into())
+}
+
+/// Returns a job and all jobs after it.
+fn tree<'a>(state: &'a State, root: &'a JobName) -> BTreeSet<&'a JobName> {
+    let (mut all, mut next) = (BTreeSet::from([root]), vec![root]);
+    while let Some(job) = next.pop() {
+        next.extend(state.children_of(job).filter(|child| all.insert(child)));
+    }
+    all
+}
