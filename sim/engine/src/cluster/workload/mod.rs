@@ -239,6 +239,9 @@ impl Client<'_> {
         let (name, level) = (job_name(self.options, number), self.state.level());
         self.team = team_of(self.options, number).filter(|_| level >= Level::TEAMS);
         self.remember_runs();
+        // A script does not wait for a new cluster to show its level.
+        let is_early = self.state.cluster().is_none() && self.features.get("race") > 0;
+        let level = if is_early { Level(self.options.level) } else { level };
         if let Some(write) = self.team.and_then(|team| self.found_team(team)) {
             return Some(Request::Write(write));
         }

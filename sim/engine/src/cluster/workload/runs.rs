@@ -81,10 +81,14 @@ impl Client<'_> {
     }
 
     pub(super) fn acknowledge(&mut self) -> Option<Write> {
-        let job = self.one_of(self.state.jobs_with_problems())?;
         let mut it = Acknowledge::default();
-        it.problem = self.one_of(self.state.problems_of(job))?.kind.as_str().to_owned();
-        (it.jobs, it.note) = (vec![job.clone()], self.happens(80).then(|| "known".to_owned()));
+        if let Some(job) = self.one_of(self.state.jobs_with_problems()) {
+            it.problem = self.one_of(self.state.problems_of(job))?.kind.as_str().to_owned();
+            it.jobs.push(job.clone());
+        } else {
+            it.problem = self.pick(&["paused", "server_missing", "no_such_problem"]).to_owned();
+        }
+        it.note = self.happens(80).then(|| "known".to_owned());
         Some(Write::Acknowledge(Box::new(it)))
     }
 
