@@ -251,7 +251,17 @@ impl Outages<'_> {
 
     /// Ends all faults, and returns the end of the plan. Some plans go on for so long that the
     /// bounds for a calm cluster apply, or until the status can be taken at its word.
-    fn heal(&mut self, at: Duration, is_early: bool) -> Duration {
+    fn heal(&mut self, mut at: Duration, is_early: bool) -> Duration {
+        // Most outages are too short for a run to be lost.
+        if self.options.lost_after <= 3 && !is_early && self.rng.random_ratio(1, 5) {
+            let last = Target::Host(self.options.servers + self.options.agents - 1);
+            let (away, way) =
+                (millis(self.rng, 6_000, 16_000), pick(self.rng, &[Way::Out, Way::Both]));
+            self.push(at, [Action::HealAll]);
+            at += millis(self.rng, 500, 3_000);
+            self.push(at, [Action::Isolate(last, way)]);
+            at += away;
+        }
         self.push(at, [Action::HealAll]);
         let (secs, options) = (Duration::from_secs, self.options);
         let recovered = at + secs(10) * options.slowness();
