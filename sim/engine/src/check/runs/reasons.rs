@@ -296,6 +296,7 @@ mod tests {
             let claim = Claim { plan, ..decision.claim.clone() };
             let decision = Decision { claim, ..decision.clone() };
             let context = DecisionContext {
+                model: &Default::default(),
                 at: Mono::ZERO,
                 term: Term(1),
                 availability: &Availability::default(),
