@@ -13,6 +13,7 @@
 #   make robustness MINUTES=10       real servers in network namespaces, under faults: docs/reliability.md
 #   make quorum                      verifies quorum size and failure tolerance of 1 to 7 servers, and prints the table
 #   make lattice                     every crash set, partition and lost disk: docs/internals/quorum.md
+#   make sweep                       a fault at every disk operation and packet of short runs
 #   make mutants                     plants known faults, each of which a checker has to find; FAULTS="a b": only these
 #   make mutants-check               type-checks the copy of the sources that has these faults
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
@@ -60,7 +61,7 @@ SIM = $(CARGO) run --locked --release -q -p cronclave-sim --features sim --
 AUTO = $(CARGO) run --locked -q -p cronclave-sim --features auto --bin mutants-auto --
 WASM := wasm32-unknown-unknown
 
-.PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes test-plugins transcripts sim systemd hunt lattice mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
+.PHONY: alerts api audit check dist dist-arm64 static page ci fmt lint lint-packaging core test test-release test-services test-kubernetes test-plugins transcripts sim systemd hunt lattice sweep mutants mutants-auto doc shipped upgrade fuzz fuzz-asan corpus demo demo-kill bench bench-failover bench-page bench-peers bench-reads bench-runs
 
 # Offline after `cargo fetch`. Warnings are denied by flags and never by RUSTFLAGS, which would
 # replace the flags of .cargo/config.toml. Cargo.lock is the one that ships: a build that would
@@ -205,6 +206,9 @@ quorum:
 PAGE ?= docs/internals/quorum.md
 lattice:
 	$(SIM) lattice --jobs $(JOBS) --page $(PAGE)
+
+sweep:
+	$(SIM) sweep --jobs $(JOBS)
 
 # The simulator of `test` builds an edited copy of the sources, with the same libraries.
 .PHONY: mutants-check

@@ -86,6 +86,8 @@ pub struct Campaign {
     pub in_both_worlds: u64,
     /// Number of runs under madsim.
     pub in_madsim: u64,
+    /// Number of short runs with aimed faults. Only their failures and situations are added.
+    pub aimed: u64,
     /// Turns of nodes in all runs.
     pub turns: u64,
     /// Acknowledged writes.
@@ -152,6 +154,7 @@ impl Campaign {
         self.with_assertions += other.with_assertions;
         self.in_both_worlds += other.in_both_worlds;
         self.in_madsim += other.in_madsim;
+        self.aimed += other.aimed;
         self.jobs += other.jobs;
         self.declined += other.declined;
         self.turns += other.turns;
@@ -219,6 +222,7 @@ impl fmt::Display for Campaign {
         if let Some(longest) = costs.last() {
             writeln!(f, "median run {:.2?}, longest {longest:.2?}", costs[costs.len() / 2])?;
         }
+        writeln!(f, "further short runs with aimed faults {}", self.aimed)?;
         writeln!(f, "\ncomparisons")?;
         for (checker, count) in &self.comparisons {
             writeln!(f, "{count:>14}  {checker}")?;

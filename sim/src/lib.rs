@@ -6,6 +6,7 @@
 //! | `campaign` | the totals of many runs, and whether they prove anything |
 //! | `search` | keeps plans that reach something new, and proposes variants of them |
 //! | [`branches`] | which branches of the core a hunt has reached |
+//! | `sweep` | a fault at every disk operation and packet of short runs |
 //! | `shrink` | makes a failing plan smaller |
 //! | `lattice` | every set of crashed servers, partition and lost disk of small clusters |
 //! | [`planted`] | plants each known fault, which a checker has to find |
@@ -30,3 +31,5 @@ pub mod search;
 pub mod shrink;
 #[cfg(feature = "sim")]
 pub mod stored;
+#[cfg(feature = "sim")]
+pub mod sweep;

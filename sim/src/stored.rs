@@ -108,11 +108,12 @@ pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
 
 /// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
 /// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: [&str; 21] = [
+const SELDOM: [&str; 22] = [
     "all or nothing",
     "clock changes",
     "failed syncs",
     "failover",
+    "member requests",
     "cancelled runs",
     "chains",
     "limits",

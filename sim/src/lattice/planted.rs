@@ -44,12 +44,15 @@ impl Planted {
             Self::OldIdentity => &[
                 "stands still",
                 "election",
+                "protocol",
                 "committed on quorum",
                 "committed entries immutable",
                 "leader completeness",
                 "durability",
             ],
-            Self::QuorumTooSmall => &["stands still", "election", "committed on quorum"],
+            Self::QuorumTooSmall => {
+                &["stands still", "protocol", "election", "committed on quorum"]
+            }
             Self::QuorumTooLarge => &["progress", "leader at the fault"],
         }
     }

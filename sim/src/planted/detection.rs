@@ -59,14 +59,17 @@ impl From<WorldFault> for Detection {
         match fault {
             // Peers let no vote through that is older than its candidate's log, so a cluster that
             // has forgotten its terms stands still before it elects twice.
-            WorldFault::VotesForgotten => by(&["election", "progress", "service", "settles"]),
-            WorldFault::EarlyCompletion => by(&["committed on quorum", "durability"]),
+            WorldFault::VotesForgotten => {
+                by(&["protocol", "election", "progress", "service", "settles"])
+            }
+            WorldFault::EarlyCompletion => by(&["protocol", "committed on quorum", "durability"]),
             WorldFault::SnapshotUnsynced => {
-                by(&["committed entries immutable", "halts", "durability"])
+                by(&["protocol", "committed entries immutable", "halts", "durability"])
             }
             // A leader hears nothing that takes back what was confirmed, so the wiped server may as
             // well stay empty for ever.
             WorldFault::OldIdentity => by(&[
+                "protocol",
                 "committed on quorum",
                 "durability",
                 "leader completeness",
@@ -194,7 +197,7 @@ impl From<Fault> for Detection {
                 by(&["expectations"]).plan("corpus/original-after-its-copy").seen_in(CRONCLAVE)
             }
             Fault::DeadNodeChosen => by(&["targets"]).plan_with("scenarios/agent_long_gone", 2..=2),
-            Fault::DeadSinceTheLeadership => by(&["membership"])
+            Fault::DeadSinceTheLeadership => by(&["voter changes", "membership"])
                 .plan_with("corpus/reborn-before-gossip-knows", 1..=3)
                 .seen_in(CRONCLAVE),
             Fault::DeferredRecipientForgotten => {
@@ -208,10 +211,10 @@ impl From<Fault> for Detection {
                 .plan_with("scenarios/power_cut_after_a_failed_sync", 4..=4)
                 .seen_in("PostgreSQL before 11.1, which trusted the second sync"),
             Fault::FoundAgainStaysAnError => by(&["job counters"]),
-            Fault::GossipCountsAsQuorum => by(&["progress", "membership"])
+            Fault::GossipCountsAsQuorum => by(&["voter changes", "progress", "membership"])
                 .plan("scenarios/leave_beside_a_dead_server")
                 .seen_in(CRONCLAVE),
-            Fault::GraceForgotten => by(&["membership"]),
+            Fault::GraceForgotten => by(&["voter changes", "membership"]),
             Fault::HalfAMinuteForANode => by(&["reasons"]).plan("scenarios/nodes_away_for_minutes"),
             Fault::HistoryAgeIgnored => by(&["retention"]).plan("scenarios/history_at_its_limits"),
             Fault::HistoryBytesNotFreed => {
@@ -398,6 +401,7 @@ impl From<Fault> for Detection {
             }
             Fault::UnwatchedEndForgotten => by(&["run ledger", "service", "settles"]),
             Fault::VoteInDoubt => by(&[
+                "protocol",
                 "leader completeness",
                 "committed on quorum",
                 "durability",
@@ -405,7 +409,7 @@ impl From<Fault> for Detection {
             ])
             .plan("scenarios/doubt_beside_a_laggard"),
             Fault::VoteNotAwaited => {
-                by(&["election"]).seen_in("openraft ee460f37, Yugabyte #32875")
+                by(&["protocol", "election"]).seen_in("openraft ee460f37, Yugabyte #32875")
             }
             Fault::WindowLost => by(&["run ledger"]).seen_in("dkron #998, #1210"),
             Fault::OlderZoneRulesTaken => by(&["run ledger", "next instants", "equal states"])
@@ -421,9 +425,8 @@ impl From<Fault> for Detection {
 impl From<OpenraftFault> for Detection {
     fn from(fault: OpenraftFault) -> Self {
         match fault {
-            OpenraftFault::AppendReplyBeforeFlush => {
-                by(&["committed on quorum"]).seen_in("openraft ee460f37, cubefs PR 4070")
-            }
+            OpenraftFault::AppendReplyBeforeFlush => by(&["protocol", "committed on quorum"])
+                .seen_in("openraft ee460f37, cubefs PR 4070"),
             OpenraftFault::ClaimBeforeCommit => by(&["committed on quorum"]),
             OpenraftFault::CommitBeyondTheLog => {
                 by(&["committed entries immutable", "halts", "equal states"])
@@ -443,19 +446,21 @@ impl From<OpenraftFault> for Detection {
             }
             OpenraftFault::QuorumTooLarge => by(&["progress", "service", "settles"]),
             OpenraftFault::QuorumTooSmall => {
-                by(&["election", "committed on quorum", "stands still"])
+                by(&["protocol", "election", "committed on quorum", "stands still"])
             }
-            OpenraftFault::ReadWithoutQuorum => by(&["linearizability", "lists of executions"])
-                .plan("scenarios/read_of_a_deposed_leader")
-                .seen_in("openraft d60f1e85"),
+            OpenraftFault::ReadWithoutQuorum => {
+                by(&["protocol", "linearizability", "lists of executions"])
+                    .plan("scenarios/read_of_a_deposed_leader")
+                    .seen_in("openraft d60f1e85")
+            }
             OpenraftFault::SnapshotKeepsConflict => {
                 by(&["committed entries immutable", "log matching", "halts"])
                     .plan("scenarios/snapshot_over_a_conflicting_log")
                     .seen_in("openraft 674e78aa, hashicorp/raft #697")
             }
-            OpenraftFault::VoteCountedTwice => by(&["election"]),
+            OpenraftFault::VoteCountedTwice => by(&["protocol", "election"]),
             OpenraftFault::VoteWithoutLogCheck => {
-                by(&["leader completeness"]).plan("scenarios/doubt_beside_a_laggard")
+                by(&["protocol", "leader completeness"]).plan("scenarios/doubt_beside_a_laggard")
             }
         }
     }

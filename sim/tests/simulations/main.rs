@@ -14,6 +14,8 @@ mod seeds;
 #[cfg(feature = "sim")]
 mod soak;
 #[cfg(feature = "sim")]
+mod sweep;
+#[cfg(feature = "sim")]
 mod teams;
 mod transcripts;
 

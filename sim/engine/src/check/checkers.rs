@@ -1,6 +1,7 @@
 //! Runs all checkers on what a simulation shows: [`Checkers`].
 
 mod committed;
+mod logs;
 mod recorded;
 pub(crate) mod run_records;
 mod service;

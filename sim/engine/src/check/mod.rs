@@ -51,6 +51,7 @@
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
+//! `protocol`, `voter changes`, `member requests`,
 //! `spins`, `levels`, `workload`, `failover`, `promptness`, `reports`, `history queries`, `copies`,
 //! `dialling out`, `cluster clock`, `failed syncs` and `stops`.
 

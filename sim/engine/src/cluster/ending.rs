@@ -9,6 +9,7 @@ use cronclave_core::codec::record::Recovered;
 use cronclave_core::history::query::{Order, Query, Select, Sort};
 use cronclave_core::id::LogIndex;
 use cronclave_core::jobs::execution::Execution;
+use cronclave_core::node::config::NodeRole;
 use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
@@ -53,8 +54,11 @@ impl Sim {
     pub(super) fn on_settle(&mut self) {
         if self.end_checks.since.is_none() {
             // The plan may have left faults. The end is judged without any.
+            self.correct_bootstrap_expect();
             self.act(&Action::HealAll);
+            (self.failover.changed, self.failover.faulted) = (self.now, self.now);
         }
+
         let since = *self.end_checks.since.get_or_insert(self.now);
         self.is_settling = true;
         let passed = self.now.saturating_since(since);
@@ -79,6 +83,19 @@ impl Sim {
         }
     }
 
+    /// More servers than `bootstrap-expect` refuse to bootstrap, until an operator corrects it.
+    fn correct_bootstrap_expect(&mut self) {
+        let servers = self.options.servers;
+        if (1..servers).contains(&self.options.bootstrap_expect) && self.checkers.terms_led() == 0 {
+            let bootstrap_expect =
+                self.machines[..servers].iter().filter(|it| !it.has_left).count() as u32;
+            for host in 0..servers {
+                self.exit(host, "its bootstrap-expect is corrected");
+                self.machines[host].config.role = NodeRole::Server { bootstrap_expect };
+            }
+        }
+    }
+
     /// A run with almost no successful requests has tested almost nothing. That is a violation
     /// unless the cluster had to wait for a server that has left.
     fn judge_workload(&mut self) {
@@ -96,6 +113,10 @@ impl Sim {
     /// starts those again that have left too early.
     fn repair_members(&mut self, passed: Duration) {
         for host in self.members() {
+            // A removal can still stop a server.
+            if self.was_unwanted(host) {
+                self.boot(host);
+            }
             if self.is_too_old(host) {
                 self.exit(host, "it is upgraded");
                 self.machines[host].configure(Setting::Level(Level::KNOWN.0));
@@ -148,6 +169,9 @@ impl Sim {
             let status = host.status();
             if status.leader.is_none() {
                 return Some(format!("n{name} knows no leader"));
+            }
+            if status.is_joint {
+                return Some(format!("n{name} is in a joint configuration"));
             }
             if status.doubt.is_some() {
                 return Some(format!("n{name} does not know whether its log is complete"));

@@ -33,6 +33,8 @@ pub(super) struct Failover {
     is_disturbed: bool,
     /// Time at which the plan last changed a machine or a link.
     pub(super) changed: Mono,
+    /// The same, without requests about members.
+    pub(super) faulted: Mono,
     /// The election that is being timed.
     awaited: Option<Awaited>,
 }
@@ -51,6 +53,16 @@ impl Failover {
             return;
         }
         self.changed = now;
+        if !matches!(
+            action,
+            Action::Leave(_)
+                | Action::Remove(_)
+                | Action::ForceRemove(_)
+                | Action::Lead(_)
+                | Action::LeadAny
+        ) {
+            self.faulted = now;
+        }
         let is_timed = matches!(action, Action::KillAndReset(_) | Action::Stop(_));
         let is_end = is_timed || matches!(action, Action::Kill(_) | Action::Crash(..));
         self.is_disturbed =

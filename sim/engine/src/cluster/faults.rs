@@ -31,26 +31,26 @@ impl Sim {
     pub(super) fn on_step(&mut self, number: usize) {
         while self.steps_done <= number {
             self.steps_done += 1;
-            self.step(self.steps_done - 1);
+            self.carry_out(&self.steps[self.steps_done - 1].action.clone());
         }
     }
 
-    fn step(&mut self, number: usize) {
-        let step = self.steps[number].clone();
-        if self.layer.spares_faults() && step.action.is_fault() {
+    /// Carries out an action, and shows it to the checkers and in the log.
+    pub(super) fn carry_out(&mut self, action: &Action) {
+        if self.layer.spares_faults() && action.is_fault() {
             return;
         }
-        let targets = step.action.targets();
+        let targets = action.targets();
         let first = targets.first().map(|&target| self.target(target));
-        self.tell_fault(first, &step.action);
-        if step.action.befalls_machines() {
+        self.tell_fault(first, action);
+        if action.befalls_machines() {
             self.something_befalls();
         }
-        self.note_step(&step.action);
-        self.workload.usage.on_step(&step.action);
-        self.act(&step.action);
+        self.note_step(action);
+        self.workload.usage.on_step(action);
+        self.act(action);
         self.update_health();
-        self.failover.on_action(self.now, &step.action);
+        self.failover.on_action(self.now, action);
     }
 
     /// Returns the machine that a target names.
@@ -70,7 +70,8 @@ impl Sim {
             Action::Mark => self.mark(),
             Action::Crash(target, keep) => self.crash(self.target(*target), *keep),
             Action::Ambush(during, keep) => self.ambush = Some((*during, *keep)),
-            Action::NoAmbush => self.ambush = None,
+            Action::Aim(aim) => self.aims.waiting.push_back(*aim),
+            Action::NoAmbush => self.disarm(),
             Action::Kill(target) => self.exit(self.target(*target), "it is killed"),
             Action::KillAndReset(target) => self.kill_and_reset(self.target(*target)),
             Action::Copy(from, to) => self.start_copy(self.target(*from), self.target(*to)),
@@ -103,8 +104,7 @@ impl Sim {
             Action::Isolate(target, way) => self.isolate(self.target(*target), *way),
             Action::Rejoin(target) => self.rejoin(self.target(*target)),
             Action::Lag(from, to, by) => {
-                let (from, to) = (self.target(*from), self.target(*to));
-                self.net.set_lag(from, to, *by);
+                self.net.set_lag(self.target(*from), self.target(*to), *by)
             }
             Action::Hang(from, to) => {
                 let (from, to) = (self.target(*from), self.target(*to));
@@ -124,13 +124,14 @@ impl Sim {
             Action::Resume(target) => self.resume(self.target(*target)),
             Action::Clock(target, clock) => self.set_clock(self.target(*target), *clock),
             Action::Leave(target) => self.leave(self.target(*target)),
-            Action::Remove(target) => self.remove(self.target(*target)),
-            Action::Lead(target) => self.lead(self.target(*target)),
+            Action::Remove(target) => self.remove(self.target(*target), false),
+            Action::ForceRemove(target) => self.remove(self.target(*target), true),
+            Action::Lead(target) => self.lead(Some(self.target(*target))),
+            Action::LeadAny => self.lead(None),
             Action::Heal(targets) => self.heal(&self.hosts(targets)),
             Action::HealAll => {
-                let all: Vec<usize> = (0..self.machines.len()).collect();
                 self.net.set_loss(self.options.loss);
-                self.heal(&all);
+                self.heal(&Vec::from_iter(0..self.machines.len()));
             }
             Action::Expect(expect) => self.expect(expect),
         }
@@ -197,6 +198,7 @@ impl Sim {
             self.kill_and_reset(host);
         }
         self.act(&action);
+        (self.failover.changed, self.failover.faulted) = (self.now, self.now);
     }
 
     /// Without power, nothing runs on a machine, and it does not answer.
@@ -458,34 +460,39 @@ impl Sim {
         if self.machines[host].host.is_some() {
             self.see_leave(host);
             self.health.calm_leave = self.calm_since().map(|_| (host, self.steps_done));
-            self.machines[host].has_left = true;
             self.ask(Requester::Leaver, host, |_, _| Request::Leave);
+            self.machines[host].has_left = true;
         }
     }
 
-    fn remove(&mut self, host: usize) {
+    fn remove(&mut self, host: usize, is_forced: bool) {
         self.node_checks.has_leavers = true;
         let runs = |&other: &usize| {
             other != host && self.options.is_server(other) && self.machines[other].host.is_some()
         };
         if let Some(via) = (0..self.machines.len()).find(runs) {
             let member = self.machines[host].config.name.to_string();
-            self.ask(Requester::Nobody, via, |_, _| Request::Remove { member, is_forced: false });
+            self.ask(Requester::Nobody, via, |_, _| Request::Remove { member, is_forced });
         }
     }
 
-    fn lead(&mut self, host: usize) {
+    fn lead(&mut self, host: Option<usize>) {
         let runs =
             |&other: &usize| self.options.is_server(other) && self.machines[other].host.is_some();
         if let Some(via) = (0..self.machines.len()).find(runs) {
-            let to = Some(self.machines[host].config.name.to_string());
+            let to = host.map(|host| self.machines[host].config.name.to_string());
             self.ask(Requester::Nobody, via, |_, _| Request::HandOver { to });
         }
     }
 
+    fn disarm(&mut self) {
+        self.ambush = None;
+        self.aims.waiting.clear();
+    }
+
     /// Ends all faults among these machines.
     fn heal(&mut self, hosts: &[usize]) {
-        self.ambush = None;
+        self.disarm();
         for &host in hosts {
             self.delete_copy(host);
             self.certify(host);

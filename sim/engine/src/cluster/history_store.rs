@@ -211,11 +211,15 @@ impl Sim {
     }
 
     fn archive_failed(&mut self, index: usize, error: &HistoryError) {
+        if self.machines[index].disk_faults.fails_sync {
+            return self.report_failed_sync(index, "the history");
+        }
         self.give(index, Input::DiskFailed { reason: error.to_string() });
     }
 }
 
 fn store(machine: &mut Machine) -> &mut Store {
+    machine.history.fail_after(if machine.disk_faults.fails_sync { 0 } else { u64::MAX });
     machine.store.as_mut().expect("the store of a running server is open")
 }
 

@@ -41,9 +41,20 @@ pub(super) struct Writer {
     cuts: bool,
     /// End of the last write.
     done_at: Mono,
+    /// When the current write began, or found the disk full.
+    begun_at: Mono,
 }
 
 impl Writer {
+    /// Returns since when the disk is full, or when the current write has taken `limit`.
+    pub(super) fn blocked_since(&self, limit: Duration) -> Option<Mono> {
+        if self.told_full {
+            Some(self.begun_at)
+        } else {
+            self.is_writing().then(|| self.begun_at + limit)
+        }
+    }
+
     /// Returns whether records are being written.
     pub(super) fn is_writing(&self) -> bool {
         matches!(self.current, Some((Some(_), _)))
@@ -67,6 +78,7 @@ impl Sim {
         machine.write_last += 1;
         let number = machine.write_last;
         self.see(&Observation::Written { host: index, write: number, records: &records });
+        self.check_doubt(index, &records);
         if let Some(host) = &mut self.machines[index].host {
             host.writer.queue.push_back(Write { write, number, records });
         }
@@ -84,7 +96,7 @@ impl Sim {
         }
         if disk_faults.is_full {
             if !writer.told_full {
-                writer.told_full = true;
+                (writer.told_full, writer.begun_at) = (true, self.now);
                 let reason = "no space is left on a simulated disk".to_owned();
                 self.give(index, Input::DiskFull { reason });
             }
@@ -92,12 +104,15 @@ impl Sim {
         }
         let Some(Write { write, number, records }) = writer.queue.pop_front() else { return };
         writer.current = Some((Some(write), number));
-        writer.is_sealed = false;
+        (writer.is_sealed, writer.begun_at) = (false, self.now);
         writer.cuts = records.iter().any(|record| matches!(record, Record::Truncate { .. }));
         let was_full = std::mem::take(&mut writer.told_full);
         if let Err(error) = machine.disk.write(&records, None) {
             let reason = error.to_string();
             return self.give(index, Input::DiskFailed { reason });
+        }
+        if !self.aims.waiting.is_empty() && machine.disk.pending() > 1 {
+            machine.disk.step();
         }
         if was_full {
             self.give(index, Input::DiskFree);
@@ -108,7 +123,10 @@ impl Sim {
     /// Applies records that need no sync. Then begins the next sync, or ends the write.
     fn sync_next(&mut self, index: usize) {
         let machine = &mut self.machines[index];
-        machine.disk.run_to_sync();
+        // An aim can also strike between the steps that need no sync of a segment.
+        if self.aims.waiting.is_empty() {
+            machine.disk.run_to_sync();
+        }
         // Even a group without steps waits for a disk that hangs.
         if machine.disk.pending() == 0 && !machine.disk_faults.hangs {
             return self.end_write(index);
@@ -131,13 +149,22 @@ impl Sim {
         }
         host.writer.is_syncing = false;
         if machine.disk_faults.fails_sync {
-            host.writer.has_failed = true;
             machine.fail_sync(&mut self.draws.crash);
-            let reason = "a simulated sync failed".to_owned();
-            return self.give(index, Input::DiskFailed { reason });
+            return self.report_failed_sync(index, "the log");
         }
         machine.disk.step();
         self.sync_next(index);
+    }
+
+    /// A sync has failed. As in production, that is final for any file: the node has to halt.
+    pub(super) fn report_failed_sync(&mut self, index: usize, file: &str) {
+        if let Some(host) = &mut self.machines[index].host {
+            host.writer.has_failed = true;
+        }
+        self.give(
+            index,
+            Input::DiskFailed { reason: format!("a simulated sync of {file} failed") },
+        );
     }
 
     fn end_write(&mut self, index: usize) {

@@ -18,7 +18,8 @@
 //! | `receiver` | the webhook or mail server that gets the notifications |
 //! | `clients`, `workload`, `bulk_jobs` | the requests of clients |
 //! | `probes`, `expectations` | requests and checks that a plan asks for |
-//! | `faults` | what a plan does |
+//! | `faults`, `aims` | what a plan does, at a time or at an event |
+//! | `protocol`, `voter_changes`, `member_requests` | checkers of messages, voters and leadership |
 //! | `rollouts` | a folder of jobs and settings that is changed in batches |
 //! | `copies` | copies of data directories |
 //! | `failover`, `promptness`, `node_checks` | checkers that know machines, links and clocks |
@@ -36,6 +37,7 @@
 
 mod abstract_states;
 mod addresses;
+mod aims;
 mod bulk_jobs;
 mod clients;
 pub(crate) mod clock;
@@ -55,12 +57,14 @@ mod log_events;
 mod log_writer;
 mod machine;
 pub(crate) mod machine_view;
+mod member_requests;
 pub(crate) mod network;
 mod node_checks;
 mod observers;
 mod operator;
 mod probes;
 mod promptness;
+mod protocol;
 mod receiver;
 pub mod rehearsed;
 mod rollouts;
@@ -70,6 +74,7 @@ mod situations;
 mod snapshots;
 mod tolerance;
 mod tunnels;
+mod voter_changes;
 pub(crate) mod workload;
 
 use std::time::Duration;
@@ -92,7 +97,7 @@ use self::sessions::Packet;
 use self::situations::Situations;
 use crate::check::Checkers;
 use crate::check::nodes::busy_loops::BusyLoops;
-use crate::plan::{During, Keep, Options, Plan, Step};
+use crate::plan::{Action, During, Keep, Options, Plan, Step, Trigger};
 use crate::planted::Layer;
 use crate::random::RandomStream;
 use crate::run::Look;
@@ -128,6 +133,10 @@ pub(crate) enum Event {
     Resolved { host: usize, life: u64, name: String },
     /// A server is in the state that a step `ambush` waits for.
     Ambush { host: usize, life: u64 },
+    /// Something has happened on a machine for which an aim may wait.
+    Reached(Trigger, usize),
+    /// An aimed fault ends.
+    Repair(Vec<Action>),
     /// A node starts again on an empty disk.
     NewIdentity { host: usize, life: Box<NewIdentity> },
     /// A process ends.
@@ -174,6 +183,8 @@ impl Event {
             | Self::Told { host, life, .. }
             | Self::Resolved { host, life, .. } => Some((host, life)),
             Self::Step(_)
+            | Self::Reached(..)
+            | Self::Repair(_)
             | Self::Packet { .. }
             | Self::NewIdentity { .. }
             | Self::ProcessEnds { .. }
@@ -273,6 +284,8 @@ pub struct Counts {
     pub events: u64,
     /// Sent packets.
     pub packets: u64,
+    /// Events that the steps `aim` have let pass.
+    pub passed: u32,
     /// Started processes.
     pub starts: u64,
     /// Acknowledged writes.
@@ -330,6 +343,10 @@ pub(crate) struct Sim {
     states: abstract_states::AbstractStates,
     health: health::Health,
     failover: failover::Failover,
+    aims: aims::Aims,
+    protocol: protocol::Protocol,
+    voter_changes: voter_changes::VoterChanges,
+    member_requests: member_requests::MemberRequests,
     node_checks: node_checks::NodeChecks,
     detail: Detail,
     story: Story,
@@ -398,6 +415,10 @@ impl Sim {
             states: abstract_states::AbstractStates::default(),
             health: health::Health::default(),
             failover: failover::Failover::default(),
+            aims: aims::Aims::default(),
+            protocol: protocol::Protocol::default(),
+            voter_changes: voter_changes::VoterChanges::default(),
+            member_requests: member_requests::MemberRequests::default(),
             node_checks: node_checks::NodeChecks::default(),
             story: observers::story(plan),
             options,
@@ -484,6 +505,7 @@ impl Sim {
             turns: self.turns,
             events: self.events,
             packets: self.packets,
+            passed: self.aims.passed,
             starts: self.starts,
             snapshots: (self.snapshots_built, self.snapshots_installed),
             ..self.clients.counts()
@@ -505,8 +527,13 @@ impl Sim {
             return;
         }
         self.events += 1;
+        if self.is_struck_down(&event) {
+            return;
+        }
         match event {
             Event::Step(number) => self.on_step(number),
+            Event::Reached(trigger, host) => _ = self.count_for_aim(trigger, host, None),
+            Event::Repair(actions) => actions.iter().for_each(|it| self.carry_out(it)),
             Event::Turn { host, .. } => self.on_turn(host),
             Event::Wake { host, at, .. } => self.on_wake(host, at),
             Event::Packet { from, to, packet } => self.on_packet(from, to, packet),

@@ -179,6 +179,7 @@ impl Sim {
     /// Shows an observation to the checkers.
     pub(super) fn see(&mut self, seen: &Observation<'_>) {
         if self.is_watched && !self.check_copies(seen) {
+            self.note_member_request(seen);
             self.checkers.observe(self.since_begin(), self.wall(), seen);
         }
     }
@@ -369,6 +370,7 @@ impl Sim {
         if self.is_watched {
             self.update_health();
             self.check_service();
+            self.check_changes_end();
             self.check_tunnels();
             self.sample_state();
             self.keep_alerts();

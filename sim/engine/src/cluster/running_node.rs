@@ -221,6 +221,8 @@ impl Sim {
         node.set_policy(self.machines[host].policy(&self.options, host));
         self.tell(host, || What::Up { boot: boots });
         self.note_id(host, id);
+        self.protocol.on_boot(host, recovered.doubt.is_some());
+
         self.machines[host].host = Some(Box::new(RunningNode::new(id, node, self.now)));
         self.hang_links_of(host);
         self.note_mixed(host);
@@ -249,6 +251,7 @@ impl Sim {
         machine.life += 1;
         let Some(dead) = machine.host.take() else { return };
         machine.apply_changes();
+        self.voter_changes.on_down(host);
         self.control.push(super::Control::Down(host));
         self.tell(host, || What::Down { why: why.to_owned() });
         self.note_broken_off(&dead);
@@ -361,6 +364,8 @@ impl Sim {
         self.send_all(index);
         self.tell_voters(index);
         self.show_status(index);
+        self.check_voters(index);
+        self.check_member_replies(index);
         self.spring_ambush(index);
         if is_over {
             self.exit(index, "it has stopped");
@@ -469,6 +474,7 @@ impl Sim {
         let now = self.now;
         let Some(host) = &mut self.machines[index].host else { return };
         for (to, packet) in host.links.flush(now) {
+            self.check_packet(index, to, &packet);
             self.send(index, to, packet);
         }
     }
@@ -612,10 +618,12 @@ impl Sim {
             Output::Event(event) => self.hear(index, &event),
             Output::Stopped => {
                 self.check_leaver(index);
+                self.check_end(index, false);
                 self.end(index);
             }
             Output::Reincarnate { reason, cluster, join } => {
                 self.check_data_kept(index, &reason);
+                self.check_end(index, true);
                 self.end(index);
                 self.tell(index, || {
                     What::Event(format!("it starts again with an empty disk: {reason}"))

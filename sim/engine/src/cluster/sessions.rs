@@ -306,6 +306,11 @@ impl Links {
         self.conns.iter().map(|(&id, conn)| (conn.peer, Packet::Reset { conn: id })).collect()
     }
 
+    /// Returns whether a connection has not ended here.
+    pub(crate) fn has(&self, conn: ConnId) -> bool {
+        self.conns.contains_key(&conn)
+    }
+
     /// Returns whether a session with a machine is open.
     pub(crate) fn reaches(&self, peer: usize) -> bool {
         self.conns.values().any(|conn| conn.peer == peer && matches!(conn.stage, Stage::Open(_)))

@@ -10,6 +10,7 @@ use super::situations::Origin;
 use super::{Event, Sim};
 use crate::check::coverage::Situation;
 use crate::check::observations::Observation;
+use crate::plan::Trigger;
 use crate::story::What;
 
 impl Sim {
@@ -119,6 +120,9 @@ impl Sim {
 
     pub(super) fn on_built(&mut self, index: usize, id: TaskId, built: (SnapshotTask, History)) {
         let (task, history) = built;
+        if self.machines[index].disk_faults.fails_sync {
+            return self.fail_snapshot(index, task, &history);
+        }
         let newest = self.machines[index].snapshots.newest().map(|snapshot| snapshot.index());
         if matches!(&task, SnapshotTask::Build(source) if Some(source.index) < newest) {
             self.checkers.note(Situation::SnapshotBuiltLate);
@@ -136,10 +140,14 @@ impl Sim {
     /// A received snapshot gets its final name. If the node dies before the history is replaced,
     /// the next node does that.
     pub(super) fn on_install(&mut self, index: usize, id: TaskId, task: SnapshotTask) {
+        if self.machines[index].disk_faults.fails_sync {
+            return self.fail_snapshot(index, task, &History::default());
+        }
         let done = task.perform(&mut self.machines[index].snapshots, &History::default());
         assert!(matches!(done, Some(SnapshotDone::Installed)));
         self.show_snapshot(index);
         self.push_archive(index, Task::Replace { id });
+        self.offer_to_aim(Trigger::Install, index);
     }
 
     pub(super) fn installed(&mut self, index: usize, id: TaskId) {
@@ -158,6 +166,15 @@ impl Sim {
         }
         self.give(index, Input::SnapshotDone { id, done: SnapshotDone::Installed });
         self.work_on(index);
+    }
+
+    /// The sync of a snapshot's file fails, or that of its directory, when the file has its name.
+    fn fail_snapshot(&mut self, index: usize, task: SnapshotTask, history: &History) {
+        if self.draws.crash.chance(500_000) {
+            task.perform(&mut self.machines[index].snapshots, history);
+            self.show_snapshot(index);
+        }
+        self.report_failed_sync(index, "a snapshot");
     }
 
     fn show_snapshot(&mut self, index: usize) {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Expect, Range};
+use super::aim::words;
+use super::{Aim, Expect, Range};
 
 /// A machine, by its number or by its position relative to the leader at the last [`Action::Mark`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,26 +15,28 @@ pub enum Target {
     After(usize),
 }
 
-/// What a power failure leaves of the data that was not synced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
-    /// Nothing.
-    None,
-    /// Everything.
-    All,
-    /// Of each sector nothing, all, or its beginning, at random.
-    Torn,
+words! {
+    /// What a power failure leaves of the data that was not synced.
+    Keep {
+        /// Nothing.
+        None = "keep=none",
+        /// Everything.
+        All = "keep=all",
+        /// Of each sector nothing, all, or its beginning, at random.
+        Torn = "keep=torn",
+    }
 }
 
-/// A direction, seen from a machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
-    /// Messages to the machine are lost.
-    In,
-    /// Messages from the machine are lost.
-    Out,
-    /// Messages in both directions are lost.
-    Both,
+words! {
+    /// A direction, seen from a machine.
+    Way {
+        /// Messages to the machine are lost.
+        In = "in",
+        /// Messages from the machine are lost.
+        Out = "out",
+        /// Messages in both directions are lost.
+        Both = "both",
+    }
 }
 
 /// A fault of a disk.
@@ -56,71 +59,34 @@ pub enum Disk {
     Well,
 }
 
-/// Where a log gets corrupted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// In the last complete frame.
-    End,
-    /// In the middle of the sealed part.
-    Middle,
-}
-
-impl Place {
-    /// Returns the word for this place in a plan.
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Self::End => "end",
-            Self::Middle => "middle",
-        }
+words! {
+    /// Where a log gets corrupted.
+    Place {
+        /// In the last complete frame.
+        End = "end",
+        /// In the middle of the sealed part.
+        Middle = "middle",
     }
 }
 
-/// Files that a machine loses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Files {
-    /// All segments of the log.
-    Log,
-    /// One segment.
-    Segment,
-    /// The end of one segment.
-    SegmentEnd,
-    /// All that was written to the log since the last [`Action::Image`].
-    NewerLog,
-    /// The snapshot.
-    Snapshot,
-    /// The superblock.
-    Superblock,
-    /// `node.json`.
-    NodeFile,
-}
-
-impl Files {
-    pub(super) const ALL: [Self; 7] = [
-        Self::Log,
-        Self::Segment,
-        Self::SegmentEnd,
-        Self::NewerLog,
-        Self::Snapshot,
-        Self::Superblock,
-        Self::NodeFile,
-    ];
-
-    /// Returns the word for these files in a plan.
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Self::Log => "log",
-            Self::Segment => "segment",
-            Self::SegmentEnd => "segment-end",
-            Self::NewerLog => "newer-log",
-            Self::Snapshot => "snapshot",
-            Self::Superblock => "superblock",
-            Self::NodeFile => "node-file",
-        }
-    }
-
-    pub(super) fn read(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|files| files.word() == word)
+words! {
+    /// Files that a machine loses.
+    #[non_exhaustive]
+    Files {
+        /// All segments of the log.
+        Log = "log",
+        /// One segment.
+        Segment = "segment",
+        /// The end of one segment.
+        SegmentEnd = "segment-end",
+        /// All that was written to the log since the last [`Action::Image`].
+        NewerLog = "newer-log",
+        /// The snapshot.
+        Snapshot = "snapshot",
+        /// The superblock.
+        Superblock = "superblock",
+        /// `node.json`.
+        NodeFile = "node-file",
     }
 }
 
@@ -150,21 +116,22 @@ pub enum Setting {
     MaxRuns(u32),
 }
 
-/// What a server is doing when it crashes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum During {
-    /// Writing to its log.
-    Write,
-    /// Leading a joint configuration.
-    Joint,
-    /// Removing the end of its log, because the leader has other entries.
-    Truncate,
-    /// Sending a snapshot.
-    Send,
-    /// Receiving a snapshot.
-    Receive,
-    /// Beginning to lead. The other nodes learn at once that its sessions have ended.
-    Lead,
+words! {
+    /// What a server is doing when it crashes.
+    During {
+        /// Writing to its log.
+        Write = "write",
+        /// Leading a joint configuration.
+        Joint = "joint",
+        /// Removing the end of its log, because the leader has other entries.
+        Truncate = "truncate",
+        /// Sending a snapshot.
+        Send = "send",
+        /// Receiving a snapshot.
+        Receive = "receive",
+        /// Beginning to lead. The other nodes learn at once that its sessions have ended.
+        Lead = "lead",
+    }
 }
 
 /// The only time zone whose rules [`Rollout::ZoneRules`] changes.
@@ -243,7 +210,9 @@ pub enum Action {
     /// From now on, until something is healed: the power of the first server that is doing this
     /// fails. For [`During::Write`] and [`During::Joint`] it has to be the leader.
     Ambush(During, Keep),
-    /// Ends [`Action::Ambush`], if no server has crashed yet.
+    /// From now on, until something is healed: a fault waits for an event.
+    Aim(Aim),
+    /// Ends each [`Action::Ambush`] and [`Action::Aim`] that has not struck yet.
     NoAmbush,
     /// Kills the node. Its processes continue, and the operating system still writes its data.
     Kill(Target),
@@ -327,8 +296,12 @@ pub enum Action {
     Leave(Target),
     /// Asks the first other running server to remove this one from the voters.
     Remove(Target),
+    /// The same, even if it is alive.
+    ForceRemove(Target),
     /// Asks the first running server to hand over leadership to this one.
     Lead(Target),
+    /// The same, and the leader chooses its successor.
+    LeadAny,
     /// Ends all faults among these machines: links, disks and clocks work, and nodes that are down
     /// start.
     Heal(Vec<Target>),
@@ -343,7 +316,12 @@ impl Action {
     pub fn befalls_machines(&self) -> bool {
         let is_ask = matches!(
             self,
-            Self::Mark | Self::NoAmbush | Self::Image(_) | Self::Config(..) | Self::Expect(_)
+            Self::Aim(_)
+                | Self::Mark
+                | Self::NoAmbush
+                | Self::Image(_)
+                | Self::Config(..)
+                | Self::Expect(_)
         );
         let is_load = matches!(
             self,
@@ -402,6 +380,9 @@ impl Action {
             | Self::Clock(..)
             | Self::Leave(_)
             | Self::Remove(_)
+            | Self::ForceRemove(_)
+            | Self::Aim(_)
+            | Self::LeadAny
             | Self::Lead(_) => true,
         }
     }

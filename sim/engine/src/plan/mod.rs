@@ -19,6 +19,7 @@
 //! last `mark`, `@1` the server after it, and so on, cyclically.
 
 mod action;
+mod aim;
 mod expect;
 mod features;
 mod generate;
@@ -35,6 +36,7 @@ pub(crate) use self::action::CHANGING_ZONE;
 pub use self::action::{
     Action, Clock, Disk, During, Files, Keep, Place, Rollout, Setting, Target, Way,
 };
+pub use self::aim::{Aim, Strike, Trigger};
 pub use self::expect::Expect;
 pub use self::features::Features;
 pub(crate) use self::features::RequestKind;

@@ -9,7 +9,8 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::{
-    Action, Clock, Disk, During, Files, Keep, Options, Place, Range, Setting, Step, Target, Way,
+    Action, Aim, Clock, Disk, During, Files, Keep, Options, Place, Range, Setting, Step, Strike,
+    Target, Trigger, Way,
 };
 
 macro_rules! fault_kinds {
@@ -179,6 +180,16 @@ impl Outages<'_> {
         let crash = Action::Crash(it, keep);
         match kind {
             FaultKind::Crash => two(crash, restart),
+            FaultKind::Ambush if rng.random() => {
+                let strike = pick(rng, &Strike::allowed(!self.fragile.is_empty()));
+                let aim = Aim::new(
+                    pick(rng, &Trigger::ALL),
+                    rng.random_range(0..8),
+                    strike,
+                    millis(rng, 1, 3_000),
+                );
+                two(Action::Aim(aim), Action::NoAmbush)
+            }
             FaultKind::Ambush => {
                 use During::{Joint, Lead, Receive, Send, Truncate, Write};
                 let during = pick(rng, &[Write, Joint, Truncate, Send, Receive, Lead]);
@@ -291,9 +302,12 @@ impl Outages<'_> {
                 let lost = Files::ALL.sample(rng, count).map(|files| Action::Lose(it, *files));
                 down(vec![Action::Image(it)], lost.collect())
             }
-            FaultKind::Lead => once(Action::Lead(it)),
+            FaultKind::Lead => once(pick(rng, &[Action::Lead(it), Action::LeadAny])),
             FaultKind::Join => once(restart),
             FaultKind::Leave => once(Action::Leave(it)),
+            FaultKind::Remove if rng.random() => {
+                two(pick(rng, &[Action::Remove(it), Action::ForceRemove(it)]), restart)
+            }
             FaultKind::Remove => down(vec![crash], vec![Action::Remove(it)]),
             FaultKind::Expel => two(Action::Expel(it), Action::Heal(vec![it])),
         }

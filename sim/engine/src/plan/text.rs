@@ -7,11 +7,8 @@ use std::time::Duration;
 use cronclave_core::state::level::Level;
 
 use super::options_text::number;
-use super::{ALERTS_MAX, Setting, Target, Way};
-use super::{
-    Action, Clock, Disk, During, Expect, Files, Keep, Options, Place, Plan, Range, Rollout,
-    Seconds, Step,
-};
+use super::{ALERTS_MAX, Setting, Target};
+use super::{Action, Aim, Clock, Disk, Expect, Options, Plan, Range, Rollout, Seconds, Step};
 use crate::planted::Mutant;
 
 /// The first line of every plan.
@@ -73,55 +70,13 @@ impl fmt::Display for List<'_> {
     }
 }
 
-impl fmt::Display for Keep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::None => "keep=none",
-            Self::All => "keep=all",
-            Self::Torn => "keep=torn",
-        })
-    }
-}
-
-impl FromStr for Keep {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let all = [Self::None, Self::All, Self::Torn];
-        let found = all.into_iter().find(|keep| keep.to_string() == text);
-        found.ok_or_else(|| format!("{text:?}: keep=none, keep=all or keep=torn"))
-    }
-}
-
-impl fmt::Display for During {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Write => "write",
-            Self::Joint => "joint",
-            Self::Truncate => "truncate",
-            Self::Send => "send",
-            Self::Receive => "receive",
-            Self::Lead => "lead",
-        })
-    }
-}
-
-impl FromStr for During {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let all = [Self::Write, Self::Joint, Self::Truncate, Self::Send, Self::Receive, Self::Lead];
-        let found = all.into_iter().find(|during| during.to_string() == text);
-        found.ok_or_else(|| format!("{text:?}: write, joint, truncate, send, receive or lead"))
-    }
-}
-
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mark => f.write_str("mark"),
             Self::Crash(target, keep) => write!(f, "crash {target} {keep}"),
             Self::Ambush(during, keep) => write!(f, "ambush {during} {keep}"),
+            Self::Aim(aim) => write!(f, "aim {aim}"),
             Self::NoAmbush => f.write_str("ambush none"),
             Self::Kill(target) => write!(f, "kill {target}"),
             Self::KillAndReset(target) => write!(f, "kill {target} reset"),
@@ -132,7 +87,7 @@ impl fmt::Display for Action {
             Self::Stop(target) => write!(f, "stop {target}"),
             Self::Restart(target) => write!(f, "restart {target}"),
             Self::Config(target, setting) => write!(f, "config {target} {setting}"),
-            Self::Lose(target, files) => write!(f, "lose {target} {}", files.word()),
+            Self::Lose(target, files) => write!(f, "lose {target} {files}"),
             Self::LoseSpare => f.write_str("lose-spare"),
             Self::Move(target) => write!(f, "move {target}"),
             Self::Publish(target) => write!(f, "publish {target}"),
@@ -141,7 +96,7 @@ impl fmt::Display for Action {
             Self::SetBack(target) => write!(f, "set-back {target}"),
             Self::Detach(target) => write!(f, "detach {target}"),
             Self::Attach(target) => write!(f, "attach {target}"),
-            Self::Rot(target, place) => write!(f, "rot {target} {}", place.word()),
+            Self::Rot(target, place) => write!(f, "rot {target} {place}"),
             Self::Disk(target, disk) => match disk {
                 Disk::Full => write!(f, "disk {target} full"),
                 Disk::Slow(factor) => write!(f, "disk {target} slow={factor}"),
@@ -157,14 +112,7 @@ impl fmt::Display for Action {
                 f.write_str("partition")?;
                 blocks.iter().try_for_each(|block| write!(f, " {}", List(block)))
             }
-            Self::Isolate(target, way) => {
-                let way = match way {
-                    Way::In => "in",
-                    Way::Out => "out",
-                    Way::Both => "both",
-                };
-                write!(f, "isolate {target} {way}")
-            }
+            Self::Isolate(target, way) => write!(f, "isolate {target} {way}"),
             Self::Rejoin(target) => write!(f, "rejoin {target}"),
             Self::Lag(from, to, by) => write!(f, "lag {from} {to} {}", Seconds(*by)),
             Self::Hang(from, to) => write!(f, "hang {from} {to}"),
@@ -183,6 +131,8 @@ impl fmt::Display for Action {
             },
             Self::Leave(target) => write!(f, "leave {target}"),
             Self::Remove(target) => write!(f, "remove {target}"),
+            Self::ForceRemove(target) => write!(f, "remove {target} force"),
+            Self::LeadAny => f.write_str("lead any"),
             Self::Lead(target) => write!(f, "lead {target}"),
             Self::Heal(targets) => write!(f, "heal {}", List(targets)),
             Self::HealAll => f.write_str("heal all"),
@@ -235,7 +185,7 @@ impl FromStr for Plan {
     }
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+pub(super) fn seconds(text: &str) -> Result<Duration, String> {
     let number = text.parse::<f64>().ok().filter(|number| (0.0..1e6).contains(number));
     let number = number.ok_or_else(|| format!("{text:?} is not a time in seconds"))?;
     // Rounded, because 12.403 has no exact binary representation.
@@ -283,6 +233,9 @@ impl FromStr for Action {
         Ok(match words[..] {
             ["mark"] => Self::Mark,
             ["crash", host, keep] => Self::Crash(target(host)?, keep.parse()?),
+            ["aim", trigger, skip, strike, lasts] => {
+                Self::Aim(Aim::read([trigger, skip, strike, lasts])?)
+            }
             ["ambush", "none"] => Self::NoAmbush,
             ["ambush", during, keep] => Self::Ambush(during.parse()?, keep.parse()?),
             ["kill", host] => Self::Kill(target(host)?),
@@ -294,9 +247,7 @@ impl FromStr for Action {
             ["stop", host] => Self::Stop(target(host)?),
             ["restart", host] => Self::Restart(target(host)?),
             ["config", host, what] => Self::Config(target(host)?, what.parse()?),
-            ["lose", host, what] => {
-                Self::Lose(target(host)?, Files::read(what).ok_or("unknown files")?)
-            }
+            ["lose", host, what] => Self::Lose(target(host)?, what.parse()?),
             ["lose-spare"] => Self::LoseSpare,
             ["move", host] => Self::Move(target(host)?),
             ["publish", host] => Self::Publish(target(host)?),
@@ -305,23 +256,14 @@ impl FromStr for Action {
             ["set-back", host] => Self::SetBack(target(host)?),
             ["detach", host] => Self::Detach(target(host)?),
             ["attach", host] => Self::Attach(target(host)?),
-            ["rot", host, "end"] => Self::Rot(target(host)?, Place::End),
-            ["rot", host, "middle"] => Self::Rot(target(host)?, Place::Middle),
+            ["rot", host, place] => Self::Rot(target(host)?, place.parse()?),
             ["disk", host, what] => Self::Disk(target(host)?, disk(what)?),
             ["cut", from, to] => Self::Cut(target(from)?, target(to)?),
             ["mend", from, to] => Self::Mend(target(from)?, target(to)?),
             ["partition", ref blocks @ ..] if blocks.len() > 1 => Self::Partition(
                 blocks.iter().map(|block| targets(block)).collect::<Result<_, _>>()?,
             ),
-            ["isolate", host, way] => Self::Isolate(
-                target(host)?,
-                match way {
-                    "in" => Way::In,
-                    "out" => Way::Out,
-                    "both" => Way::Both,
-                    _ => return Err(format!("{way:?}: in, out or both")),
-                },
-            ),
+            ["isolate", host, way] => Self::Isolate(target(host)?, way.parse()?),
             ["rejoin", host] => Self::Rejoin(target(host)?),
             ["lag", from, to, by] => Self::Lag(target(from)?, target(to)?, seconds(by)?),
             ["hang", from, to] => Self::Hang(target(from)?, target(to)?),
@@ -339,6 +281,8 @@ impl FromStr for Action {
             ["clock", host, what] => Self::Clock(target(host)?, clock(what)?),
             ["leave", host] => Self::Leave(target(host)?),
             ["remove", host] => Self::Remove(target(host)?),
+            ["remove", host, "force"] => Self::ForceRemove(target(host)?),
+            ["lead", "any"] => Self::LeadAny,
             ["lead", host] => Self::Lead(target(host)?),
             ["heal", "all"] => Self::HealAll,
             ["heal", hosts] => Self::Heal(targets(hosts)?),
@@ -503,6 +447,8 @@ impl Action {
             Self::Mark
             | Self::Ambush(..)
             | Self::NoAmbush
+            | Self::Aim(_)
+            | Self::LeadAny
             | Self::LoseSpare
             | Self::Loss(_)
             | Self::Rest(_)
@@ -536,6 +482,7 @@ impl Action {
             | Self::Clock(target, _)
             | Self::Leave(target)
             | Self::Remove(target)
+            | Self::ForceRemove(target)
             | Self::Lead(target) => vec![*target],
             Self::Cut(a, b)
             | Self::Mend(a, b)

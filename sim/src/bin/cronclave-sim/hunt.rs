@@ -12,7 +12,7 @@ use cronclave_sim::branches::{self, RecordedRun};
 use cronclave_sim::campaign::{Campaign, Failure, Size};
 use cronclave_sim::search::Search;
 use cronclave_sim::shrink::run_safely;
-use cronclave_sim::stored;
+use cronclave_sim::{stored, sweep};
 use cronclave_sim_engine::plan::{Options, Plan};
 use cronclave_sim_engine::run::{Class, Look, Report, World};
 use rustix::time::{ClockId, clock_gettime};
@@ -38,6 +38,9 @@ const BOTH_ONE_IN: u64 = 11;
 
 /// One run in this many is a variant that the search proposes.
 const GUIDED_ONE_IN: u64 = 3;
+
+/// Plans with aimed faults get one part of the time, and all others this many.
+const AIMED_ONE_TO: u32 = 2;
 
 /// Runs seed after seed.
 #[derive(clap::Args, Clone, Debug)]
@@ -147,6 +150,8 @@ impl Hunt {
 
     fn work(&self, shared: &Shared, from: u64) {
         let mut mine = Campaign::default();
+        let mut owed = Duration::ZERO;
+        let mut spent = Duration::ZERO;
         let used = || match self.processor_minutes {
             Some(_) => core_time(ClockId::ProcessCPUTime),
             None => shared.begun.elapsed(),
@@ -157,10 +162,17 @@ impl Hunt {
                 break;
             }
             let seed = from.wrapping_add(number);
-            let failures = mine.failures.len();
+            let (failures, begun) = (mine.failures.len(), Instant::now());
             if let Err(text) = self.one(shared, &mut mine, seed, number) {
                 let (again, checker) = (format!("run {seed}"), "unwinds".to_owned());
                 mine.failures.push(Failure { again, checker, text });
+            }
+            owed += begun.elapsed() / AIMED_ONE_TO;
+            for seed in (0..1_000).map(|it| seed.wrapping_mul(1_000).wrapping_add(it)) {
+                if spent >= owed {
+                    break;
+                }
+                spent += self.aimed(&mut mine, seed);
             }
             for Failure { again, checker, text } in &mine.failures[failures..] {
                 println!("violated {checker}: {text}\nreplay: {SELF} {again}");
@@ -168,6 +180,25 @@ impl Hunt {
             }
         }
         shared.all.lock().unwrap_or_else(PoisonError::into_inner).merge(&mine);
+    }
+
+    /// Runs a short plan with aimed faults, and returns how long that took.
+    fn aimed(&self, all: &mut Campaign, seed: u64) -> Duration {
+        let (begun, mut plan, mut own) = (Instant::now(), sweep::sample(seed), Campaign::default());
+        plan.options.mutant.clone_from(&self.mutant);
+        if self.servers.is_none_or(|wanted| wanted == plan.options.servers) {
+            let file = self.directory.join(format!("{seed}.plan"));
+            let world = if all.aimed % 4 == 3 { World::Madsim } else { World::Heap };
+            if judge(&mut own, (&plan, &format!("replay {}", file.display())), world, false)
+                .is_none()
+                && let Err(error) = fs::write(&file, plan.short_text())
+            {
+                println!("{}: {error}\n{plan}", file.display());
+            }
+            let Campaign { coverage, failures, known, .. } = own;
+            all.merge(&Campaign { coverage, failures, known, aimed: 1, ..Campaign::default() });
+        }
+        begun.elapsed()
     }
 
     /// Returns a plan, and the arguments that repeat it if it has a seed or a file.

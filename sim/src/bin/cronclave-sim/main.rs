@@ -16,6 +16,7 @@ mod judge;
 mod mutants;
 mod one;
 mod quorum;
+mod sweep;
 
 use std::io::{Write as _, stdout};
 use std::path::PathBuf;
@@ -126,6 +127,8 @@ enum Command {
     },
     /// Searches for violations on several threads.
     Hunt(hunt::Hunt),
+    /// Tries a fault at every disk operation and packet of short runs, and pairs of faults.
+    Sweep(sweep::Sweep),
     /// Makes a failing plan smaller.
     Shrink {
         /// A seed, or the file of a plan.
@@ -201,6 +204,7 @@ fn main() -> ExitCode {
         }
         Command::Rehearse(arguments) => arguments.run(),
         Command::Hunt(hunt) => hunt.run(),
+        Command::Sweep(sweep) => sweep.run(),
         Command::Shrink { what, world, seconds, mutant, out } => {
             one::shrink(&what, world.into(), seconds, mutant, out)
         }

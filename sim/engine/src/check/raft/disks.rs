@@ -176,6 +176,24 @@ impl Image {
         self.at(index).is_some_and(|found| mark.is_none_or(|mark| mark == found))
     }
 
+    /// Returns whether the log has this entry, or a durable snapshot covers it.
+    pub(crate) fn has(&self, id: LogId) -> bool {
+        let index = LogIndex(id.index);
+        self.covered >= Some(index) || self.at(index).is_some_and(|it| it.term.0 == *id.leader_id)
+    }
+
+    /// Returns the last entry, unless it is known only from a snapshot.
+    pub(crate) fn last_id(&self) -> Option<LogId> {
+        let last = self.last()?.0;
+        let Prev::Term(term) = self.before(LogIndex(last + 1)) else { return None };
+        Some(LogId::new_term_index(term.0, last))
+    }
+
+    /// Returns the term of the vote.
+    pub(crate) fn term(&self) -> u64 {
+        self.vote.map_or(0, |it| it.term.0)
+    }
+
     /// Returns the last Raft configuration in the log.
     pub(crate) fn config(&self) -> Option<&(LogIndex, Arc<Config>)> {
         self.configs.last()

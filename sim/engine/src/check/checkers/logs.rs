@@ -1,0 +1,45 @@
+//! Shows the logs of the servers to the checkers that are part of the simulated cluster.
+
+use std::sync::Arc;
+
+use cronclave_core::id::{LogIndex, NodeId};
+
+use super::Checkers;
+use crate::check::raft::disks::Image;
+use crate::check::raft::log_entries::Config;
+
+impl Checkers {
+    /// Returns whether the disk of a machine is what its node has written, in the one cluster.
+    pub(crate) fn follows_log_of(&self, host: usize) -> bool {
+        self.is_one_log && self.disks.machine(host).is_up
+    }
+
+    /// Returns the synced part of a machine's log.
+    pub(crate) fn durable_log(&self, host: usize) -> &Image {
+        &self.disks.machine(host).durable
+    }
+
+    /// Returns whether a node has synced a committed entry, also on a disk that is lost by now.
+    pub(crate) fn had_durably(&self, id: NodeId, index: LogIndex) -> bool {
+        self.disks.has_durably(id, index, self.commits.at(index))
+    }
+
+    /// Returns the last configuration in a machine's log, and the later ones in any log.
+    pub(crate) fn configs_from(&self, host: usize) -> impl Iterator<Item = &Arc<Config>> {
+        self.entries.configs_from(self.written_log(host).config().map_or(LogIndex(0), |it| it.0))
+    }
+
+    /// Returns the committed configuration at the entry `since`, and the later ones.
+    pub(crate) fn committed_configs_since(&self, since: Option<LogIndex>) -> Vec<&Arc<Config>> {
+        let mut configs = Vec::new();
+        for index in (0..self.commits.next().0).map(LogIndex) {
+            if let Some(config) =
+                self.commits.at(index).and_then(|it| self.entries.config(index, it))
+            {
+                configs.retain(|_| Some(index) > since);
+                configs.push(config);
+            }
+        }
+        configs
+    }
+}

@@ -1,0 +1,90 @@
+//! Carries out the steps `aim` of a plan: counts events, and turns a strike into ordinary actions.
+
+use std::collections::VecDeque;
+
+use super::{Event, Sim};
+use crate::plan::{Action, Aim, Disk, Keep, Strike, Target, Trigger, Way};
+
+/// The aims that have not struck yet.
+#[derive(Debug, Default)]
+pub(super) struct Aims {
+    pub(super) waiting: VecDeque<Aim>,
+    /// Number of events that aims have let pass.
+    pub(super) passed: u32,
+}
+
+impl Sim {
+    /// Counts an event that is about to be handled. Returns whether a strike has prevented it.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most events are none of these")]
+    pub(super) fn is_struck_down(&mut self, event: &Event) -> bool {
+        match *event {
+            Event::Packet { from, to, .. } if self.machines[to].host.is_some() => {
+                self.count_for_aim(Trigger::Packet, to, Some(from)) && self.net.is_cut(from, to)
+            }
+            Event::Synced { host, life }
+            | Event::Archive { host, life }
+            | Event::Commit { host, life }
+            | Event::Built { host, life, .. }
+            | Event::Install { host, life, .. } => {
+                self.count_for_aim(Trigger::Disk, host, None) && self.machines[host].life != life
+            }
+            _ => false,
+        }
+    }
+
+    /// Lets an aim strike right after the present event.
+    pub(super) fn offer_to_aim(&mut self, trigger: Trigger, host: usize) {
+        if !self.aims.waiting.is_empty() {
+            self.at(self.now, Event::Reached(trigger, host));
+        }
+    }
+
+    /// Counts an event on `host`, and returns whether the first aim has struck at it.
+    pub(super) fn count_for_aim(
+        &mut self,
+        trigger: Trigger,
+        host: usize,
+        from: Option<usize>,
+    ) -> bool {
+        let Some(aim) = self.aims.waiting.front_mut().filter(|it| it.trigger == trigger) else {
+            return false;
+        };
+        if aim.skip > 0 {
+            aim.skip -= 1;
+            self.aims.passed += 1;
+            return false;
+        }
+        let Aim { strike, lasts, .. } = *aim;
+        self.aims.waiting.pop_front();
+        let victims = if strike == Strike::Blackout {
+            (0..self.machines.len()).filter(|it| self.machines[*it].host.is_some()).collect()
+        } else if strike == Strike::KillLeader {
+            vec![self.leader().unwrap_or(host)]
+        } else {
+            vec![host]
+        };
+        for victim in victims {
+            let (fault, repairs) = actions(strike, Target::Host(victim), from.map(Target::Host));
+            self.carry_out(&fault);
+            self.at(self.end.min(self.now + lasts), Event::Repair(repairs));
+        }
+        true
+    }
+}
+
+/// Returns the action that begins a strike, and those that end it.
+fn actions(strike: Strike, it: Target, sender: Option<Target>) -> (Action, Vec<Action>) {
+    let (restart, well) = (Action::Restart(it), Action::Disk(it, Disk::Well));
+    match (strike, sender) {
+        (Strike::Crash, _) => (Action::Crash(it, Keep::None), vec![restart]),
+        (Strike::Tear | Strike::Blackout, _) => (Action::Crash(it, Keep::Torn), vec![restart]),
+        (Strike::Kill | Strike::KillLeader, _) => (Action::KillAndReset(it), vec![restart]),
+        (Strike::FailSync, _) => (Action::Disk(it, Disk::FailSync), vec![well, restart]),
+        (Strike::Stall, _) => (Action::Disk(it, Disk::Hang), vec![well]),
+        (Strike::Fill, _) => (Action::Disk(it, Disk::Full), vec![well]),
+        (Strike::Pause, _) => (Action::Pause(it), vec![Action::Resume(it)]),
+        (Strike::Isolate, _) => (Action::Isolate(it, Way::Both), vec![Action::Rejoin(it)]),
+        (Strike::Drop, None) => (Action::Isolate(it, Way::In), vec![Action::Rejoin(it)]),
+        (Strike::Drop, Some(from)) => (Action::Cut(from, it), vec![Action::Mend(from, it)]),
+    }
+}

@@ -1,0 +1,413 @@
+//! The checker `protocol`: compares each message between servers with its sender's disk and with
+//! earlier messages. So a broken rule is found when it is broken, also if it does no harm.
+//!
+//! Each rule is a call of [`require`], with the violation in words. Messages are seen when they
+//! leave, and a rule assumes the most favourable time for their arrival.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cronclave_core::codec::record::Record;
+use cronclave_core::codec::{decode, encode};
+use cronclave_core::consensus::{Appended, Ballot, LogId, Message as Raft, RpcId, Status};
+use cronclave_core::id::{ClusterId, LogIndex, NodeId};
+use cronclave_core::membership::formation::Message as Formation;
+use cronclave_core::node::message::{Envelope, Message};
+use cronclave_core::time::Mono;
+
+use super::Sim;
+use super::sessions::{ConnId, Packet};
+
+const CHECKER: &str = "protocol";
+/// A leader's lease with the default timeouts.
+const LEASE: Duration = Duration::from_millis(250);
+/// A heartbeat that is answered this soon has not timed out.
+const IN_TIME: Duration = Duration::from_millis(30);
+/// The most unanswered requests that are remembered.
+const CALLS_MAX: usize = 10_000;
+
+/// The result of some rules: what a server has done against the first one that is broken.
+pub(super) type Ruling = Result<(), &'static str>;
+
+pub(super) fn require(holds: bool, violation: &'static str) -> Ruling {
+    if holds { Ok(()) } else { Err(violation) }
+}
+
+/// What servers have said to each other.
+#[derive(Debug, Default)]
+pub(super) struct Protocol {
+    /// Requests without an answer, by connection, sender and number.
+    calls: BTreeMap<(ConnId, usize, RpcId), Call>,
+    /// Reads that wait for their index, with their time and the last entry committed by then.
+    reads: BTreeMap<(usize, u64, u64), (Mono, Option<LogIndex>)>,
+    /// The last answer of each server to the leader on a machine.
+    answers: BTreeMap<(usize, NodeId), Answer>,
+    servers: BTreeMap<usize, Server>,
+    /// The cluster to which each server is pledged.
+    pledges: BTreeMap<NodeId, ClusterId>,
+    /// The proposer of each cluster that was not released.
+    proposers: BTreeMap<ClusterId, NodeId>,
+    /// The greatest factor for timeouts that a server has asked for.
+    multiplier: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Call {
+    term: u64,
+    ballot: Option<Ballot>,
+    /// The last entry of the request, or of the candidate.
+    last: Option<LogId>,
+    /// The true time, and that on the receiver's clock.
+    at: (Mono, Mono),
+    /// The receiver's durable term and last entry, and its lease, at that time.
+    found: (u64, Option<LogId>, Option<Lease>),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Answer {
+    term: u64,
+    /// The true time, and that on the leader's clock.
+    at: (Mono, Mono),
+}
+
+/// A heartbeat that a server has accepted, and the earliest end of its lease by that one's clock.
+#[derive(Clone, Copy, Debug)]
+struct Lease {
+    term: u64,
+    leader: usize,
+    conn: ConnId,
+    until: Mono,
+}
+
+/// What the running node of a machine has been told.
+#[derive(Debug, Default)]
+struct Server {
+    lease: Option<Lease>,
+    /// The first and the last of the heartbeats that it has answered in time, without a gap.
+    streak: (Mono, Mono),
+    /// The servers that have granted it a pre-vote, each with the latest term.
+    pre_votes: BTreeMap<NodeId, u64>,
+    /// The last term whose leader has announced a transfer, and the last with it as the successor.
+    transfers: (u64, u64),
+    doubt: Option<Doubt>,
+}
+
+/// What a server with a cut log has been told.
+#[derive(Debug, Default)]
+struct Doubt {
+    senders: BTreeSet<NodeId>,
+    /// The entries up to which leaders have expected its log to reach.
+    expected: BTreeSet<LogId>,
+}
+
+impl Protocol {
+    pub(super) fn on_boot(&mut self, host: usize, is_in_doubt: bool) {
+        let doubt = is_in_doubt.then(Doubt::default);
+        self.servers.insert(host, Server { doubt, ..Server::default() });
+    }
+
+    fn server(&mut self, host: usize) -> &mut Server {
+        self.servers.entry(host).or_default()
+    }
+
+    /// Returns since when and until when the server on `host` has answered every heartbeat in time.
+    pub(super) fn streak(&self, host: usize) -> (Mono, Mono) {
+        self.servers.get(&host).map(|it| it.streak).unwrap_or_default()
+    }
+
+    /// Returns whether all of these servers are pledged to one cluster that was not released.
+    pub(super) fn are_pledged(&self, servers: &BTreeSet<NodeId>) -> bool {
+        let clusters: BTreeSet<_> = servers.iter().map(|id| self.pledges.get(id)).collect();
+        servers.len() == 1
+            || (clusters.len() == 1
+                && clusters.iter().flatten().any(|it| self.proposers.contains_key(it)))
+    }
+}
+
+impl Sim {
+    /// Checks the messages in a packet that leaves.
+    pub(super) fn check_packet(&mut self, from: usize, to: usize, packet: &Packet) {
+        let Packet::Data { conn, frames, .. } = packet else { return };
+        let is_server = |it: usize| self.options.is_server(it) && !self.machines[it].is_copy();
+        if !(self.is_watched && is_server(from) && is_server(to)) {
+            return;
+        }
+        for envelope in frames.iter().filter_map(|it| decode::<Envelope>("envelope", it).ok()) {
+            let asked = envelope.stamp.map_or(0, |it| it.multiplier);
+            self.protocol.multiplier = self.protocol.multiplier.max(asked);
+            if let Some(doubt) = &mut self.protocol.server(to).doubt {
+                doubt.senders.insert(self.machines[from].config.id());
+            }
+            for message in &envelope.messages {
+                let ruling = self.check_message((*conn, from, to), message);
+                self.rule_on(CHECKER, from, ruling, || format!("to n{}: {message:?}", to + 1));
+            }
+        }
+    }
+
+    /// Checks the end of a doubt among the records that a server writes.
+    pub(super) fn check_doubt(&mut self, host: usize, records: &[Record]) {
+        if records.contains(&Record::Settled)
+            && let Some(doubt) = self.protocol.server(host).doubt.take()
+        {
+            let is_confirmed =
+                doubt.expected.iter().any(|it| self.checkers.written_log(host).has(*it));
+            let may_end = is_confirmed || self.have_all_voters_spoken(host, &doubt);
+            let ruling = require(may_end, "ends its doubt without a leader's log or all voters");
+            self.rule_on(CHECKER, host, ruling, || format!("{doubt:?}"));
+        }
+    }
+
+    /// Records a ruling about the server on `host`, if its disk is known.
+    pub(super) fn rule_on(
+        &mut self,
+        checker: &'static str,
+        host: usize,
+        ruling: Ruling,
+        details: impl FnOnce() -> String,
+    ) {
+        self.own_checks.compared(checker, 1);
+        if let Err(violation) = ruling
+            && self.checkers.follows_log_of(host)
+        {
+            self.violated(checker, &format!("n{} {violation} ({:.300})", host + 1, details()));
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most messages are none of these")]
+    fn check_message(&mut self, way: (ConnId, usize, usize), message: &Message) -> Ruling {
+        let (_, from, to) = way;
+        match message {
+            Message::Raft(message) => {
+                self.check_request(way, message)?;
+                self.check_reply(way, message)
+            }
+            Message::Formation(message) => self.check_pledge(from, message),
+            Message::ReadIndex { id } => {
+                let read = self.protocol.reads.entry((from, self.machines[from].life, *id));
+                read.or_insert((self.now, self.checkers.committed()));
+                Ok(())
+            }
+            Message::ReadIndexIs { id, index: index @ Some(_) } if self.has_conn(to, way.0) => {
+                let read = self.protocol.reads.get(&(to, self.machines[to].life, *id));
+                let Some(&(at, committed)) = read else { return Ok(()) };
+                require(*index >= committed, "lets a read miss a committed entry")?;
+                let answers =
+                    |id| self.protocol.answers.get(&(from, id)).is_some_and(|it| it.at.0 >= at);
+                require(self.has_majority(from, answers), "serves a read without asking a quorum")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_pledge(&mut self, host: usize, message: &Formation) -> Ruling {
+        let machine = &mut self.machines[host];
+        let cluster = match message {
+            Formation::Propose { proposal } => proposal.cluster,
+            Formation::Pledge { cluster } => *cluster,
+            Formation::Release { cluster } => {
+                self.protocol.proposers.remove(cluster);
+                return Ok(());
+            }
+            Formation::Refuse { .. } => return Ok(()),
+        };
+        // Without the mark of its format, the id is a part of the record that has the pledge.
+        let (id, disk) = (
+            encode(&cluster).slice(encode(&()).len()..),
+            machine.read_disk_without_power().unwrap_or_default(),
+        );
+        let mut records = disk.locals.iter().chain(&disk.checkpoint);
+        let is_stored = records.any(|it| it.windows(id.len()).any(|it| *it == id));
+        require(is_stored, "gives a pledge that is not synced")?;
+        let me = machine.config.id();
+        if matches!(message, Formation::Propose { .. }) {
+            self.protocol.proposers.insert(cluster, me);
+        }
+        let other = self.protocol.pledges.insert(me, cluster).filter(|it| *it != cluster);
+        let is_bound =
+            other.and_then(|it| self.protocol.proposers.get(&it)).is_some_and(|by| *by != me);
+        require(!is_bound, "breaks a pledge that was not released")
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "replies are checked below")]
+    fn check_request(
+        &mut self,
+        (conn, from, to): (ConnId, usize, usize),
+        message: &Raft,
+    ) -> Ruling {
+        let (rpc, vote, last, ballot) = match *message {
+            Raft::Vote { rpc, vote, last, ballot, .. } => (rpc, vote, last, Some(ballot)),
+            Raft::Heartbeat { rpc, vote, .. } | Raft::Transfer { rpc, vote, .. } => {
+                (rpc, vote, None, None)
+            }
+            Raft::Append { rpc, vote, prev, ref entries, .. } => {
+                (rpc, vote, entries.last().map(|it| it.log_id).or(prev), None)
+            }
+            Raft::SnapshotBegin { rpc, vote, ref meta, .. } => (rpc, vote, meta.last_log_id, None),
+            _ => return Ok(()),
+        };
+        let (term, log) = (vote.leader_id.term, self.checkers.durable_log(to));
+        let found = (log.term(), log.last_id(), self.protocol.server(to).lease);
+        let call = Call { term, ballot, last, at: (self.now, self.clock_of(to)), found };
+        self.protocol.calls.insert((conn, from, rpc), call);
+        if self.protocol.calls.len() > CALLS_MAX {
+            self.protocol.calls.pop_first();
+        }
+        let is_synced =
+            ballot == Some(Ballot::Pre) || self.checkers.durable_log(from).term() >= term;
+        require(is_synced, "uses a term that is not synced")?;
+        require(self.protocol.server(from).doubt.is_none(), "campaigns or leads with a cut log")?;
+        let (sender, me) = (&self.protocol.servers[&from], self.machines[from].config.id());
+        match *message {
+            Raft::Vote { transfer: true, .. } => {
+                require(sender.transfers.1 + 1 >= term, "claims a transfer that no leader began")
+            }
+            Raft::Vote { ballot: Ballot::Pre, .. } => {
+                // While Raft waits for its disk, it hears nobody.
+                let is_steady = sender.streak.0 + LEASE <= sender.streak.1;
+                require(
+                    !(is_steady && self.is_valid(from, sender.lease)),
+                    "campaigns while it hears a leader",
+                )
+            }
+            Raft::Vote { ballot: Ballot::Binding, .. } => {
+                let has_won =
+                    self.has_majority(from, |id| sender.pre_votes.get(&id) >= Some(&term));
+                require(has_won || term == 1, "raises the term without a quorum of pre-votes")
+            }
+            Raft::Transfer { to: next, .. } => {
+                let transfers = &mut self.protocol.server(to).transfers;
+                transfers.0 = transfers.0.max(term);
+                if next == self.machines[to].config.id() {
+                    transfers.1 = transfers.1.max(term);
+                }
+                Ok(())
+            }
+            Raft::Heartbeat { prev, commit, .. } => {
+                if let Some(doubt) = &mut self.protocol.server(to).doubt
+                    && commit.is_some_and(|it| *it.leader_id == term)
+                {
+                    doubt.expected.extend(commit.max(prev));
+                }
+                let claims = self.status_of(from).is_some_and(|it| it.leader == Some(me));
+                let is_followed =
+                    self.has_majority(from, |id| self.answered_within(from, id, 1).is_some());
+                require(is_followed || !claims, "claims to lead without a quorum within its lease")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "requests are checked above")]
+    fn check_reply(&mut self, (conn, from, to): (ConnId, usize, usize), message: &Raft) -> Ruling {
+        let (Raft::VoteReply { rpc, .. }
+        | Raft::HeartbeatReply { rpc, .. }
+        | Raft::AppendReply { rpc, .. }
+        | Raft::TransferReply { rpc, .. }
+        | Raft::SnapshotReply { rpc, .. }) = *message
+        else {
+            return Ok(());
+        };
+        let Some(call) = self.protocol.calls.remove(&(conn, to, rpc)) else { return Ok(()) };
+        let (Call { term, .. }, me) = (call, self.machines[from].config.id());
+        if call.ballot != Some(Ballot::Pre) && !self.net.is_cut(from, to) {
+            let answer = Answer { term, at: (self.now, self.clock_of(to)) };
+            let known = self.protocol.answers.entry((to, me)).or_insert(answer);
+            *known = Answer { term: known.term.max(term), ..answer };
+        }
+        match message {
+            Raft::VoteReply { granted: true, .. } => return self.check_vote(from, to, call),
+            Raft::HeartbeatReply { outcome: Appended::Success, .. } => {
+                let is_in_time = self.now <= call.at.0 + IN_TIME && self.is_linked(from, to);
+                let server = self.protocol.server(from);
+                let goes_on = is_in_time && self.now <= server.streak.1 + LEASE * 2;
+                server.streak = (if goes_on { server.streak.0 } else { self.now }, self.now);
+                server.lease = Some(Lease { term, leader: to, conn, until: call.at.1 + LEASE });
+            }
+            Raft::AppendReply { outcome: Appended::Success, .. } => {}
+            Raft::SnapshotReply { installed: Some(vote), .. } if vote.leader_id.term == term => {}
+            _ => return Ok(()),
+        }
+        let log = self.checkers.durable_log(from);
+        require(call.found.0 <= term, "follows the leader of an earlier term")?;
+        require(log.term() >= term, "follows a leader whose term it has not synced")?;
+        let is_synced = log.term() > term || call.last.is_none_or(|last| log.has(last));
+        require(is_synced, "confirms entries that are not synced")
+    }
+
+    /// Checks a vote or pre-vote that `voter` grants.
+    fn check_vote(&mut self, voter: usize, candidate: usize, call: Call) -> Ruling {
+        let (log, (term, last, lease)) = (self.checkers.durable_log(voter), call.found);
+        let least = last.min(log.last_id()).min(self.checkers.written_log(voter).last_id());
+        require(call.last >= least, "votes for a candidate with an older log")?;
+        require(call.term >= term, "votes in an earlier term")?;
+        let doubt = self.protocol.servers.get(&voter).and_then(|it| it.doubt.as_ref());
+        let may_vote = doubt.is_none_or(|it| self.have_all_voters_spoken(voter, it));
+        require(may_vote, "votes with a cut log, though not all voters answer")?;
+        if call.ballot == Some(Ballot::Binding) {
+            return require(log.term() >= call.term, "grants a vote that is not synced");
+        }
+        let granted =
+            self.protocol.server(candidate).pre_votes.entry(self.machines[voter].config.id());
+        granted.and_modify(|term| *term = call.term.max(*term)).or_insert(call.term);
+        let lease = lease.filter(|it| it.leader != candidate);
+        require(!self.is_valid(voter, lease), "grants a pre-vote while it hears a leader")
+    }
+
+    /// Returns whether the server on `host` still has to respect a lease.
+    fn is_valid(&self, host: usize, lease: Option<Lease>) -> bool {
+        lease.is_some_and(|it| {
+            self.clock_of(host) < it.until
+                && self.has_conn(host, it.conn)
+                && self.has_conn(it.leader, it.conn)
+                && self.protocol.servers[&host].transfers.0 < it.term
+                && self.status_of(host).is_some_and(|status| status.term.0 == it.term)
+        })
+    }
+
+    /// Returns whether a server in doubt has heard all voters, as it or a peer knows them.
+    fn have_all_voters_spoken(&self, host: usize, doubt: &Doubt) -> bool {
+        let has_spoken =
+            |id: &NodeId| *id == self.machines[host].config.id() || doubt.senders.contains(id);
+        self.checkers.configs_from(host).any(|it| it.halves.iter().flatten().all(has_spoken))
+    }
+
+    /// Returns whether the server on `host` and those that agree are a majority of its voters.
+    /// While these change, the checkers of elections and commits count instead.
+    fn has_majority(&self, host: usize, agrees: impl Fn(NodeId) -> bool) -> bool {
+        let me = self.machines[host].config.id();
+        let status = self
+            .status_of(host)
+            .filter(|it| !it.is_joint && (it.is_settled || it.leader.is_none()));
+        status.is_none_or(|it| is_majority(&it.voters, |id| id == me || agrees(id)))
+    }
+
+    /// Returns when a server last answered the leader on `host`, if that was in its present term
+    /// and within this many leases.
+    pub(super) fn answered_within(&self, host: usize, id: NodeId, leases: u32) -> Option<Mono> {
+        let Answer { term, at } = *self.protocol.answers.get(&(host, id))?;
+        let is_recent = self.clock_of(host) <= at.1 + self.lease_max() * leases;
+        (is_recent && self.status_of(host)?.term.0 == term).then_some(at.0)
+    }
+
+    /// Returns the longest lease that a server may use.
+    pub(super) fn lease_max(&self) -> Duration {
+        LEASE * self.slowness().max(self.protocol.multiplier)
+    }
+
+    pub(super) fn status_of(&self, host: usize) -> Option<&Status> {
+        Some(self.machines[host].host.as_ref()?.node.as_ref()?.raft())
+    }
+
+    fn has_conn(&self, host: usize, conn: ConnId) -> bool {
+        self.machines[host].host.as_ref().is_some_and(|it| it.links.has(conn))
+    }
+
+    pub(super) fn clock_of(&self, host: usize) -> Mono {
+        self.machines[host].clock.now(self.now).mono
+    }
+}
+
+pub(super) fn is_majority(voters: &BTreeSet<NodeId>, agrees: impl Fn(NodeId) -> bool) -> bool {
+    voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2
+}

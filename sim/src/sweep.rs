@@ -1,0 +1,138 @@
+//! Faults at every event of short runs.
+//!
+//! A [`Script`] takes an almost idle cluster through one operation. [`Script::cases`] has a plan
+//! for each of its disk operations, packets and changes of role, and [`sample`] draws a plan with
+//! up to three faults in a row.
+
+use std::time::Duration;
+
+use cronclave_core::state::level::Level;
+use cronclave_sim_engine::plan::{Action, Aim, Plan, Range, Step, Strike, Trigger};
+use cronclave_sim_engine::run::{Look, World, run};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+/// One operation of a cluster.
+#[derive(Clone, Debug)]
+pub struct Script {
+    /// Its name on the command line.
+    pub name: &'static str,
+    /// The numbers of servers. A sweep uses the first.
+    sizes: Vec<usize>,
+    lines: &'static str,
+}
+
+/// Returns all scripts.
+pub fn scripts() -> Vec<Script> {
+    let script = |line: &'static str| {
+        let (head, lines) = line.split_once(": ")?;
+        let (name, sizes) = head.split_once(' ')?;
+        let sizes = sizes.split(',').map(|it| it.parse().ok()).collect::<Option<_>>()?;
+        Some(Script { name, sizes, lines })
+    };
+    let lines = include_str!("sweep.txt").lines().filter(|line| !line.starts_with('#'));
+    lines.map(|line| script(line).expect("a script has a name and sizes")).collect()
+}
+
+/// The faults that a sweep tries at every event, each with its duration in milliseconds.
+const SWEPT: [(Trigger, &[Strike], u64); 4] = [
+    (Trigger::Disk, &[Strike::Crash, Strike::Tear, Strike::Kill, Strike::FailSync], 50),
+    (Trigger::Packet, &[Strike::Drop], 0),
+    (Trigger::Change, &Strike::ALL, 700),
+    (Trigger::Install, &Strike::ALL, 50),
+];
+
+impl Script {
+    fn strikes(&self) -> Vec<Strike> {
+        Strike::allowed(["wipe", "set-back"].iter().any(|it| self.lines.contains(it)))
+    }
+
+    /// Returns the plan without aimed faults.
+    fn plan(&self, seed: u64, servers: usize) -> Plan {
+        let lines = self.lines.replace("NEW", &format!("n{}", servers + 1));
+        let lines = lines.replace("OLD", &(Level::KNOWN.0 - 1).to_string());
+        let spares = u8::from(self.lines.contains("NEW"));
+        let mut text = format!("plan 1\nseed {seed}\nservers {servers}\nspares {spares}\n");
+        text += "agents 0\nclients 1\njobs 2\nsegment-kb 8\n";
+        for line in lines.split("; ") {
+            text.extend([if line.starts_with(char::is_numeric) { "t=" } else { "" }, line, "\n"]);
+        }
+        let mut plan: Plan = (text + "t=99 end").parse().expect("scripts are valid plans");
+        let (first, last) = (plan.steps[0].at, plan.steps[plan.steps.len() - 1].at);
+        plan.steps.insert(0, Step { at: first, action: Action::Mark });
+        plan.steps.push(Step { at: last, action: Action::NoAmbush });
+        plan.end = last + Duration::from_millis(500);
+        plan
+    }
+
+    /// Returns a plan for each event of the run with this seed, and for each fault at it.
+    pub fn cases(&self, seed: u64, world: World) -> Vec<Plan> {
+        let (plan, mut cases) = (self.plan(seed, self.sizes[0]), Vec::new());
+        for (trigger, strikes, lasts) in SWEPT {
+            let strikes =
+                &Vec::from_iter(self.strikes().into_iter().filter(|it| strikes.contains(it)));
+            let case = |skip, strike| {
+                aimed(
+                    plan.clone(),
+                    0,
+                    [Aim::new(trigger, skip, strike, Duration::from_millis(lasts))],
+                )
+            };
+            // Up to its strike, each case is this run, in which all events pass.
+            let events = run(&case(u32::MAX, strikes[0]), world, Look::default()).counts.passed;
+            cases.extend(
+                (0..=events).flat_map(|skip| strikes.iter().map(move |it| case(skip, *it))),
+            );
+        }
+        cases
+    }
+
+    /// Returns a plan with a random size, random delays, and this many random faults in a row.
+    pub fn draw(&self, seed: u64, faults: usize) -> Plan {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let servers = if rng.random() { self.sizes[0] } else { pick(rng, &self.sizes) };
+        let mut plan = self.plan(seed, servers);
+        plan.options.sync = Range::micros(200, pick(rng, &[1_000, 5_000, 20_000]));
+        plan.options.latency = Range::micros(100, pick(rng, &[500, 1_500, 8_000]));
+        // Some faults last until a leader has had to complete its change without their machines.
+        plan.end += Duration::from_secs(pick(rng, &[0, 0, 0, 0, 1, 6]));
+        let step = rng.random_range(1..plan.steps.len() - 2);
+        let mut triggers = vec![
+            (Trigger::Disk, 6),
+            (Trigger::Disk, 20),
+            (Trigger::Disk, 50),
+            (Trigger::Packet, 10),
+            (Trigger::Packet, 50),
+            (Trigger::Change, 3),
+            (Trigger::Change, 10),
+        ];
+        if self.name.starts_with("snapshot") {
+            triggers.extend([(Trigger::Install, 1); 3]);
+        }
+        let aim = |_| {
+            let (trigger, most) = pick(rng, &triggers);
+            let lasts = Duration::from_millis(pick(rng, &[1, 50, 300, 1_200, 9_000]));
+            Aim::new(trigger, rng.random_range(0..most), pick(rng, &self.strikes()), lasts)
+        };
+        aimed(plan, step, (0..faults).map(aim))
+    }
+}
+
+/// Returns the plan of a seed, for a hunt.
+pub fn sample(seed: u64) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(!seed);
+    pick(rng, &scripts()).draw(seed, pick(rng, &[0, 1, 1, 1, 2, 2, 2, 3]))
+}
+
+/// Inserts aims before a step of the plan.
+fn aimed(mut plan: Plan, step: usize, aims: impl IntoIterator<Item = Aim>) -> Plan {
+    let at = plan.steps[step].at;
+    plan.steps
+        .splice(step..step, aims.into_iter().map(|aim| Step { at, action: Action::Aim(aim) }));
+    plan
+}
+
+fn pick<T: Clone>(rng: &mut StdRng, from: &[T]) -> T {
+    from.choose(rng).expect("not empty").clone()
+}
