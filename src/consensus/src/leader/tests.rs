@@ -137,6 +137,9 @@ fn a_server_leaves_by_one_change_which_is_repeated_only_after_its_result() {
     assert_eq!(cluster.steps(&mut changes), remove);
     assert_eq!(cluster.review(&mut changes).left, []);
     cluster.drop_voter(3);
+    cluster.raft.is_settled = false;
+    assert_eq!(cluster.review(&mut changes).left, [], "it is not committed");
+    cluster.raft.is_settled = true;
     assert_eq!(cluster.review(&mut changes).left, [NodeId(3)]);
 }
 

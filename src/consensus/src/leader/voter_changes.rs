@@ -50,7 +50,7 @@ pub struct Review {
     pub removed: Vec<(RemovalId, NodeId)>,
     /// Servers whose request to leave is rejected.
     pub refused: Vec<(NodeId, RemovalError)>,
-    /// Servers that asked to leave and are not in the configuration any more.
+    /// Servers that asked to leave and are out of the committed configuration.
     pub left: Vec<NodeId>,
     /// The next step. Unless it is a transfer, [`VoterChanges::on_change_done`] has to follow.
     pub step: Option<Step>,
@@ -135,8 +135,12 @@ impl VoterChanges {
         let refused = self.refuse_leavers(cluster);
         let (servers, present) = (self.configured(cluster), self.present(cluster));
         let out = self.leaving.keys().copied().filter(|id| servers.iter().all(|it| it.id != *id));
-        let left = out.filter(|id| self.wish_of(cluster, *id) == Wish::Leave).collect();
-        let step = self.autopilot.next_step(now, &self.view(cluster, &servers, &present));
+        let view = self.view(cluster, &servers, &present);
+        // Until the change is committed, the next leader may need the server's vote.
+        let is_committed = cluster.raft().is_settled;
+        let left =
+            out.filter(|id| is_committed && self.wish_of(cluster, *id) == Wish::Leave).collect();
+        let step = self.autopilot.next_step(now, &view);
         self.is_changing |= !matches!(step, None | Some(Step::HandOver { .. }));
         let again = self.autopilot.is_waiting().then_some(now + TRIAL_EVERY);
         Review { silent, ailments, removed, refused, left, step, again }

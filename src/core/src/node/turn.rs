@@ -245,7 +245,10 @@ impl Node {
             }
             Message::ReadIndexIs { id, index } => self.clients.on_read_index_is(now, id, index),
             Message::Leave => self.ask_lead(|lead, context| lead.on_leave_wish(context, from)),
-            Message::Removed if is_leader => self.lifecycle.on_removed(now, &self.agent),
+            // The leader's heartbeats may end before it has committed the removal.
+            Message::Removed if is_leader || self.peers.leader().is_none() => {
+                self.lifecycle.on_removed(now, &self.agent)
+            }
             Message::Needed(reason) if is_leader => self.lifecycle.on_needed(reason),
             Message::Retire if is_leader => self.lifecycle.on_retire(now, &self.agent),
             // Only the leader can say that.
