@@ -192,3 +192,10 @@ fn voters_are_unhealthy_when_cut_off_or_behind_for_long() {
     cluster.now = cluster.now + ailment::HEALTHY_WITHIN;
     assert_eq!(cluster.review(&mut changes).ailments, [cut_off, behind].into());
 }
+
+#[test]
+fn a_removed_leader_does_not_add_itself_again() {
+    let (mut cluster, mut changes) = healthy(3);
+    cluster.drop_voter(1);
+    assert_eq!(cluster.steps(&mut changes), []);
+}

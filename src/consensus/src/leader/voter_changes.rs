@@ -140,7 +140,9 @@ impl VoterChanges {
         let is_committed = cluster.raft().is_settled;
         let left =
             out.filter(|id| is_committed && self.wish_of(cluster, *id) == Wish::Leave).collect();
-        let step = self.autopilot.next_step(now, &view);
+        // A server can be elected to commit its own removal. It steps down a moment later.
+        let is_voter = cluster.raft().voters.contains(&cluster.id());
+        let step = if is_voter { self.autopilot.next_step(now, &view) } else { None };
         self.is_changing |= !matches!(step, None | Some(Step::HandOver { .. }));
         let again = self.autopilot.is_waiting().then_some(now + TRIAL_EVERY);
         Review { silent, ailments, removed, refused, left, step, again }
