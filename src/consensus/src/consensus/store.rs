@@ -214,6 +214,8 @@ impl LogStore {
         if !is_purged && inner.get(last.index).is_none_or(|stored| stored.log_id != last) {
             inner.truncate(last.index);
             inner.purge(last);
+            // The snapshot is durable, and its entries may have been confirmed.
+            inner.footing = inner.stands();
         }
     }
 

@@ -80,3 +80,10 @@ fn a_log_that_a_snapshot_overtakes_goes_on_behind_it() {
     let (_, records) = store.flush().unwrap();
     assert!(records.contains(&Record::Reset { next: LogIndex(10) }), "{records:?}");
 }
+
+#[test]
+fn a_snapshot_beyond_the_log_counts_as_durable_at_a_start() {
+    let store = LogStore::recover(&Recovered::default(), LIMITS, Sync::OnCompletion).unwrap();
+    Host::new(1).block_on(async { store.follow_snapshot(LogId::new_term_index(2, 9)) });
+    assert_eq!(store.footing().last.map(|last| last.1), Some(LogIndex(9)));
+}
