@@ -209,7 +209,9 @@ impl Node {
         let Some(hello) = self.peers.get(peer).map(|entry| &entry.hello) else { return };
         let (cluster, standing) = (hello.cluster, hello.standing.clone());
         self.replica.with(|engine| engine.on_standing(peer, standing));
-        if let Some(cluster) = cluster.filter(|cluster| self.storage.can_join(*cluster)) {
+        // A proposer that knows of a cluster never completes another one.
+        let is_released = self.storage.is_only_pledged_to([self.peers.id(), peer]);
+        if let Some(cluster) = cluster.filter(|it| is_released || self.storage.can_join(*it)) {
             self.belong_to(cluster);
         }
         self.lead.look_again();

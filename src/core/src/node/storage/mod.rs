@@ -113,6 +113,12 @@ impl Storage {
         self.facts.cluster.is_none() && !self.is_bound_elsewhere(cluster)
     }
 
+    /// Returns whether the node is bound only by an open proposal of one of these servers.
+    pub(super) fn is_only_pledged_to(&self, proposers: [NodeId; 2]) -> bool {
+        let Some(Pledge::Open(proposal)) = &self.facts.pledge else { return false };
+        self.facts.cluster.is_none() && proposers.contains(&proposal.proposer)
+    }
+
     /// Returns the cluster that the node has helped to found and does not belong to yet.
     pub(super) fn founded(&self) -> Option<ClusterId> {
         match &self.facts.pledge {
@@ -318,7 +324,11 @@ mod tests {
         assert!(storage.can_join(ClusterId(1)) && storage.can_join(ClusterId(2)));
         let proposal =
             Proposal { cluster: ClusterId(1), proposer: NodeId(1), members: BTreeMap::new() };
+        storage.keep_pledge(Some(Pledge::Open(proposal.clone())));
+        assert!(storage.is_only_pledged_to([NodeId(1), NodeId(2)]));
+        assert!(!storage.is_only_pledged_to([NodeId(2), NodeId(3)]));
         storage.keep_pledge(Some(Pledge::Sealed(proposal)));
+        assert!(!storage.is_only_pledged_to([NodeId(1), NodeId(2)]));
         assert!(storage.can_join(ClusterId(1)) && !storage.can_join(ClusterId(2)));
         assert!(storage.is_bound_elsewhere(ClusterId(2)));
         assert_eq!(storage.founded(), Some(ClusterId(1)));
