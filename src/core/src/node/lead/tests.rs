@@ -229,3 +229,12 @@ fn a_result_with_an_unknown_claim_is_acknowledged_only_after_a_commit() {
     bench.lead.on_proposed(id, Ok(()));
     assert!(is_ack(bench.lead.poll_effect()));
 }
+
+#[test]
+fn a_server_is_not_reported_as_gone_by_an_uncommitted_configuration() {
+    let mut bench = Bench::lead();
+    bench.raft.is_settled = false;
+    bench.ask(|lead, context| lead.on_dismiss(context, OTHER, 1, "gone", false));
+    let Some(LeadEffect::Send { message, .. }) = bench.effects().pop() else { panic!("no answer") };
+    assert!(matches!(message, Message::Dismissed { result: Err(Refusal::NotYet), .. }));
+}

@@ -123,6 +123,10 @@ impl Lead {
         let (changes, until) = (&mut leading.voter_changes, context.now.mono + REQUEST_TIMEOUT);
         let error = match changes.request_removal(context, (from, id), member, is_forced, until) {
             Ok(()) => return self.look_again(),
+            // The client would take this for the success of its earlier attempt.
+            Err(RemovalError::NotFound) if !context.raft().is_settled => {
+                return self.send(from, Message::Dismissed { id, result: Err(Refusal::NotYet) });
+            }
             Err(RemovalError::NotFound) => RequestError::ServerNotFound(member.to_owned()),
             Err(RemovalError::Alive(name)) => RequestError::ServerAlive(name),
             Err(needed) => RequestError::ServerNeeded(needed.to_string()),
