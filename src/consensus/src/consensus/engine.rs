@@ -590,6 +590,7 @@ impl<M: Machine> Engine<M> {
             answer_reads(&effects, &reads, Err(NotLeader { leader: None }));
             return;
         };
+        self.net.note_read();
         self.host.spawn(async move {
             let result = match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
                 Ok(linearizer) => Ok(LogIndex(linearizer.read_log_id().index())),

@@ -322,7 +322,12 @@ where
         if let Poll::Ready(reply) = oldest.reply.poll_unpin(cx) {
             let request = this.window.pop_front().expect("it was just polled");
             let item = this.judge(&request, reply);
+            // openraft 0.10.0-alpha.37 takes a reply for that of all requests with the same last
+            // entry. A read must not be confirmed by an older reply, so the later one has to come.
+            let is_ambiguous = this.window.front().is_some_and(|next| next.last == request.last)
+                && this.link.net.has_read_since(request.sent);
             return match item {
+                Ok(Ok(_)) if is_ambiguous => self.poll_next(cx),
                 Ok(Ok(_)) => Poll::Ready(Some(item)),
                 Ok(Err(_)) | Err(_) => this.fail(item),
             };

@@ -18,7 +18,7 @@ use super::durable_position::Promise;
 use super::message::{Appended, Message, RpcId, TransferRefused};
 use super::peer_log_state::Trust;
 use super::peers::Inadmissible;
-use super::runtime::Host;
+use super::runtime::{Host, Instant};
 use super::snapshots::{SnapshotTask, TaskId, TaskIds};
 use super::types::{LogId, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
@@ -63,6 +63,8 @@ struct Inner {
     matched: BTreeMap<NodeId, (Vote, LogId)>,
     /// Followers in doubt about their logs, which may have lost entries that they confirmed.
     reverting: BTreeSet<NodeId>,
+    /// When the last read began to ask a quorum.
+    last_read: Option<Instant>,
     outbox: VecDeque<(NodeId, Message)>,
     rejected: Vec<(NodeId, Inadmissible)>,
 }
@@ -105,6 +107,7 @@ impl Net {
             suspect: None,
             matched: BTreeMap::new(),
             reverting: BTreeSet::new(),
+            last_read: None,
             outbox: VecDeque::new(),
             rejected: Vec::new(),
         };
@@ -298,6 +301,16 @@ impl Net {
     pub(super) fn has_confirmed(&self, peer: NodeId, vote: Vote, entry: LogId) -> bool {
         let known = lock(&self.inner).matched.get(&peer).copied();
         known.is_some_and(|(under, upto)| under == vote && entry <= upto)
+    }
+
+    /// Records that a read begins to ask a quorum. The host must be entered.
+    pub(super) fn note_read(&self) {
+        lock(&self.inner).last_read = Some(openraft::rt::Instant::now());
+    }
+
+    /// Returns whether a read has begun at this time or later.
+    pub(super) fn has_read_since(&self, at: Instant) -> bool {
+        lock(&self.inner).last_read >= Some(at)
     }
 
     /// Returns whether `peer` may have lost entries that it confirmed.

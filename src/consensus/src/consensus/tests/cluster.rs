@@ -380,3 +380,23 @@ fn a_handover_that_nobody_takes_restarts_raft() {
     assert_eq!(world.tally(next).0.first().unwrap(), &b"x"[..]);
     world.assert_no_trouble();
 }
+
+#[test]
+fn a_reply_to_an_earlier_append_does_not_confirm_a_read() {
+    let (mut world, leader) = World::founded(3, 14);
+    let (followers, moment) = (others(&world, leader), Duration::from_millis(20));
+    world.run_for(Duration::from_secs(1));
+    world.stuck.extend([leader, followers[0]]);
+    world.propose(leader, 1, b"x");
+    world.run_for(moment);
+    world.mute.extend(followers.iter().map(|it| (leader, *it)));
+    world.engine(leader).read_index(1);
+    world.touch(leader);
+    // The leader commits and sends an empty append. Then the slow follower answers the first one.
+    for server in [leader, followers[0]] {
+        world.run_for(moment);
+        world.stuck.remove(&server);
+    }
+    world.run_for(moment);
+    assert!(!world.log.iter().any(|(_, note)| matches!(note, Note::Read(1, Ok(_)))));
+}
