@@ -33,6 +33,8 @@
 
 pub mod codec;
 pub mod consensus;
+#[cfg(test)]
+mod fuzzing;
 pub mod leader;
 pub mod membership;
 pub mod quorum;

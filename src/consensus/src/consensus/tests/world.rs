@@ -8,44 +8,11 @@ use bytes::Bytes;
 use crate::codec::memory_snapshots::MemorySnapshots;
 use crate::codec::record::{Record, Recovered};
 use crate::codec::snapshot::History;
-use crate::codec::{DecodeError, decode, encode};
+use crate::codec::{decode, encode};
 use crate::consensus::*;
+pub(super) use crate::fuzzing::fixtures::{Chance, Tally, keep};
 use crate::id::{CommandId, LogIndex, NodeId, Term, WriteId};
 use crate::time::Mono;
-
-/// Replicated state: a list of all payloads in order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally(pub(super) Vec<Bytes>);
-
-impl Machine for Tally {
-    type Reply = usize;
-
-    fn apply(&mut self, _: LogIndex, _: Term, payload: &[u8]) -> usize {
-        self.0.push(Bytes::copy_from_slice(payload));
-        self.0.len()
-    }
-
-    fn snapshot(&self) -> Bytes {
-        encode(&self.0)
-    }
-
-    fn restore(data: &[u8]) -> Result<Self, DecodeError> {
-        decode("tally", data).map(Self)
-    }
-}
-
-/// SplitMix64 generator, independent of those of the engines.
-pub(super) struct Chance(u64);
-
-impl Chance {
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound
-    }
-}
 
 enum Event {
     Deliver {
@@ -573,23 +540,5 @@ impl World {
         let trouble =
             self.log.iter().find(|(_, n)| matches!(n, Note::Rejected(..) | Note::Halt(_)));
         assert_eq!(trouble, None);
-    }
-}
-
-/// Applies a record to the simulated disk.
-pub(super) fn keep(disk: &mut Recovered, record: Record) {
-    match record {
-        Record::Vote(vote) => disk.vote = Some(vote),
-        Record::Entry { index, term, body } => disk.entries.push((index, term, body)),
-        Record::Truncate { from } => disk.entries.retain(|(index, ..)| *index < from),
-        Record::Purge { upto, body } => {
-            disk.purged = Some(body);
-            disk.entries.retain(|(index, ..)| *index > upto);
-        }
-        Record::Reset { .. } => disk.entries.clear(),
-        Record::Committed(id) => disk.committed = Some(id),
-        Record::Doubt(doubt) => disk.doubt = Some(doubt),
-        Record::Settled => disk.doubt = None,
-        Record::Local(_) | Record::Checkpoint(_) => {}
     }
 }

@@ -1,0 +1,60 @@
+//! A state machine, a random generator and a model of the log, which the unit tests use too.
+
+use bytes::Bytes;
+
+use crate::codec::record::{Record, Recovered};
+use crate::codec::{DecodeError, decode, encode};
+use crate::consensus::Machine;
+use crate::id::{LogIndex, Term};
+
+/// Replicated state: a list of all payloads in order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tally(pub(crate) Vec<Bytes>);
+
+impl Machine for Tally {
+    type Reply = usize;
+
+    fn apply(&mut self, _: LogIndex, _: Term, payload: &[u8]) -> usize {
+        self.0.push(Bytes::copy_from_slice(payload));
+        self.0.len()
+    }
+
+    fn snapshot(&self) -> Bytes {
+        encode(&self.0)
+    }
+
+    fn restore(data: &[u8]) -> Result<Self, DecodeError> {
+        decode("tally", data).map(Self)
+    }
+}
+
+/// SplitMix64 generator, independent of those of the engines.
+pub(crate) struct Chance(pub(crate) u64);
+
+impl Chance {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (z ^ (z >> 31)) % bound
+    }
+}
+
+/// Applies a record to the simulated disk.
+pub(crate) fn keep(disk: &mut Recovered, record: Record) {
+    match record {
+        Record::Vote(vote) => disk.vote = Some(vote),
+        Record::Entry { index, term, body } => disk.entries.push((index, term, body)),
+        Record::Truncate { from } => disk.entries.retain(|(index, ..)| *index < from),
+        Record::Purge { upto, body } => {
+            disk.purged = Some(body);
+            disk.entries.retain(|(index, ..)| *index > upto);
+        }
+        Record::Reset { .. } => disk.entries.clear(),
+        Record::Committed(id) => disk.committed = Some(id),
+        Record::Doubt(doubt) => disk.doubt = Some(doubt),
+        Record::Settled => disk.doubt = None,
+        Record::Local(_) | Record::Checkpoint(_) => {}
+    }
+}
