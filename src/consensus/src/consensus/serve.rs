@@ -145,6 +145,9 @@ impl<M: Machine> Engine<M> {
                 self.on_snapshot_chunk(peer, rpc, offset, data)?;
             }
             Message::VoteReply { rpc, vote, granted, last } => {
+                // openraft 0.10.0-alpha.37 gives up a pre-vote for a higher vote, but adopts that
+                // as uncommitted. A committed one would stay higher, and end every later round too.
+                let vote = Vote { committed: false, ..vote };
                 let response = VoteResponse::new(vote, last, granted);
                 self.net.on_reply(peer, rpc, NetReply::Vote(response));
             }

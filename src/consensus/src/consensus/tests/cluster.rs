@@ -400,3 +400,27 @@ fn a_reply_to_an_earlier_append_does_not_confirm_a_read() {
     world.run_for(moment);
     assert!(!world.log.iter().any(|(_, note)| matches!(note, Note::Read(1, Ok(_)))));
 }
+
+#[test]
+fn a_rejection_by_the_winner_of_the_last_election_does_not_end_a_pre_vote() {
+    // Server 3 has voted for server 1, and never heard that it won.
+    let (mut world, _) = World::founded(3, 1);
+    world.run_for(Duration::from_secs(1));
+    world.kill(id(3));
+    let cast = Vote::new(9, id(1));
+    world.servers.get_mut(&id(3)).unwrap().disk.vote = Some(crate::codec::encode(&cast));
+    world.start(id(3));
+    let now = Mono::from_micros(world.now + 1_000_000);
+    let (engine, mut stands) = (world.engine(id(3)), false);
+    engine.run(now);
+    while let Some(effect) = engine.poll_effect() {
+        stands |= matches!(effect, Effect::Persist { .. });
+        if let Effect::Send { peer, message: Message::Vote { rpc, last, .. } } = effect {
+            let granted = peer == id(2);
+            let vote = Vote { committed: !granted, ..cast };
+            engine.on_message(now, peer, Message::VoteReply { rpc, vote, granted, last });
+            engine.run(now);
+        }
+    }
+    assert!(stands, "it has the pre-votes of a quorum");
+}
