@@ -17,7 +17,8 @@
 #   make mutants                     plants known faults, each of which a checker has to find; FAULTS="a b": only these
 #   make mutants-check               type-checks the copy of the sources that has these faults
 #   make mutants-auto N=200          plants so many small changes by itself: which does no test find?
-#   make fuzz T=node_inputs S=60     one fuzz target for S seconds, and the code that it reaches
+#   make fuzz T=cluster S=60         one fuzz target for S seconds, and the code that it reaches
+#   make fuzz-mutants                the target cluster has to find each planted fault of consensus; FAULTS as above
 #   make transcripts                 writes the expected output of all examples anew
 #   make page                        the page of three servers, tried in Chromium; make test-lab: the lab
 #   make test-services               messages of jobs, to real servers: NATS, RabbitMQ, Kafka
@@ -50,7 +51,7 @@
 CARGO ?= cargo
 SEED ?= 1
 N ?= 20
-T ?= node_inputs
+T ?= cluster
 S ?= 60
 MINUTES ?= 30
 N_JOBS ?= 100000
@@ -258,9 +259,13 @@ shipped:
 	else echo "shipped: no planted faults in the binary"; fi
 
 # On the stable toolchain. What a fuzzer finds is written to fuzz/artifacts: copy it into
-# fuzz/corpus/$(T) under a name that says what it is, and `cargo test --test corpus` replays it.
+# fuzz/corpus/$(T) under a name that says what it is, and the tests replay it.
 fuzz:
-	fuzz/run.py $(T) --seconds $(S)
+	fuzz/run.py $(T) --seconds $(S) $(WITH)
+
+.PHONY: fuzz-mutants
+fuzz-mutants:
+	fuzz/mutants.py --seed $(SEED) $(FAULTS)
 
 # The same with the address sanitizer, which the stable compiler has but does not show.
 fuzz-asan:

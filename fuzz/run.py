@@ -15,9 +15,12 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 TARGETS = sorted(path.stem for path in HERE.glob("fuzz_targets/*.rs"))
 
-# An input of node_inputs passes thousands of edges. Weighing them takes half of the time, and
+# An input of these targets passes thousands of edges. Weighing them takes half of the time, and
 # counting how often each is passed keeps inputs that reach nothing new.
-TUNING = {"node_inputs": ["-entropic=0", "-use_counters=0"]}
+TUNING = {
+    "cluster": ["-entropic=0", "-use_counters=0", "-max_len=168", "-mutate_depth=2"],
+    "node_inputs": ["-entropic=0", "-use_counters=0"],
+}
 
 # Seconds between two lines of progress.
 PROGRESS_EVERY = 10
@@ -26,24 +29,36 @@ PROGRESS_EVERY = 10
 FILES_SHOWN = 15
 
 
-def build(target, is_sanitized):
-    """Returns the path of the instrumented program."""
-    host = subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
-    variables = {"RUSTC_WRAPPER": str(HERE / "instrument.sh"), "RUSTFLAGS": "", "FUZZ_COMPARES": ""}
-    kind = "edges"
-    # Traced comparisons find the keywords of a parser. The bytes of node_inputs only select.
-    if target != "node_inputs":
-        kind, variables["FUZZ_COMPARES"] = "compares", "1"
+def host() -> str:
+    """Returns the platform for which rustc compiles."""
+    return subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
+
+
+def build(target: str, *arguments: str, is_sanitized: bool = False, package: Path = HERE) -> Path:
+    """Returns the path of the instrumented program. All targets and copies of the package share their libraries."""
+    directory = Path("target", "asan" if is_sanitized else "plain")
+    variables = {"RUSTC_WRAPPER": str(HERE / "instrument.sh"), "RUSTFLAGS": ""}
+    variables["CARGO_BUILD_BUILD_DIR"] = str(HERE / directory)
     if is_sanitized:
-        kind += "-asan"
         variables |= {"RUSTC_BOOTSTRAP": "1", "RUSTFLAGS": "-Zsanitizer=address --cfg address_sanitizer"}
-    directory = HERE / "target" / kind
-    command = ["cargo", "build", "--release", "--bin", target, "--target", host, "--target-dir", directory]
-    if "cronclave::fuzzing" not in (HERE / f"fuzz_targets/{target}.rs").read_text():
-        command += ["--features", "server"]
-    if subprocess.run(command, cwd=HERE, env=os.environ | variables, check=False).returncode:
+    command = ["cargo", "build", "--release", "--bin", target, "--target", host(), f"--target-dir={directory}"]
+    if needed := re.search(rf'/{target}\.rs"\nrequired-features = \["(\w+)"', (HERE / "Cargo.toml").read_text()):
+        command += ["--features", needed[1]]
+    if subprocess.run([*command, *arguments], cwd=package, env=os.environ | variables, check=False).returncode:
         sys.exit(2)
-    return directory / host / "release" / target
+    return package / directory / host() / "release" / target
+
+
+def check_shared_build() -> None:
+    """Exits if a library has other features for some targets, so that it would be compiled again."""
+
+    def libraries(feature: str) -> set[str]:
+        command = ["cargo", "tree", "--edges=normal,build", "--prefix=none", "--format={p} {f}", "--features", feature]
+        lines = subprocess.check_output(command, cwd=HERE, text=True).replace(" (*)", "").splitlines()
+        return {line for line in lines if line.split()[0] not in ("cronclave", "cronclave-fuzz")}
+
+    if different := sorted((libraries("") | libraries("core")) - libraries("server")):
+        sys.exit(f"fuzz: the shell turns on more features of {different}. Add them to fuzz/Cargo.toml")
 
 
 def libfuzzer(program, *arguments, **variables):
@@ -73,15 +88,17 @@ def edges(program, corpora):
 
 
 def source_lines(program, addresses):
-    """Returns the innermost line of the product at each address that has one."""
-    command = [shutil.which("llvm-addr2line") or "addr2line", "-a", "-i", "-e", program]
+    """Returns the innermost line of the product at each address that has one. Debug and Display do not count."""
+    command = [shutil.which("llvm-addr2line") or "addr2line", "-a", "-f", "-i", "-e", program]
     output = subprocess.check_output(command, input="".join(f"{it:#x}\n" for it in addresses), text=True)
     pattern = re.compile(re.escape(f"{HERE.parent}/") + r"(src/\S+\.rs):([1-9]\d*)")
     lines, address = {}, None
     for line in output.splitlines():
         if line.startswith("0x"):
             address = int(line, 16)
-        elif (found := pattern.match(line)) and "fuzzing" not in found[1]:
+        elif re.search(r"(^|\d)fmt(<|17h|$)", line):
+            address = None
+        elif address and (found := pattern.match(line)) and "fuzzing" not in found[1]:
             lines.setdefault(address, (found[1], int(found[2])))
     return lines
 
@@ -94,6 +111,12 @@ def by_file(lines):
     return files
 
 
+def groups(file: str) -> tuple[str, str, str]:
+    """Returns the rows of the report in which a file counts: its crate, its module, and the total."""
+    parts = file.split("/")
+    return "/".join(parts[:2]), "/".join(parts[:4]), "total"
+
+
 def report(program, before, after):
     """Prints the reached lines by module. Only lines at which a branch begins are counted."""
     lines = source_lines(program, after)
@@ -103,8 +126,7 @@ def report(program, before, after):
     if not reached:
         sys.exit(f"fuzz: no line of the product was reached, or addr2line cannot read {program}")
     columns = [
-        collections.Counter(name for file, _ in column for name in ("/".join(file.split("/")[:4]), "total"))
-        for column in (known, reached, new)
+        collections.Counter(name for file, _ in column for name in groups(file)) for column in (known, reached, new)
     ]
     print(f"\n{'lines with a branch':40}{'linked':>8}{'reached':>9}{'new':>12}")
     for module in sorted(columns[1]):
@@ -128,15 +150,18 @@ def main():
     parser.add_argument("--seconds", type=int, default=60, help="duration (60)")
     parser.add_argument("--asan", action="store_true", help="build with the address sanitizer")
     parser.add_argument("--minimize", action="store_true", help="only delete found inputs that add nothing")
+    parser.add_argument("--check", action="store_true", help="first check that all targets share their libraries")
     options = parser.parse_args()
+    if options.check:
+        check_shared_build()
     if options.seconds < 1:
         parser.error(f"--seconds is {options.seconds}, but must be at least 1")
-    program = build(options.target, options.asan)
+    program = build(options.target, is_sanitized=options.asan)
     found = HERE / "found" / options.target
     found.mkdir(parents=True, exist_ok=True)
     if options.minimize:
         needed = Path(tempfile.mkdtemp(dir=found.parent))
-        libfuzzer(program, "-merge=1", needed, found)
+        libfuzzer(program, "-merge=1", *TUNING.get(options.target, []), needed, found)
         shutil.rmtree(found)
         print(f"{len(list(needed.rename(found).iterdir()))} inputs are left")
         return

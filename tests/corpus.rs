@@ -1,5 +1,6 @@
 //! Every input that a fuzzer has kept, through the body that it was kept for. A file that fails
-//! is a bug that was found once: give it a name that says what it was, and keep it.
+//! is a bug that was found once: give it a name that says what it was, and keep it. The unit tests
+//! of `cronclave-consensus` replay the corpus of the target `cluster`.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a failed replay names its file")]
 

@@ -32,9 +32,22 @@ jobs:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/tools
       - run: cargo fetch --locked
+      # Each night continues with the inputs of the last one. A cache never changes, so each run saves a new one.
+      - if: matrix.part == 'fuzz'
+        id: corpus
+        uses: actions/cache/restore@v5
+        with:
+          path: fuzz/found
+          key: fuzz-corpus-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: fuzz-corpus-
       - run: make soak PARTS="$PART"
         env:
           PART: ${{ matrix.part }}
+      - if: always() && steps.corpus.outcome == 'success'
+        uses: actions/cache/save@v5
+        with:
+          path: fuzz/found
+          key: ${{ steps.corpus.outputs.cache-primary-key }}
       - if: failure()
         uses: actions/upload-artifact@v7
         with:

@@ -369,7 +369,7 @@ impl<M: Machine> Engine<M> {
     }
 
     /// Changes the voters through a joint membership. Voters that are not in the new set are
-    /// removed from the cluster.
+    /// removed from the cluster. A leader that is among them must ask for no further change.
     pub fn change_voters(&mut self, voters: BTreeSet<NodeId>) {
         let members = ChangeMembers::ReplaceAllVoters(voters.clone());
         self.change(Change::Voters(voters), members, Removed::Go);

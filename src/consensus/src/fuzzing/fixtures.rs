@@ -55,6 +55,7 @@ pub(crate) fn keep(disk: &mut Recovered, record: Record) {
         Record::Committed(id) => disk.committed = Some(id),
         Record::Doubt(doubt) => disk.doubt = Some(doubt),
         Record::Settled => disk.doubt = None,
-        Record::Local(_) | Record::Checkpoint(_) => {}
+        Record::Local(fact) => disk.locals.push(fact),
+        Record::Checkpoint(all) => (disk.checkpoint, disk.locals) = (Some(all), Vec::new()),
     }
 }

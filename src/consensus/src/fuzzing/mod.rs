@@ -1,4 +1,109 @@
-//! Parts of tests that use only the public items of the crate.
+//! The fuzz target `cluster`: one to seven servers of this crate, whose fate an input chooses.
+//!
+//! An input is a list of [`steps`]. Each is a fault or a request, and says how far the cluster runs
+//! afterwards: not at all, some rounds, some time, or up to an event. A violation is a panic.
+//!
+//! | module | simulates | checks |
+//! |---|---|---|
+//! | [`cluster`] | processes and time | no server halts, or rejects a correct peer |
+//! | [`network`] | sessions and their lanes | |
+//! | [`disk`] | the log and snapshot files | a start finds all that was synced, or refuses |
+//! | [`safety`] | | the safety properties of Raft |
+//! | [`members`] | bootstrap and autopilot | one cluster; no voter is removed early or unsafely |
+//! | [`gossip`] | datagrams, strangers, copies | all nodes find each other, and only each other |
+//! | [`ending`] | the end of all faults | progress, fast failover, a stable leader, rescue |
+//!
+//! The module is not a part of the library, and uses only its public items. It is compiled into
+//! `fuzz/fuzz_targets/cluster.rs`, and into the unit tests, which replay `fuzz/corpus/cluster`.
 
+mod cluster;
+mod disk;
+mod ending;
 pub(crate) mod fixtures;
 pub(crate) mod forge;
+mod gossip;
+mod members;
+mod network;
+mod safety;
+mod setup;
+mod steps;
+
+use std::fmt::Arguments;
+
+use self::cluster::Cluster;
+use self::fixtures::Chance;
+use self::setup::{SETUP_LEN, Setup};
+use self::steps::STEP_LEN;
+
+/// Number of turns after which the remaining steps are left out, so that no input is slow.
+const TURNS_MAX: u64 = 1_500;
+
+/// Runs one input. `trace` gets a line for each step and each effect.
+pub(crate) fn fuzz_cluster(input: &[u8], trace: fn(Arguments<'_>)) {
+    let Some((setup, steps)) = input.split_first_chunk() else { return };
+    let mut cluster = Cluster::new(Setup::read(*setup), trace);
+    for step in steps.as_chunks().0 {
+        if cluster.turns < TURNS_MAX && !cluster.is_void {
+            cluster.step(*step);
+        }
+    }
+    cluster.end();
+}
+
+/// Changes an input by whole steps. Inserting single bytes would turn all later steps into others.
+pub(crate) fn mutate(input: &mut Vec<u8>, seed: u64) {
+    let mut chance = Chance(seed);
+    let mut below = |bound: usize| chance.below(bound as u64) as usize;
+    let is_new = input.len() < SETUP_LEN + STEP_LEN || below(4) == 0;
+    if is_new {
+        *input = (0..SETUP_LEN).map(|_| below(256) as u8).collect();
+    }
+    let at = SETUP_LEN + STEP_LEN * below((input.len() - SETUP_LEN) / STEP_LEN + 1);
+    let (removed, added) = match below(5) {
+        _ if is_new => (0, 6 + below(24)),
+        0 => (1 + below(4), below(2)),
+        1 => (input.len(), 1 + below(16)),
+        2 => {
+            let at = below(input.len());
+            input[at] = below(256) as u8;
+            (0, 0)
+        }
+        _ => (0, 1 + below(6)),
+    };
+    // Few kinds of steps meet each other more often than all kinds would (swarm testing).
+    // The kind 0, which heals, is always among them.
+    let kinds: Vec<usize> = (0..2 + below(10)).map(|_| below(256)).chain([0]).collect();
+    let step = |_| [kinds[below(kinds.len())], below(256), below(256), below(256)];
+    let end = input.len().min(at + removed * STEP_LEN);
+    input.splice(at..end, (0..added).flat_map(step).map(|byte| byte as u8));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn the_corpus_breaks_no_rule() {
+        // Two packages at different depths build these tests.
+        let mut above = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+        let corpus = above.find_map(|it| fs::read_dir(it.join("fuzz/corpus/cluster")).ok());
+        let files: Vec<_> = corpus.unwrap().map(|file| file.unwrap().path()).collect();
+        assert!(files.len() >= 20, "the corpus has only {} files", files.len());
+        for file in files {
+            println!("replaying {}", file.display());
+            fuzz_cluster(&fs::read(file).unwrap(), |_| ());
+        }
+    }
+
+    #[test]
+    fn mutations_keep_steps_whole() {
+        let mut input = Vec::new();
+        for seed in 0..1_000 {
+            mutate(&mut input, seed);
+            assert_eq!((input.len() - SETUP_LEN) % STEP_LEN, 0);
+        }
+    }
+}

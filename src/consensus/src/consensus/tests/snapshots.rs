@@ -212,3 +212,18 @@ fn a_snapshot_larger_than_the_bound_of_the_log_does_not_stop_it() {
     assert!(world.status(leader).log_bytes < 100_000);
     world.assert_no_trouble();
 }
+
+#[test]
+fn a_confirmed_snapshot_counts_after_a_crash_before_the_log_has_followed_it() {
+    let (mut world, leader, late) = lagging(31);
+    world.heal();
+    world.until("it is installed", |w| (w.installed > 0).then_some(()));
+    world.stuck.insert(late);
+    world.run_for(Duration::from_millis(50));
+    let promise = world.engine(leader).promise_of(late).unwrap();
+    assert_eq!(promise.upto.map(|it| it.1), world.status(late).snapshot);
+    world.kill(late);
+    assert_eq!(world.servers[&late].disk.purged, None);
+    world.start(late);
+    assert!(!world.engine(late).footing().breaks(&promise));
+}

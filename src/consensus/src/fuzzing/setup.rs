@@ -1,0 +1,85 @@
+//! The size and the settings of a cluster, which the first bytes of an input choose.
+
+use std::time::Duration;
+
+use crate::consensus::{EngineConfig, LogBounds};
+use crate::id::NodeId;
+use crate::membership::Profile;
+
+pub(super) const SETUP_LEN: usize = 8;
+
+/// A number that is used up by one choice after the other.
+pub(super) struct Choices(pub(super) u64);
+
+impl Choices {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
+        let choice = self.0 % bound as u64;
+        self.0 /= bound as u64;
+        choice as usize
+    }
+
+    pub(super) fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == count - 1
+    }
+
+    pub(super) fn of<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.below(all.len())]
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Setup {
+    pub(super) servers: usize,
+    /// Number of the first voters.
+    pub(super) founders: usize,
+    /// Whether the servers found the cluster by pledges. Otherwise the first one just does it.
+    pub(super) pledges: bool,
+    /// The `bootstrap-expect` of the servers that are no founders.
+    pub(super) others_expect: usize,
+    /// The timings of gossip, if it runs. Then leaders also run the autopilot.
+    pub(super) gossip: Option<Profile>,
+    pub(super) grace: Duration,
+    pub(super) segment_len: u64,
+    /// Most bytes that one read of a snapshot returns.
+    pub(super) chunk_len: usize,
+    batch_bytes: u64,
+    log: LogBounds,
+    pub(super) seed: u64,
+}
+
+impl Setup {
+    pub(super) fn read(bytes: [u8; SETUP_LEN]) -> Self {
+        let [mut size, mut founding, mut members, mut files, mut log, mut more, ..] =
+            bytes.map(|byte| Choices(byte.into()));
+        let servers: usize = size.of(&[3, 3, 3, 3, 3, 3, 3, 1, 2, 4, 4, 4, 5, 5, 6, 7]);
+        let founders = servers.saturating_sub(size.of(&[0, 0, 0, 0, 1, 1, 2, 4])).max(1);
+        let profile = members.of(&[Profile::Local, Profile::Local, Profile::Lan, Profile::Wan]);
+        Self {
+            servers,
+            founders,
+            pledges: founding.one_in(6),
+            others_expect: founding.of(&[0, founders, founders, servers]),
+            gossip: members.one_in(4).then_some(profile),
+            grace: Duration::from_millis(members.of(&[300, 3_600_000])),
+            segment_len: files.of(&[1 << 20, 300]),
+            chunk_len: files.of(&[1 << 20, 1 << 20, 300]),
+            batch_bytes: more.of(&[1, 100, 1 << 20]),
+            log: LogBounds {
+                snapshot_after_bytes: log.of(&[1 << 20, 1, 1, 300]),
+                keep_entries: log.of(&[0, 0, 2, 20]),
+                keep_bytes: 2_000,
+                bytes_max: more.of(&[1 << 20, 600]),
+            },
+            seed: u16::from_le_bytes([bytes[6], bytes[7]]).into(),
+        }
+    }
+
+    /// Returns whether more servers want to found the cluster than the founders expect.
+    pub(super) fn is_contested(&self) -> bool {
+        self.pledges && self.founders < self.servers && self.others_expect > 0
+    }
+
+    pub(super) fn engine(&self, id: NodeId) -> EngineConfig {
+        EngineConfig { log: self.log, batch_bytes: self.batch_bytes, ..EngineConfig::new(id) }
+    }
+}

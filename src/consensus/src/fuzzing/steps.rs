@@ -1,0 +1,292 @@
+//! The steps of an input. Its four bytes are an action, a server, details, and how to continue.
+
+use std::time::Duration;
+
+use super::cluster::{Cluster, Event};
+use super::disk::{BUILDS, TRANSFERS, kept};
+use super::forge::forge;
+use super::network::Frame;
+use super::safety::is_majority;
+use super::setup::Choices;
+use crate::consensus::{Effect, Inadmissible};
+use crate::time::Mono;
+
+pub(super) const STEP_LEN: usize = 4;
+
+/// Most waits end once a quorum has answered the leader after this time. More heartbeats would take
+/// most of the processor time, and find little.
+const CALM_AFTER: Duration = Duration::from_millis(20);
+
+type Action = fn(&mut Cluster, usize, &mut Choices);
+
+/// Each action with its share of the 256 values of a byte. The remaining values only wait.
+const ACTIONS: [(u8, &str, Action); 23] = [
+    (14, "heal all", |cluster, _, _| cluster.heal_all()),
+    (18, "propose", Cluster::propose_some),
+    (8, "read", Cluster::read),
+    (10, "transfer", Cluster::transfer),
+    (16, "change members", Cluster::change_members),
+    (8, "remove", Cluster::ask_removal),
+    (12, "heal", |cluster, slot, _| cluster.heal(slot)),
+    (24, "cut", Cluster::cut),
+    (18, "fall behind", Cluster::fall_behind),
+    (14, "hold lanes", Cluster::hold_lanes),
+    (10, "deliver, lose or repeat", Cluster::pass_frame),
+    (4, "forge", Cluster::forge_frame),
+    (20, "hold disk", |it, slot, with| it.servers[slot].disk.held = with.below(8) as u8),
+    (4, "complete", |cluster, slot, with| _ = cluster.complete(slot, 1 << with.below(3))),
+    (3, "fill disk", Cluster::fill_disk),
+    (4, "fail chunk", Cluster::fail_chunk),
+    (28, "crash", Cluster::crash),
+    (7, "damage", Cluster::damage),
+    (5, "wipe", Cluster::wipe),
+    (4, "pause", |cluster, slot, _| cluster.servers[slot].is_paused ^= true),
+    (8, "timer", Cluster::fire_timer),
+    (2, "slow down", Cluster::slow_down),
+    (11, "gossip", |cluster, slot, with| cluster.gossip.disturb(cluster.now, slot, with)),
+];
+
+const EVENTS: [Event; 16] = {
+    use Event::*;
+    [
+        Pledge, Candidacy, Elected, Elected, Write, Write, Commit, Commit, Truncation, Joint,
+        Build, Offer, Offer, Chunk, Verify, Install,
+    ]
+};
+
+impl Cluster {
+    pub(super) fn step(&mut self, bytes: [u8; STEP_LEN]) {
+        let [_, mut server, mut details, mut then] = bytes.map(|byte| Choices(byte.into()));
+        let has_load = server.one_in(2);
+        self.focus = match server.below(4) {
+            0 => self.leader(),
+            1 => self.focus,
+            _ => (self.leader() + server.below(32)) % self.setup.servers,
+        };
+        let mut end = 0;
+        if let Some((_, name, action)) = ACTIONS.iter().find(|(share, ..)| {
+            end += share;
+            bytes[0] < end
+        }) {
+            (self.trace)(format_args!("STEP {name} {:?} {bytes:?}", self.servers[self.focus].id));
+            action(self, self.focus, &mut details);
+        }
+        for slot in self.slots() {
+            if has_load && self.leads(slot) {
+                self.propose(slot, 30);
+            }
+        }
+        let soon = self.now + CALM_AFTER;
+        match then.below(4) {
+            0 => self.run_for(then.of(&[0, 0, 1, 1, 2, 3, 4, 6])),
+            1 if then.one_in(8) => {
+                self.run_for(then.of(&[110, 110, 250, 250, 400, 400, 1_100, 3_000]))
+            }
+            1 => self.run_for(then.of(&[10, 40])),
+            2 => _ = self.run_until(600, &|it| it.is_led_since(soon)),
+            _ => self.await_event(then.of(&EVENTS), then.of(&[20, 50, 300, 600])),
+        }
+    }
+
+    fn await_event(&mut self, event: Event, millis: u64) {
+        let soon = self.now + CALM_AFTER;
+        self.awaited = Some(event);
+        self.run_until(millis, &|it| it.awaited.is_none() || it.is_led_since(soon));
+        self.awaited = None;
+    }
+
+    fn is_led_since(&self, since: Mono) -> bool {
+        let Some(status) = self.status(self.leader()) else { return false };
+        let acked = |id: &_| status.followers.get(id).and_then(|it| it.acked);
+        self.now > since
+            && is_majority(&status.voters, |id| {
+                status.leader == Some(*id) || acked(id) > Some(since)
+            })
+    }
+
+    fn propose_some(&mut self, slot: usize, with: &mut Choices) {
+        let slot = if self.leads(slot) || with.one_in(8) { slot } else { self.leader() };
+        let padding = with.of(&[0, 0, 40, 300]);
+        (0..with.of(&[1, 2, 4, 8])).for_each(|_| self.propose(slot, padding));
+    }
+
+    fn read(&mut self, slot: usize, _: &mut Choices) {
+        let Some(process) = self.servers[slot].wake() else { return };
+        let id = self.chance.below(u64::MAX);
+        process.seen.reads.insert(id, (self.now, self.safety.committed_len()));
+        process.engine.read_index(id);
+    }
+
+    pub(super) fn heal_all(&mut self) {
+        self.slots().for_each(|slot| self.heal(slot));
+    }
+
+    fn heal(&mut self, slot: usize) {
+        for (a, b) in self.slots().flat_map(|other| [(slot, other), (other, slot)]) {
+            (self.links[a][b].is_cut, self.links[a][b].held) = (false, 0);
+        }
+        let server = &mut self.servers[slot];
+        (server.is_paused, server.disk.held, server.disk.is_full) = (false, 0, false);
+        self.start(slot);
+        let (now, engine) = (self.now, &mut self.process(slot).engine);
+        engine.on_disk_free();
+        engine.set_multiplier(now, 1);
+        self.connect();
+    }
+
+    /// Chooses the links of a server, one of them, or those between two servers and the rest.
+    fn choose_links(&self, slot: usize, with: &mut Choices) -> Vec<(usize, usize)> {
+        let (shape, other) = (with.below(4), (slot + 1 + with.below(4)) % self.setup.servers);
+        let inside = if shape == 3 { [slot, other] } else { [slot; 2] };
+        let outside =
+            self.slots().filter(|it| !inside.contains(it) && (shape != 2 || *it == other));
+        outside.flat_map(|outer| inside.map(|inner| (inner, outer))).collect()
+    }
+
+    /// Ends sessions, at one side or at both, and for a moment or until they are healed.
+    fn cut(&mut self, slot: usize, with: &mut Choices) {
+        let (sides, lasts) = (with.of(&[3, 3, 2, 1]), !with.one_in(4));
+        for (a, b) in self.choose_links(slot, with) {
+            for (side, (a, b)) in [(1, (a, b)), (2, (b, a))] {
+                self.links[a][b].is_cut = lasts;
+                if sides & side != 0 {
+                    self.hang_up(a, b);
+                }
+            }
+        }
+        self.connect();
+    }
+
+    /// Cuts a server off while the others write on, so that it may need a truncation or a snapshot.
+    fn fall_behind(&mut self, slot: usize, with: &mut Choices) {
+        let held = with.of(&[0, BUILDS]);
+        self.servers[slot].disk.held = held;
+        self.propose(self.leader(), 600);
+        self.run_for(with.of(&[0, 5]));
+        self.cut(slot, &mut Choices(0));
+        (0..with.of(&[1, 8])).for_each(|_| self.propose(slot, 0));
+        self.run_until(100, &|it| it.leader() != slot);
+        for _ in 0..with.of(&[1, 2]) {
+            self.run_for(8);
+            self.propose(self.leader(), 600);
+        }
+        self.run_for(8);
+        self.heal(slot);
+        self.servers[slot].disk.held = held;
+        self.await_event(with.of(&[Event::Offer, Event::Chunk, Event::Verify, Event::Install]), 20);
+        if with.one_in(2) {
+            self.servers[slot].disk.held |= TRANSFERS;
+        }
+    }
+
+    fn hold_lanes(&mut self, slot: usize, with: &mut Choices) {
+        let lanes = with.of(&[7, 6, 4, 1]);
+        let held = with.of(&[(lanes, lanes), (lanes, lanes), (lanes, 0), (0, lanes)]);
+        for (a, b) in self.choose_links(slot, with) {
+            (self.links[a][b].held, self.links[b][a].held) = held;
+        }
+    }
+
+    /// Waits for a frame from or to a server. Returns its sender, receiver and lane.
+    fn choose_lane(&mut self, slot: usize, with: &mut Choices) -> Option<(usize, usize, usize)> {
+        let waiting = |cluster: &Self| -> Vec<_> {
+            let links = cluster.slots().flat_map(|other| [(slot, other), (other, slot)]);
+            let lanes = links.flat_map(|(a, b)| [0, 1, 2].map(|lane| (a, b, lane)));
+            lanes.filter(|&(a, b, lane)| !cluster.links[a][b].lanes[lane].is_empty()).collect()
+        };
+        if waiting(self).is_empty() {
+            self.run_until(100, &|it| !waiting(it).is_empty());
+        }
+        let (a, b, lane) = with.of(&Some(waiting(self)).filter(|it| !it.is_empty())?);
+        // Reports about logs are never repeated, so they rely on their session.
+        let is_report = |frame: &mut Frame| matches!(frame, Frame::Standing(_));
+        while let Some(report) = self.links[a][b].lanes[lane].pop_front_if(is_report) {
+            self.deliver(a, b, report);
+        }
+        self.links[a][b].lanes[lane].front().map(|_| (a, b, lane))
+    }
+
+    fn pass_frame(&mut self, slot: usize, with: &mut Choices) {
+        let copies = with.of(&[1, 1, 0, 2]);
+        let Some((from, to, lane)) = self.choose_lane(slot, with) else { return };
+        let frame = self.links[from][to].lanes[lane].pop_front().expect("it was chosen");
+        if copies != 1 {
+            self.excused.push(Inadmissible::BadChunk);
+        }
+        (0..copies).for_each(|_| self.deliver(from, to, frame.clone()));
+    }
+
+    /// Delivers a changed copy of a message. If it is rejected, all rules still hold. Otherwise the
+    /// run ends, because Raft does not survive plausible lies.
+    fn forge_frame(&mut self, slot: usize, with: &mut Choices) {
+        let Some((from, to, lane)) = self.choose_lane(slot, with) else { return };
+        let Frame::Raft(mut message) = self.links[from][to].lanes[lane][0].clone() else { return };
+        self.chance.0 ^= with.0;
+        forge(&mut self.chance, &mut message);
+        self.turn(to);
+        self.deliver(from, to, Frame::Raft(message));
+        let effect = self.process(to).engine.poll_effect();
+        self.is_void |= !matches!(effect, Some(Effect::Rejected { .. }));
+    }
+
+    fn fill_disk(&mut self, slot: usize, _: &mut Choices) {
+        let Some(process) = self.servers[slot].wake() else { return };
+        process.engine.on_disk_full();
+        self.servers[slot].disk.is_full = true;
+    }
+
+    fn fail_chunk(&mut self, slot: usize, with: &mut Choices) {
+        self.servers[slot].disk.bad_chunk = Some(with.below(256));
+        self.excused.push(Inadmissible::DamagedSnapshot);
+    }
+
+    /// Ends a process in the middle of its write: by a signal, a failed sync, or a power failure.
+    fn crash(&mut self, slot: usize, with: &mut Choices) {
+        let (cause, how, restarts) = (with.below(4), with.below(4), with.one_in(2));
+        if with.one_in(2) {
+            self.propose(self.leader(), 30);
+            self.run_until(5, &|it| it.servers[slot].disk.writing.is_some());
+        }
+        self.stop(slot, cause != 3);
+        let log = &mut self.servers[slot].disk.log;
+        for _ in 0..with.of(&[0, 0, 1, 2]) {
+            log.run_to_sync();
+            log.step();
+        }
+        log.run_to_sync();
+        match cause {
+            0 => {}
+            1 => log.fail_sync(kept(how, &mut self.chance)),
+            _ => log.crash(kept(how, &mut self.chance)),
+        }
+        if restarts {
+            self.start(slot);
+        }
+    }
+
+    fn damage(&mut self, slot: usize, with: &mut Choices) {
+        self.stop(slot, true);
+        let disk = &mut self.servers[slot].disk;
+        disk.log.crash(|_| 0..0);
+        disk.damage(with, &mut self.chance);
+        self.start(slot);
+    }
+
+    fn wipe(&mut self, slot: usize, with: &mut Choices) {
+        self.stop(slot, true);
+        self.replace_disk(slot);
+        self.servers[slot].disk.held = with.below(2) as u8;
+        self.run_for(with.of(&[0, 300]));
+    }
+
+    /// Lets time pass in which nothing runs. This server is the first to notice.
+    fn fire_timer(&mut self, slot: usize, with: &mut Choices) {
+        self.now = self.now + Duration::from_millis(with.of(&[100, 260, 510, 510, 2_600, 11_000]));
+        self.turn(slot);
+    }
+
+    fn slow_down(&mut self, slot: usize, with: &mut Choices) {
+        let Some(process) = self.servers[slot].wake() else { return };
+        process.engine.set_multiplier(self.now, with.of(&[2, 3, 10]));
+    }
+}
