@@ -196,7 +196,9 @@ impl Model {
         if placement.targets.is_empty() && placement.begins.is_none() {
             let before =
                 row.cause.filter(|_| row.attempt > 1).and_then(|id| self.executions.get(id));
-            let is_scheduled = row.trigger == Trigger::Schedule && self.level >= ONE_DEADLINE;
+            let is_scheduled = row.trigger == Trigger::Schedule
+                && self.level >= ONE_DEADLINE
+                && spec.concurrency != Concurrency::Replace;
             let from = if is_scheduled { row.due } else { row.not_before.max(row.due) };
             let given_up = GivenUp {
                 deadline: from + self.rules.patience(&spec, is_scheduled, context.stamp),
