@@ -140,8 +140,11 @@ impl Clients {
 
 impl Sim {
     pub(super) fn begin_clients(&mut self) {
+        // Clients that race each other also race the bootstrap.
+        let first =
+            if self.options.features.get("race") > 0 { Duration::ZERO } else { FIRST_AFTER };
         for client in 0..self.clients.rested.len() {
-            self.client_rests(client, FIRST_AFTER);
+            self.client_rests(client, first);
         }
         if !self.clients.rested.is_empty() {
             self.after(FIRST_AFTER, Event::Tick);
