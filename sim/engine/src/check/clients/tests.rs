@@ -26,8 +26,9 @@ fn name(text: &str) -> JobName {
     JobName::new(text).unwrap()
 }
 
-fn request(spec: &JobSpec) -> Request {
-    Request::Write(Write::PutJob(Arc::new(spec.clone())))
+fn request(op: u64, spec: &JobSpec) -> Request {
+    let spec = JobSpec { displayname: format!("op-{op}").into(), ..spec.clone() };
+    Request::Write(Write::PutJob(Arc::new(spec)))
 }
 
 fn written(applied: Applied) -> Answer {
@@ -59,8 +60,8 @@ impl Run {
 
     /// A client saves a job, and gets the acknowledgement.
     fn put(&mut self, op: u64, job: &str) -> Applied {
-        let spec = JobSpec { displayname: format!("op-{op}").into(), ..spec(job, "@manually") };
-        self.cluster.ask(op, &request(&spec));
+        let spec = spec(job, "@manually");
+        self.cluster.ask(op, &request(op, &spec));
         let applied = self.apply(&put(op, 0, &spec, None));
         self.cluster.answer(op, &written(applied.clone()));
         applied
@@ -129,8 +130,8 @@ fn clients_that_are_told_the_truth_are_well() {
     assert_eq!(applied, Applied::Rejected(Reject::JobNotFound));
     run.cluster.answer(6, &written(applied));
     // The first request is never answered, and the next one is rejected.
-    run.cluster.ask(7, &request(&spec("c", "@manually")));
-    run.cluster.ask(8, &request(&spec("d", "@manually")));
+    run.cluster.ask(7, &request(7, &spec("c", "@manually")));
+    run.cluster.ask(8, &request(8, &spec("d", "@manually")));
     run.cluster.answer(8, &failed(RequestError::NoLeader("none".to_owned())));
     run.cluster.ask(9, &READ);
     let view = run.view();
@@ -165,7 +166,7 @@ fn a_read_behind_an_earlier_read_is_found_and_a_stale_one_is_not() {
     run.put(1, "a");
     let old = run.view();
     // No client got an acknowledgement of this write, but a read has shown it.
-    run.cluster.ask(2, &request(&spec("b", "@manually")));
+    run.cluster.ask(2, &request(2, &spec("b", "@manually")));
     run.apply(&put(2, 0, &spec("b", "@manually"), None));
     run.cluster.ask(3, &READ);
     let view = run.view();
@@ -205,7 +206,7 @@ fn a_read_of_what_is_not_committed_is_found_in_the_end() {
 #[test]
 fn a_read_may_be_told_before_its_entry_is_known_to_be_committed() {
     let mut run = Run::new();
-    run.cluster.ask(1, &request(&spec("a", "@manually")));
+    run.cluster.ask(1, &request(1, &spec("a", "@manually")));
     run.cluster.ask(2, &READ);
     let stamped = put(1, 0, &spec("a", "@manually"), None);
     run.state.apply(LogIndex(1), &stamped);
@@ -222,14 +223,14 @@ fn a_write_before_what_was_known_when_it_was_asked_is_found() {
     let late = put(2, 0, &spec("b", "@manually"), None);
     run.cluster.append(&Content::Command(cronclave_core::codec::encode(&late)));
     let applied = {
-        run.cluster.ask(1, &request(&spec("a", "@manually")));
+        run.cluster.ask(1, &request(1, &spec("a", "@manually")));
         let stamped = put(1, 0, &spec("a", "@manually"), None);
         let content = Content::Command(cronclave_core::codec::encode(&stamped));
         let index = run.cluster.append(&content);
         run.state.apply(LogIndex(index), &stamped).0
     };
     run.cluster.answer(1, &written(applied));
-    run.cluster.ask(2, &request(&spec("b", "@manually")));
+    run.cluster.ask(2, &request(2, &spec("b", "@manually")));
     run.cluster.commit();
     assert_eq!(run.cluster.found(LINEAR).len(), 1);
 }
@@ -245,7 +246,7 @@ fn a_write_that_nobody_asked_for_is_found() {
 fn an_acknowledged_put_that_is_not_in_the_log_is_found() {
     let mut run = Run::new();
     run.put(1, "a");
-    run.cluster.ask(2, &request(&spec("a", "@manually")));
+    run.cluster.ask(2, &request(2, &spec("a", "@manually")));
     run.cluster.answer(2, &written(Applied::Repeated));
     run.cluster.assert_healthy();
     let found = run.complaints(DURABILITY);
@@ -258,18 +259,18 @@ fn a_refused_put_that_is_in_the_log_is_found_before_and_after() {
     let refusals = [failed(RequestError::Stopping), Answer::Unheard];
     for refusal in refusals {
         let mut run = Run::new();
-        run.cluster.ask(1, &request(&spec("a", "@manually")));
+        run.cluster.ask(1, &request(1, &spec("a", "@manually")));
         run.cluster.answer(1, &refusal);
         run.apply(&put(1, 0, &spec("a", "@manually"), None));
         assert_eq!(run.cluster.found(DURABILITY).len(), 1);
-        run.cluster.ask(2, &request(&spec("b", "@manually")));
+        run.cluster.ask(2, &request(2, &spec("b", "@manually")));
         run.apply(&put(2, 0, &spec("b", "@manually"), None));
         run.cluster.answer(2, &refusal);
         assert_eq!(run.cluster.found(DURABILITY).len(), 2);
     }
     for unknown in [failed(RequestError::Unknown), Answer::Lost, Answer::Silence] {
         let mut run = Run::new();
-        run.cluster.ask(1, &request(&spec("a", "@manually")));
+        run.cluster.ask(1, &request(1, &spec("a", "@manually")));
         run.cluster.answer(1, &unknown);
         run.apply(&put(1, 0, &spec("a", "@manually"), None));
         run.cluster.assert_healthy();
@@ -368,7 +369,7 @@ fn a_state_ahead_of_the_log_waits_to_be_compared() {
     let mut ahead = run.state.clone();
     ahead.apply(LogIndex(2), &stamped);
     run.cluster.checkers.on_state(0, &ahead);
-    run.cluster.ask(2, &request(&spec("b", "@manually")));
+    run.cluster.ask(2, &request(2, &spec("b", "@manually")));
     run.apply(&stamped);
     run.cluster.checkers.on_state(1, &ahead);
     run.cluster.assert_healthy();
@@ -424,9 +425,9 @@ fn situations_of_clients_are_noticed() {
     run.cluster.status(1, Role::Leader, Some(1));
     let view = run.view();
     run.cluster.answer(2, &view);
-    run.cluster.ask(3, &request(&spec("b", "@manually")));
+    run.cluster.ask(3, &request(3, &spec("b", "@manually")));
     run.cluster.answer(3, &failed(RequestError::Unknown));
-    run.cluster.ask(4, &request(&spec("c", "@manually")));
+    run.cluster.ask(4, &request(4, &spec("c", "@manually")));
     run.cluster.answer(4, &failed(RequestError::NoLeader("none".to_owned())));
     run.cluster.assert_healthy();
     let Run { mut cluster, state } = run;
