@@ -250,7 +250,8 @@ impl<'a> Promise<'a> {
                     rounds.any(|it| it.times == repeat.round.times),
                 );
                 let began = repeat.round.revision;
-                self.may_refuse(STALE, job.is_some_and(|job| job.revision != began));
+                // Its client may have read any earlier revision.
+                self.may_refuse(STALE, job.is_some_and(|job| job.revision.0 > job.created.0));
                 self.may_refuse(
                     Reject::JobNotFound,
                     job.is_some_and(|job| job.created.0 > began.0),
