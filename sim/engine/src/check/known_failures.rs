@@ -47,6 +47,8 @@ pub enum KnownFailure {
     OldRunOpensLaterJoin,
     /// With `may_fail`, one failed item discards the results of the others.
     FailedItemLosesAllResults,
+    /// A change that unshares a job and edits its child is refused as if the child had changed.
+    UnsharingConflictsWithOwnEdit,
     /// A team loses its turns when its runs need both a shared limit and the slots of a node.
     TeamStarvesAtLimitAndSlots,
     /// A server that does not know yet that it has a vote grants `leave` at once, and keeps it.

@@ -170,7 +170,10 @@ impl Requests {
             kept = kept
                 .or_else(|_| judge_write((write, entry.by.as_deref()), (before, after), answer));
         }
-        self.count.check(judge, kept.is_ok(), || {
+        let is_own_conflict =
+            refusal == Some(Reject::Changed) && edits_unshared_child(before, command);
+        let known = is_own_conflict.then_some(KnownFailure::UnsharingConflictsWithOwnEdit);
+        self.count.check_known(judge, kept.is_ok(), known, || {
             format!("entry {index} breaks a promise: {}", say(kept.as_ref().err()))
         });
         if let (Some(Reject::QuotaOfJobs(_)), Command::Transaction(_)) = (refusal, command) {
@@ -247,6 +250,19 @@ fn is_allowed(
         || (promise.rank == Rank::Editor && !role.is_narrow())
         || (promise.rank == Rank::Operator && promise.job.is_some());
     if rank < Some(promise.rank) { Some(false) } else { is_enough.then_some(true) }
+}
+
+/// Returns whether a change stops sharing a job with a team, and then edits a child in that team.
+fn edits_unshared_child(state: &State, command: &Command) -> bool {
+    let mut unshared = BTreeSet::new();
+    state.edits_of(command).any(|(edit, _)| {
+        let Some((old, new)) = edit.before.job().zip(edit.after.job()) else { return false };
+        let teams =
+            old.rules().shared_with.iter().filter(|it| !new.rules().shared_with.contains(it));
+        unshared.extend(teams.map(|team| (&old.name, Some(team.as_str()))));
+        let team = state.teams().owner_of(old.name.as_str());
+        old.rules().parents.iter().any(|parent| unshared.contains(&(parent, team)))
+    })
 }
 
 fn refusal_in(answer: &Applied) -> Option<Reject> {
