@@ -164,6 +164,9 @@ impl Level {
     /// The first level at which a new limit counts running steps by their own labels.
     pub(super) const LIMITS_OF_STEPS: Self = Self(10);
 
+    /// The first level at which a new limit counts the runs that wait for a retry.
+    pub(super) const LIMITS_OF_RETRIES: Self = Self(10);
+
     /// The newest level that this version supports.
     pub const KNOWN: Self = Self(10);
 }

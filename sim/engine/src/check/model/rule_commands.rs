@@ -120,7 +120,9 @@ impl Model {
             let spec = step.or(self.jobs.get(&row.job).map(|job| &job.spec));
             spec.is_some_and(|spec| is_under(&self.rules.teams, spec, label))
         };
-        let started = self.executions.open_rows().filter(|row| row.outcome != Outcome::Waiting);
+        let started = self.executions.open_rows().filter(|row| {
+            row.outcome != Outcome::Waiting || (row.attempt > 1 && self.level >= Level(10))
+        });
         let runs = started.filter(is_of).map(|row| row.group).collect();
         self.rules.limits.insert(label.to_owned(), Limit { max, runs });
     }

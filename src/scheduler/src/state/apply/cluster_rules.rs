@@ -94,8 +94,11 @@ impl State {
             job.is_some_and(|it| it.spec.has_label(label))
                 && !self.teams().is_foreign(label, record.job.as_str())
         };
-        let has_node = self.open().filter(|record| record.outcome != Outcome::Waiting);
-        let runs = has_node.filter(|record| has_label(record)).map(|it| it.group).collect();
+        let counts_retries = self.level >= Level::LIMITS_OF_RETRIES;
+        let begun = self
+            .open()
+            .filter(|it| it.outcome != Outcome::Waiting || (counts_retries && it.is_retry()));
+        let runs = begun.filter(|record| has_label(record)).map(|it| it.group).collect();
         self.capacity.set_limit(label, max, runs);
         self.sort_queues();
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::jobs::options::{Retry, RetryOn, Rules};
-use crate::state::command::Placement;
+use crate::state::command::{ClusterRule, Placement};
 use crate::state::level::Level;
 
 impl Bench {
@@ -188,4 +188,15 @@ fn older_servers_read_the_same_log_and_do_not_try_lost_runs_again() {
     assert_eq!(bench.finish(run, Outcome::Lost), None);
     bench.starts(run);
     assert_eq!(bench.state.runs.lost().get(&run).unwrap().outcome, Outcome::Lost);
+}
+
+#[test]
+fn new_limit_counts_a_run_that_waits_for_its_retry() {
+    let mut bench = Bench::retrying(1, Retry::default());
+    let metadata = StringMap::from([("db".to_owned(), String::new())]);
+    bench.put(JobSpec { retries: 1, metadata, ..spec("a") });
+    let run = bench.fire("a", &["n1"])[0];
+    bench.finish(run, Outcome::Lost).unwrap();
+    bench.run(Command::Rule(ClusterRule::Limit { label: "db".to_owned(), max: Some(2) }));
+    assert_eq!(Vec::from_iter(bench.state.limits().iter()), [("db", 2, 1)]);
 }
