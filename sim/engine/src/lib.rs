@@ -15,6 +15,7 @@
 //! | `cluster` | the simulated cluster |
 //! | `heap`, `madsim_world` | the two worlds that move it; madsim needs the feature `sim` |
 //! | [`random`] | independent streams of random numbers |
+//! | `requests` | the requests that a plan spells out |
 //! | `trace` | a hash of all outputs and states of a run |
 //! | `mailbox` | a queue between two tasks of madsim |
 //! | [`check`] | the checkers, and the reference model of jobs and runs |
@@ -42,6 +43,7 @@ mod mailbox;
 pub mod plan;
 pub mod planted;
 pub mod random;
+mod requests;
 pub mod run;
 pub mod story;
 mod trace;

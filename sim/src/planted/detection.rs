@@ -152,9 +152,9 @@ impl From<Fault> for Detection {
             }
             Fault::PauseWaitsForItsPass => by(&["equal states"]).plan("scenarios/changes_in_steps"),
             Fault::PassStandsStill => by(&["service"]).plan("scenarios/changes_in_steps"),
-            Fault::ResultOfAnEarlierTerm => {
-                by(&["notices"]).plan("corpus/result-from-an-earlier-term").seen_in(CRONCLAVE)
-            }
+            Fault::ResultOfAnEarlierTerm => by(&["notices"])
+                .plan_with("corpus/result-from-an-earlier-term", 1..=100)
+                .seen_in(CRONCLAVE),
             Fault::ResultReleasedEarly => {
                 by(&["run ledger"]).plan("scenarios/runs_outlive_their_agent")
             }
@@ -226,10 +226,10 @@ impl From<Fault> for Detection {
                 .seen_in(CRONCLAVE),
             Fault::JoinMixesRuns => by(&["workflows"]).plan("scenarios/workflows_with_joins"),
             Fault::JudgedBeforeTheCut => by(&["halts"])
-                .plan_with("corpus/replaced-tail-accuses-its-leader", 12..=12)
+                .plan_with("corpus/replaced-tail-accuses-its-leader", 1..=40)
                 .seen_in(CRONCLAVE),
-            Fault::LateSnapshotReplacesNewer => by(&["committed entries immutable"])
-                .plan_with("corpus/started-again-behind-a-late-snapshot", 12..=12)
+            Fault::LateSnapshotReplacesNewer => by(&["halts", "committed entries immutable"])
+                .plan("corpus/started-again-behind-a-late-snapshot")
                 .seen_in(CRONCLAVE),
             Fault::LateSuccessStartsNoChild => {
                 by(&["chains"]).plan("scenarios/lost_runs_end_after_all")
@@ -283,9 +283,9 @@ impl From<Fault> for Detection {
             Fault::NextInAnotherZone => by(&["next instants"]),
             Fault::NodeWaitCutShort => by(&["reasons"]).plan("scenarios/lost_runs_end_after_all"),
             Fault::NoticeForgottenWhenSent => by(&["notices"]),
-            Fault::NoticeWaitsForAWrongClock => by(&["settles"])
-                .plan_with("corpus/notice-of-clocks-that-were-ahead", 1..=5)
-                .seen_in(CRONCLAVE),
+            Fault::NoticeWaitsForAWrongClock => {
+                by(&["settles"]).plan("corpus/notice-of-clocks-that-were-ahead").seen_in(CRONCLAVE)
+            }
             Fault::NoticesDroppedWithAChange => {
                 by(&["notices"]).plan("scenarios/administrator_at_work")
             }
@@ -310,7 +310,7 @@ impl From<Fault> for Detection {
                 by(&["pauses"]).plan_with("scenarios/rules_through_outages", 11..=12)
             }
             Fault::PauseStaysADeadline => by(&["spins"]).seen_in(CRONCLAVE),
-            Fault::PausedJobCannotChange => by(&["run ledger"])
+            Fault::PausedJobCannotChange => by(&["promptness"])
                 .plan("corpus/paused-job-edited-after-its-zone")
                 .seen_in(CRONCLAVE),
             Fault::PauseStaysAhead => {
@@ -320,9 +320,9 @@ impl From<Fault> for Detection {
                 by(&["job counters"]).plan("scenarios/pauses_with_an_end")
             }
             Fault::PruneIgnoresOwners => by(&["owners"]).plan("scenarios/several_owners"),
-            Fault::PutOffBeforeItsPause => by(&["pauses"])
-                .plan_with("scenarios/pauses_while_an_agent_restarts", 7..=7)
-                .seen_in(CRONCLAVE),
+            Fault::PutOffBeforeItsPause => {
+                by(&["pauses"]).plan("corpus/put-off-just-before-its-pause").seen_in(CRONCLAVE)
+            }
             Fault::ReadBeforeFirstCommit => by(&["linearizability", "lists of executions"])
                 .plan_with("scenarios/agents_later_than_the_new_leader", 1..=20)
                 .seen_in("etcd #7331, RedisRaft PR 22, raft-rs 8c95a3f"),
@@ -330,14 +330,14 @@ impl From<Fault> for Detection {
                 by(&["durability"]).plan("scenarios/two_leaders_die_at_once")
             }
             Fault::ResultBehindADeletion => by(&["notices"])
-                .plan_with("corpus/result-behind-the-deletion-of-its-rule", 1..=100)
+                .plan("corpus/result-behind-the-deletion-of-its-rule")
                 .seen_in(CRONCLAVE),
             Fault::ResultForADeletedRule => {
                 by(&["notices"]).plan("scenarios/administrator_at_work").seen_in(CRONCLAVE)
             }
             Fault::ResultForgottenWhenTold => by(&["run ledger", "settles"]),
             Fault::HistoryTakesTheLostOne => {
-                by(&["lost runs"]).plan("corpus/history-deleted-before-a-retry").seen_in(CRONCLAVE)
+                by(&["run ledger"]).plan("corpus/history-deleted-before-a-retry").seen_in(CRONCLAVE)
             }
             Fault::RetryBesideTheLostOne => {
                 by(&["run ledger"]).plan("scenarios/agents_cut_off_while_they_run")
@@ -365,7 +365,7 @@ impl From<Fault> for Detection {
                 by(&["expectations"]).plan("scenarios/leader_whose_sessions_break")
             }
             Fault::StartNotSealed => by(&["run ledger", "settles"])
-                .plan_with("corpus/start-forgotten-with-the-end-of-the-log", 6..=6),
+                .plan("corpus/start-forgotten-with-the-end-of-the-log"),
             Fault::StatusFromElsewhere => by(&["job counters"]).seen_in("Dkron's restore"),
             Fault::StopFailsAcceptedOrder => {
                 by(&["stops"]).plan("corpus/stop-while-an-order-is-synced").seen_in(CRONCLAVE)
@@ -377,9 +377,9 @@ impl From<Fault> for Detection {
             Fault::SuccessAnnouncedAsFailure => {
                 by(&["notices"]).plan("corpus/lost-on-two-nodes").seen_in(CRONCLAVE)
             }
-            Fault::AgentKeepsADoubt => {
-                by(&["reports"]).plan("corpus/agent-meets-a-server-in-doubt").seen_in(CRONCLAVE)
-            }
+            Fault::AgentKeepsADoubt => by(&["reports"])
+                .plan_with("corpus/agent-meets-a-server-in-doubt", 1..=9)
+                .seen_in(CRONCLAVE),
             Fault::DisabledNotShown => by(&["views"]).plan_with(CALM, 2..=2),
             Fault::LastRetryLeftOut => by(&["retry follows"]).plan(CALM),
             Fault::PeriodIncludesItsEnd => by(&["history queries"]).plan(CALM),

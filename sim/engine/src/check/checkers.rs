@@ -12,6 +12,7 @@ use cronclave_core::codec::decode;
 use cronclave_core::codec::record::{Record, Recovered};
 use cronclave_core::consensus::{Role, Status};
 use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::dispatch::leader::OutgoingMessage;
 use cronclave_core::id::{ExecutionId, LogIndex, NodeId, Term};
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::node::io::Event;
@@ -263,6 +264,16 @@ impl Checkers {
     /// The server on `host` has installed the snapshot of another one.
     pub(crate) fn on_installed(&mut self, host: usize) {
         self.event_streams.on_installed(host);
+    }
+
+    /// The server on `host` sends a notification. `times` are now, and that of its result.
+    pub(crate) fn on_message(
+        &mut self,
+        host: usize,
+        message: &OutgoingMessage,
+        times: (Wall, Wall),
+    ) {
+        self.situations.past_bugs.on_message(&mut self.situations.coverage, (host, message), times);
     }
 
     /// Counts a situation that the observations do not show.

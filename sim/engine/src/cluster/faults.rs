@@ -116,6 +116,7 @@ impl Sim {
             Action::Rest(rest) => self.rest(*rest),
             Action::Tick(secs) => self.set_tick(*secs),
             Action::Burst(target, count) => self.burst(self.target(*target), *count),
+            Action::Ask(via, text) => self.ask_for(self.target(*via), text),
             Action::Pause(target) => {
                 let host = self.target(*target);
                 self.machines[host].is_paused = self.machines[host].host.is_some();
@@ -135,6 +136,13 @@ impl Sim {
             }
             Action::Expect(expect) => self.expect(expect),
         }
+    }
+
+    fn ask_for(&mut self, via: usize, text: &str) {
+        self.ask(Requester::Nobody, via, |sim, op| {
+            let write = crate::requests::write(text, op.0, &sim.newest_state().unwrap_or_default());
+            Request::Write(write.expect("a plan is checked when it is read"))
+        });
     }
 
     fn stop(&mut self, host: usize) {

@@ -106,7 +106,8 @@ impl Sim {
         let at = self.machines[host].clock.now(self.now).wall;
         self.give(host, Input::RunStarted { execution, at });
         let range = if self.process_uses("long-run") { LONG_RUN } else { self.options.run };
-        let runs = self.draws.run.span(range);
+        let sleep = spec.config.get("command").and_then(|it| crate::requests::sleep_of(it));
+        let runs = sleep.unwrap_or_else(|| self.draws.run.span(range));
         // Like all faults, an overload ends with the plan.
         let runs = if self.now < self.end { runs } else { runs.min(LAST_RUNS) };
         self.after(runs, Event::ProcessEnds { host, execution, serial });

@@ -25,6 +25,7 @@ use super::addresses::Address;
 use super::clock::Clock;
 use super::data_files::DataFiles;
 use super::job_processes::Process;
+use super::past_bugs::Past;
 use super::running_node::RunningNode;
 use super::sessions::{GOSSIP_PORT, PEER_PORT, addr_of};
 use crate::plan::{Keep, Options, Setting};
@@ -43,6 +44,7 @@ pub(crate) struct Machine {
     pub(crate) snapshots: MemorySnapshots,
     pub(crate) files: DataFiles,
     pub(crate) address: Address,
+    pub(super) past: Past,
     /// The snapshots at the start of the node, for a planted fault that never syncs them.
     pub(crate) snapshots_at_boot: Option<MemorySnapshots>,
     /// The file of the execution history.
@@ -127,6 +129,7 @@ impl Machine {
             config,
             files: DataFiles::default(),
             address: Address::default(),
+            past: Past::default(),
             snapshots_at_boot: None,
             history: MemoryBackend::new(),
             store: None,

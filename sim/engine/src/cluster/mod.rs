@@ -30,7 +30,7 @@
 //! | `log_events` | names of nodes, voters and removed entries, for the log of the run |
 //! | `observers` | what the checkers and the log of the run are shown |
 //! | `interactive`, `machine_view` | for the lab: steps that are added, the state of machines |
-//! | `situations` | situations that only the simulated cluster can see |
+//! | `situations`, `past_bugs` | situations that only the simulated cluster can see |
 //! | `rehearsed` | the cluster of a rehearsal: nodes of a backup, and skipped idle time |
 //! | `fleet_cost` | a measurement with many agents |
 //! | `ending` | the end of a run |
@@ -62,6 +62,7 @@ pub(crate) mod network;
 mod node_checks;
 mod observers;
 mod operator;
+mod past_bugs;
 mod probes;
 mod promptness;
 mod protocol;

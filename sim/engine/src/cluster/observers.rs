@@ -180,6 +180,7 @@ impl Sim {
     pub(super) fn see(&mut self, seen: &Observation<'_>) {
         if self.is_watched && !self.check_copies(seen) {
             self.note_member_request(seen);
+            self.recall(seen);
             self.checkers.observe(self.since_begin(), self.wall(), seen);
         }
     }
@@ -313,6 +314,7 @@ impl Sim {
         {
             self.see_deaf(leader);
         }
+        self.recall_step(action, &targets);
         self.note_disturbance(action, &targets);
     }
 

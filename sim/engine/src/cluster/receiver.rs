@@ -120,6 +120,7 @@ impl Sim {
             }
             result = Input::Delivery(Box::new(telling.result(Vec::new(), NO_ANSWER.to_owned())));
         }
+        self.checkers.on_message(host, telling, (self.wall(), self.wall() + takes));
         self.after(takes, Event::Told { host, life, result: Box::new(result) });
     }
 

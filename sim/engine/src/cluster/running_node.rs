@@ -515,6 +515,7 @@ impl Sim {
                 *identity = Some(Identity { name, is_server, issued, team: None });
             }
         }
+        self.recall_inputs(to, &inputs);
         self.give_all(to, inputs);
         self.send_all(to);
     }

@@ -283,6 +283,8 @@ pub enum Action {
     Tick(u32),
     /// Sends this many writes at once to this machine, of jobs that are never due.
     Burst(Target, u32),
+    /// Sends one request to this server, such as `run backup`.
+    Ask(Target, String),
     /// Stops the process, while its clocks and its disk go on.
     Pause(Target),
     /// Suspends the machine, like a virtual machine: its process and its clocks stop, and nothing
@@ -325,7 +327,12 @@ impl Action {
         );
         let is_load = matches!(
             self,
-            Self::Rest(_) | Self::Tick(_) | Self::Burst(..) | Self::Admin(_) | Self::Apply(_)
+            Self::Rest(_)
+                | Self::Tick(_)
+                | Self::Burst(..)
+                | Self::Ask(..)
+                | Self::Admin(_)
+                | Self::Apply(_)
         );
         !is_ask && !is_load
     }
@@ -338,6 +345,7 @@ impl Action {
             | Self::Rest(_)
             | Self::Tick(_)
             | Self::Burst(..)
+            | Self::Ask(..)
             | Self::Admin(_)
             | Self::Apply(_)
             | Self::Restart(_)

@@ -71,6 +71,7 @@ impl fmt::Display for List<'_> {
 }
 
 impl fmt::Display for Action {
+    #[expect(clippy::too_many_lines, reason = "it is a table")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mark => f.write_str("mark"),
@@ -121,6 +122,7 @@ impl fmt::Display for Action {
             Self::Rest(rest) => write!(f, "rest {rest}"),
             Self::Tick(secs) => write!(f, "tick {secs}"),
             Self::Burst(target, count) => write!(f, "burst {target} {count}"),
+            Self::Ask(target, request) => write!(f, "ask {target} {request}"),
             Self::Pause(target) => write!(f, "pause {target}"),
             Self::Suspend(target) => write!(f, "suspend {target}"),
             Self::Resume(target) => write!(f, "resume {target}"),
@@ -275,6 +277,10 @@ impl FromStr for Action {
                 secs => Self::Tick(secs),
             },
             ["burst", host, count] => Self::Burst(target(host)?, burst(count)?),
+            ["ask", host, ref request @ ..] => {
+                crate::requests::write(&request.join(" "), 0, &Default::default())?;
+                Self::Ask(target(host)?, request.join(" "))
+            }
             ["pause", host] => Self::Pause(target(host)?),
             ["suspend", host] => Self::Suspend(target(host)?),
             ["resume", host] => Self::Resume(target(host)?),
@@ -474,6 +480,7 @@ impl Action {
             | Self::Publish(target)
             | Self::Disk(target, _)
             | Self::Burst(target, _)
+            | Self::Ask(target, _)
             | Self::Isolate(target, _)
             | Self::Rejoin(target)
             | Self::Pause(target)

@@ -2,6 +2,19 @@
 //! back.
 
 use cronclave_sim::stored;
+use cronclave_sim_engine::plan::{Action, Expect};
+
+#[test]
+fn every_plan_names_the_situation_of_its_bug() {
+    for name in stored::names("corpus").expect("it is there") {
+        let steps = stored::read("corpus", &name).expect("it is valid").steps;
+        assert!(
+            steps.iter().any(|step| matches!(step.action, Action::Expect(Expect::Situation(_)))),
+            "sim/corpus/{name}.plan needs a step `expect situation`: see \"Regression plans\" in \
+             docs/internals/simulation.md"
+        );
+    }
+}
 
 #[test]
 #[ignore = "long: make test-long"]

@@ -11,6 +11,7 @@ use cronclave_core::node::io::Event;
 use cronclave_core::node::request::{Consistency, Reply, Request, RequestError};
 use cronclave_core::time::{Mono, Wall};
 
+use super::past_bugs::PastBugs;
 use super::rules::RuleSituations;
 use super::workload::WorkloadSituations;
 use super::{Coverage, Situation};
@@ -30,6 +31,7 @@ const LATE: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(crate) struct ClusterSituations {
     pub(crate) coverage: Coverage,
+    pub(crate) past_bugs: PastBugs,
     candidates: BTreeMap<Term, NodeId>,
     /// The highest term with a leader, who that is, and since when.
     term: Term,

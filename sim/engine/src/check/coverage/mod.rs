@@ -2,25 +2,31 @@
 //! [`Coverage`] counts them.
 
 pub(crate) mod cluster;
+mod past_bugs;
 mod rules;
 mod workload;
 
 macro_rules! situations {
-    ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// A situation that a campaign must have met.
+    ($($(#[$doc:meta])* $name:ident = $text:literal,)* ; $($rare:ident = $says:literal,)*) => {
+        /// A situation that a campaign or a plan of the corpus must have met.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Situation {
             $($(#[$doc])* $name,)*
+            $(#[doc = $says] $rare,)*
         }
 
         impl Situation {
             /// All situations.
-            pub const ALL: &[Self] = &[$(Self::$name,)*];
+            pub const ALL: &[Self] = &[$(Self::$name,)* $(Self::$rare,)*];
+
+            /// Those that generated plans have to reach.
+            const COMMON: &[Self] = &[$(Self::$name,)*];
 
             /// Returns its name, for reports and plans.
             pub fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*
+                    $(Self::$rare => $says,)*
                 }
             }
         }
@@ -246,6 +252,45 @@ situations! {
     FailoverTimed = "dead leader replaced on a local network",
     /// A node read records at its start that a failed sync had not written. Reported by the start.
     DroppedPagesRead = "start read what a failed sync had dropped",
+    ;
+    // The preconditions of past bugs. Only their plans in `sim/corpus` have to reach them.
+    AgentMetDoubt = "agent met a server whose log is in doubt",
+    CancelledRunFound = "cancelled and lost execution still runs",
+    ChangedTwiceWhileDue = "job changed twice while several times are due",
+    ChangedWhileDue = "schedule changed while several times are due",
+    ClockBackBehindNotice = "clock set back to before the last notification",
+    CopiedMetLaterServer = "copied agent met a later server",
+    CutAndCommitted = "entries replaced and committed in one turn",
+    DeposedLeaderGotResult = "deposed leader got the result of a later claim",
+    EndedBehindNewParent = "run ended after a later run of its new parent",
+    HistoryDeletedBeforeRetry = "history deleted while a retry waits for a lost attempt",
+    LateResultOfEphemeral = "late result for an ephemeral job that has succeeded",
+    LaterServerLeadsCopied = "later server leads a copied agent",
+    LeaderHeardByOne = "leader heard by one follower and answered by none",
+    LogContradictsSnapshot = "start with a log that contradicts the snapshot",
+    MissRacedTwoPolicies = "run missed while two misfire policies are uncommitted",
+    OldCalendarInNewZone = "time zone changed for an interval with a calendar at level 3",
+    OneOfTwoLostSucceeded = "one of two lost executions succeeded",
+    OrderForLeaver = "order accepted by a server that has left",
+    OriginalFoundByGossip = "agent found a copied server without the leader",
+    OtherAtAddressOfCopy = "agent met the successor of a copy before the original",
+    OvertakenRunGivenUp = "join gave up an overtaken run",
+    PausedJobEdited = "paused job edited before its next time is known",
+    PutOffInPause = "run became late in its pause",
+    RebornLostSessions = "wiped server lost its sessions before it had a log",
+    RebornUnnoticed = "wiped server back at once under an old leader",
+    ResultRacedNewRule = "delivery result while its rule is deleted and saved",
+    ResultsAlike = "two messages with the same number await their results",
+    RetryBeforeLaterTurns = "retry placed while a later run of its exclusive job takes turns",
+    RetryRacedSibling = "retry placed while the end of its sibling is uncommitted",
+    RootChangedBeforeJoin = "root job changed while a join waits",
+    RotBehindStart = "end of the log damaged right after a process started",
+    SetBackBesideLaggards = "disk set back, and a quorum lacks committed entries",
+    SetBackToLastStart = "disk set back to an image of its last start",
+    StartAfterLateSnapshot = "start after a snapshot was built behind an installed one",
+    StoppedBeforeStart = "node stopped while it syncs an order",
+    StoppedWithProposal = "server stopped with a proposed write",
+    WrongClocksOutvote = "minority of wrong clocks outnumbers the others at an election",
 }
 
 /// Counts of all situations.
@@ -266,6 +311,10 @@ impl Coverage {
         self.counts[situation as usize] += 1;
     }
 
+    fn note_if(&mut self, situation: Situation, holds: bool) {
+        self.counts[situation as usize] += u64::from(holds);
+    }
+
     /// Returns how often a situation occurred.
     pub fn count(&self, situation: Situation) -> u64 {
         self.counts[situation as usize]
@@ -278,9 +327,9 @@ impl Coverage {
         }
     }
 
-    /// Returns the situations that never occurred.
+    /// Returns the situations that a campaign must have met, and that never occurred.
     pub fn missing(&self) -> Vec<Situation> {
-        Situation::ALL.iter().copied().filter(|situation| self.count(*situation) == 0).collect()
+        Situation::COMMON.iter().copied().filter(|situation| self.count(*situation) == 0).collect()
     }
 
     /// Returns all situations with their counts.
@@ -296,7 +345,7 @@ mod tests {
     #[test]
     fn what_never_happened_is_missing() {
         let mut coverage = Coverage::default();
-        assert_eq!(coverage.missing().len(), Situation::ALL.len());
+        assert_eq!(coverage.missing().len(), Situation::COMMON.len());
         for situation in &Situation::ALL[1..] {
             coverage.note(*situation);
         }
