@@ -108,7 +108,7 @@ pub fn judge(plan: &Plan, world: World, command: &str) -> Result<(), String> {
 
 /// Checkers of rare requests. The two worlds order requests differently, so such a checker may have
 /// nothing to compare in one of them. Campaigns make sure that it has over many runs.
-const SELDOM: [&str; 22] = [
+const SELDOM: &[&str] = &[
     "all or nothing",
     "clock changes",
     "failed syncs",
@@ -128,7 +128,9 @@ const SELDOM: [&str; 22] = [
     "rename",
     "restore",
     "roles",
+    "same job",
     "service",
+    "spare limits",
     "undo",
     "workflows",
 ];

@@ -390,6 +390,7 @@ impl Checkers {
             let durability = &self.durability;
             self.situations.on_end(|op| durability.is_in_log(op));
         }
+        self.equal_states.twins.on_end(&mut self.judge);
         self.verdicts()
     }
 
@@ -431,6 +432,7 @@ impl Checkers {
                 self.membership.verdict(judge),
             ]);
             verdicts.extend(self.equal_states.verdicts(judge));
+            verdicts.extend(self.equal_states.twins.verdicts(judge));
         }
         if self.has_log() {
             verdicts.extend([

@@ -53,4 +53,16 @@ pub enum KnownFailure {
     TeamStarvesAtLimitAndSlots,
     /// A server that does not know yet that it has a vote grants `leave` at once, and keeps it.
     EarlyLeaverStaysVoter,
+    /// A workflow counts as started and on time while its first step waits for a node or for slots.
+    WorkflowHidesWaitingStep,
+    /// A workflow whose step is lost shows as failed in alerts and in the report.
+    WorkflowHidesLostStep,
+    /// A cancelled workflow is cancelled whatever its step did; a plain job may fail or succeed.
+    CancelledWorkflowHasOtherVerdict,
+    /// The retry of a plain job is marked late, and waits for a forced run. That of a step is not.
+    RetryOfStepHasOtherRules,
+    /// A limit with room changes the order of late runs, of runs that wait for slots, or of teams.
+    SpareLimitReordersRuns,
+    /// After an outage beyond its misfire grace, a retry fails for lack of slots that are free.
+    LateRetryFailsBesideFreeSlots,
 }

@@ -7,6 +7,8 @@
 //! | `committed on quorum`, `committed entries immutable` | a committed entry is lost or changed |
 //! | `membership` | a server that gets, keeps or loses its vote against the rules |
 //! | `equal states`, `equal histories` | states that differ, also from the log, or are corrupt |
+//! | `restored state` | a state that goes on differently after a snapshot |
+//! | `same job`, `spare limits` | an effect of a single step, a team, or a limit with room |
 //! | `durability`, `linearizability` | an answer to a client that contradicts the log |
 //! | `requests` | a request without a lasting effect; a refusal without a cause |
 //! | `runs` | a live process that does not count; a stranded run; a harmful rerun or backfill |
@@ -44,6 +46,7 @@
 //! | `raft` | checkers of Raft's rules, and copies of all logs that were ever written |
 //! | `runs` | checkers of runs |
 //! | `step_runs`, `teams`, `fleet` | the checkers of jobs with steps, of teams, and of slots |
+//! | `twins` | checkers that compare the product with itself |
 //! | `clients` | checkers of the answers that clients get |
 //! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
@@ -74,6 +77,7 @@ pub(crate) mod teams;
 mod test_cluster;
 #[cfg(test)]
 mod test_run;
+mod twins;
 mod violations;
 
 pub use self::checkers::Checkers;

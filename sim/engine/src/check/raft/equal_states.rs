@@ -20,6 +20,7 @@ use crate::check::model::actual::Actual;
 use crate::check::model::state::Model;
 use crate::check::model::steps::Step;
 use crate::check::raft::log_entries::hash;
+use crate::check::twins::Twins;
 use crate::check::violations::{Count, Judge, Verdict, say};
 
 /// Number of past states that are kept for comparison. They share most of their data.
@@ -35,6 +36,7 @@ const AHEAD: Duration = Duration::from_secs(10);
 pub(crate) struct EqualStates {
     states: Count,
     histories: Count,
+    pub(crate) twins: Twins,
     /// The state after each of the last entries, oldest first. It is empty if the log is not known
     /// from its beginning. Then the servers are compared with each other.
     recent: VecDeque<State>,
@@ -52,6 +54,7 @@ impl EqualStates {
         Self {
             states: Count::new("equal states"),
             histories: Count::new("equal histories"),
+            twins: Twins::new(),
             recent: VecDeque::from([State::default()]),
             actual: Arc::default(),
             is_whole: true,
@@ -75,6 +78,7 @@ impl EqualStates {
     ) -> Option<Arc<Actual>> {
         let mut applied = self.recent.back().cloned()?;
         let result = applied.apply(index, entry);
+        self.twins.on_entry(judge, (index, entry), (&applied, &result));
         if is_sampled(index, &applied) {
             self.check_invariants(judge, "the state of the log", &applied);
         }
