@@ -9,6 +9,7 @@
 //! - `Wall` reaches the replicated state only as the time stamp of a log entry, and as the start
 //!   time that a node reports for an execution, which that stamp limits.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::num::NonZeroU64;
 use std::ops::{Add, Sub};
@@ -68,12 +69,38 @@ impl fmt::Display for Mono {
 }
 
 /// A point in civil time (UTC): microseconds since 1970-01-01T00:00:00 UTC, without leap seconds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Wall(
     /// Microseconds since `i64::MIN`. That time itself counts as the one after it, so an
     /// `Option<Wall>` takes no more memory than a `Wall`. Each job has five.
     NonZeroU64,
 );
+
+impl PartialOrd for Wall {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+// If Rust 1.95 inlines `min` of a `NonZeroU64`, it can turn `None.map(|at| at.min(now))` into the
+// earliest time: it passes the zero of `None` on, and still assumes that the result is not zero.
+impl Ord for Wall {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.cmp(&other.0)
+    }
+
+    #[inline(never)]
+    fn min(self, other: Self) -> Self {
+        Self(self.0.min(other.0))
+    }
+
+    #[inline(never)]
+    fn max(self, other: Self) -> Self {
+        Self(self.0.max(other.0))
+    }
+}
 
 impl Wall {
     /// 1970-01-01T00:00:00 UTC.
