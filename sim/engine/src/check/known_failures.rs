@@ -7,6 +7,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum KnownFailure {
+    /// A restore leaves out jobs of a team whose quota was lowered below their number.
+    RestoreDropsJobsOverQuota,
     /// Two events of a backfill, or of two rounds of a run, give notifications with the same id.
     NotificationsShareAnId,
     /// An undo brings a shared job back, but not the jobs of other teams that followed it.

@@ -29,14 +29,15 @@ impl Owners {
         let Some((owner, option)) = command.and_then(|it| it.split_once(' ')) else { return };
         for edit in differences(before, applied.state) {
             let Edit { before, after, .. } = &edit;
-            let is_gone = |job| applied.state.job(job).is_none();
+            let is_pause_of_deleted = matches!(
+                &after.definition,
+                Definition::Pause(Scope::Job(job), None) if applied.state.job(job).is_none()
+            );
             let is_right = match (owner, after.definition.exists()) {
                 // A job loses a parent that is no longer shared with its team.
                 _ if is_detached(&edit) && after.owner() == before.owner() => true,
                 // The pause of a job ends with the job.
-                _ if matches!(&after.definition, Definition::Pause(Scope::Job(job), None) if is_gone(job)) => {
-                    true
-                }
+                _ if is_pause_of_deleted => true,
                 ("", _) => after.owner() == before.owner(),
                 (_, false) => before.owner() == owner,
                 (_, true) => {

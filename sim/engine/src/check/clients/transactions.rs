@@ -196,7 +196,12 @@ impl Transactions {
                     .as_ref()
                     .filter(|it| it.is_of_teams())
                     .and_then(|it| it.rank_for_name(&new.key().name));
-                may(Rank::Admin, None) || rank == Some(Rank::Admin)
+                // A setting that names a job follows its rename.
+                let follows =
+                    |it: &Change| matches!(it, Change::Rename { from, .. } if names(old, from));
+                may(Rank::Admin, None)
+                    || rank == Some(Rank::Admin)
+                    || applied.changes.iter().any(follows)
             }
         });
         let mut runs = applied.created().filter(|it| it.trigger == Trigger::Manual);
@@ -291,7 +296,12 @@ impl Transactions {
         let restore = backup_of(state, |_| true).plan(&new, now, &Role::whole(Rank::Admin), false);
         let left_out = restore.as_ref().map(|it| &it.left_out);
         let is_whole = left_out.is_ok_and(BTreeMap::is_empty);
-        self.restore.check(judge, is_whole, || format!("a restore leaves out {left_out:?}"));
+        let is_over = state.teams().iter().any(|(name, team)| {
+            team.quotas.jobs.is_some_and(|most| state.usage(name, now).jobs > most)
+        });
+        let known = is_over.then_some(KnownFailure::RestoreDropsJobsOverQuota);
+        self.restore
+            .check_known(judge, is_whole, known, || format!("a restore leaves out {left_out:?}"));
         let (Ok(restore), true) = (restore, is_whole) else { return };
         for job in state.jobs() {
             let [old, new] = [state, &restore.plan.after].map(|state| {
@@ -386,6 +396,14 @@ pub(super) fn is_detached(edit: &Edit) -> bool {
     jobs.is_some_and(|(old, new)| {
         new.disabled && new.rules().parents.len() < old.rules().parents.len()
     })
+}
+
+/// Returns whether a role, secret or notification rule has the exact name of a job.
+fn names(setting: &Item, job: &JobName) -> bool {
+    let has = |patterns: &[String]| patterns.iter().any(|it| it == job.as_str());
+    matches!(&setting.definition, Definition::Role(_, Some(it)) if has(&it.jobs))
+        || matches!(&setting.definition, Definition::Secret(_, Some(it)) if has(&it.jobs))
+        || matches!(&setting.definition, Definition::Notification(_, Some(it)) if has(&it.jobs))
 }
 
 /// Returns a job with the option `confined`.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::pause_scope::Scope;
@@ -36,6 +37,13 @@ impl Fleet {
         self.count_failed_starts(judge, entry);
         let (before, state) = (entry.before, entry.applied.state);
         let mut longest: BTreeMap<&JobName, u32> = BTreeMap::new();
+        for change in entry.applied.changes {
+            if let Change::Rename { from, to } = change
+                && let Some(streak) = self.failures.streaks.remove(from)
+            {
+                self.failures.streaks.insert(to.clone(), streak);
+            }
+        }
         let asks =
             |job| before.job(job).is_some_and(|it| it.spec.rules().pause_after_failures.is_some());
         for record in entry.ended.iter().filter(|it| asks(&it.job) && it.course.step.is_none()) {
@@ -114,6 +122,7 @@ fn plain_outcome(entry: &Entry<'_>, record: &Execution) -> Option<Outcome> {
     let job = state.job(&record.job)?;
     let is_plain = is_for_one_node(job)
         && job.revision == record.revision
+        && job.last_group.is_some_and(|run| run.succeeded + run.failed == 1)
         && record.node.is_some()
         && record.backfill().is_none()
         && record.course.recovery.is_none()

@@ -108,7 +108,7 @@ impl Model {
         !self.declined.is_in_entry && team_of(&self.rules.teams, spec.name.as_str()).is_none()
     }
 
-    /// Pauses a job whose run has failed, and returns true, if it asks for that and the product has.
+    /// Returns whether a failure pauses a job: if it asks for that, and the product has done so.
     pub(super) fn pause_if_failing(
         &mut self,
         context: &mut EntryContext<'_>,

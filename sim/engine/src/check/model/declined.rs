@@ -167,7 +167,7 @@ impl Model {
         }
     }
 
-    /// Ends the runs whose steps have ended. A run that this entry cancels has to be cancelled first.
+    /// Ends the runs whose steps have ended. One that this entry cancels is cancelled first.
     pub(super) fn end_workflows(&mut self, context: &mut EntryContext<'_>) {
         let actual = Arc::clone(&self.actual);
         for record in actual.closed.iter().filter_map(|id| actual.records.get(id)) {

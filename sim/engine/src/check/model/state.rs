@@ -53,7 +53,7 @@ pub(crate) struct Model {
     /// The last entry as the product has applied it. It is set before the model applies it.
     pub(crate) actual: Arc<Actual>,
     pub(crate) declined: Declined,
-    /// Until when a leader may decide by the earlier drain or slots of a node, or the earlier teams.
+    /// Until when a leader may decide by the earlier drain or slots of a node, or earlier teams.
     pub(super) unsettled: BTreeMap<Option<NodeName>, Mono>,
     /// The number of jobs that were ever created.
     pub(crate) created: u64,
