@@ -71,7 +71,6 @@ impl fmt::Display for List<'_> {
 }
 
 impl fmt::Display for Action {
-    #[expect(clippy::too_many_lines, reason = "it is a table")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mark => f.write_str("mark"),
