@@ -107,7 +107,8 @@ mod tests {
 
     /// Returns the variants of an enum, which serde lists in its error for an unknown one.
     fn declared<T: DeserializeOwned + Debug>() -> Vec<String> {
-        let error = serde_json::from_str::<T>("\"?\"").unwrap_err().to_string();
+        let error =
+            serde_json::from_str::<T>("\"?\"").expect_err("no variant has this name").to_string();
         let names = error.split('`').skip(3).step_by(2);
         let all = Vec::from_iter(names.map(|name| format!("{}::{name}", type_name::<T>())));
         assert!(all.len() > 1, "{error}");
@@ -123,14 +124,18 @@ mod tests {
     }
 
     fn variant<T: Debug>(value: &T) -> String {
-        format!("{}::{}", type_name::<T>(), format!("{value:?}").split([' ', '(']).next().unwrap())
+        format!(
+            "{}::{}",
+            type_name::<T>(),
+            format!("{value:?}").split([' ', '(']).next().unwrap_or_default()
+        )
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others contain no enum of requests")]
     fn variants(request: &Request) -> Vec<String> {
         let write = match request {
             Request::Write(write) | Request::WriteBy(_, write) => write,
-            Request::Transaction(_, parts) => parts.writes().next().unwrap(),
+            Request::Transaction(_, parts) => parts.writes().next().expect("it has a part"),
             _ => return vec![variant(request)],
         };
         let inner = match write {
