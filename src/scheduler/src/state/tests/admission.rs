@@ -261,13 +261,14 @@ fn the_reason_that_is_shown_is_what_keeps_an_execution_from_starting() {
         }
     });
     assert_eq!(behind.len(), 14, "every hold occurs: {behind:?}");
-    // Pauses and quotas do not apply to retries, and the run of a workflow needs no node.
+    // Pauses and quotas do not apply to a retry, and it has the place of its run in each limit.
+    // The run of a workflow needs no node.
     let nodes = &[Slots, TooLarge, Drained, NoNode][..];
     for (first, rules, nodes) in [
-        (Backoff, &[LostAttempt, EarlierRun, Limit, NodeTurn][..], nodes),
+        (Backoff, &[LostAttempt, EarlierRun, NodeTurn][..], nodes),
         (ResultsFull, &[Paused, EarlierRun, Limit], &[]),
         (Paused, &[EarlierRun, Limit, Quota], nodes),
-        (LostAttempt, &[EarlierRun, Limit], nodes),
+        (LostAttempt, &[EarlierRun], nodes),
         (EarlierRun, &[Limit, Quota], nodes),
         (Limit, &[Quota], nodes),
         (Quota, &[], nodes),
