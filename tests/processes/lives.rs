@@ -163,7 +163,10 @@ fn a_copy_beside_the_living_original_is_refused_and_neither_loses_anything() {
         arg.clone_from(&name);
     }
     cluster.nodes[twin].args.extend(joins);
+    // Files that are copied at different moments look like lost data, and the copy gets a new id.
+    cluster.signal(original, Signal::SIGSTOP);
     copy_directory(&data(&cluster, original), &data(&cluster, twin));
+    cluster.signal(original, Signal::SIGCONT);
     cluster.spawn(twin);
     wait("the refusal in a log", || {
         (0..3).any(|node| cluster.log(node).contains("a copy")).then_some(())
