@@ -200,8 +200,8 @@ pub mod jobs {
         }
         ::wildcard { matches }
         ::workflow_run {
-            PARTS_MAX Part ROUNDS_MAX RUN_RESULTS_LEN_MAX RepeatFrom StepProgress StepStatus
-            WorkflowRun
+            DoneMark PARTS_MAX Part ROUNDS_MAX RUN_RESULTS_LEN_MAX RepeatFrom StepProgress
+            StepStatus WorkflowRun
         }
         ::workflow_walk { Script blocked_by walk }
     }

@@ -5,7 +5,11 @@
 //! [`Part`], or one for each element of its `for_each`. A part runs like a small job: it gets its
 //! nodes, is retried, and ends.
 //!
-//! `decisions` has the rules for steps, and `repeat` begins another round.
+//! | module | contents |
+//! |---|---|
+//! | `decisions` | when steps begin, end, and do not run |
+//! | `start`, `failures` | how late a run is, how it ends, and late results |
+//! | `selection`, `repeat` | which steps run in another round, and what it keeps of the others |
 
 use std::sync::Arc;
 
@@ -20,13 +24,19 @@ use crate::time::Wall;
 
 mod decisions;
 mod error;
+mod failures;
 mod repeat;
+mod selection;
+mod start;
 #[cfg(test)]
 mod tests;
 
 pub use decisions::Event;
 pub use error::WorkflowError;
-pub use repeat::{ROUNDS_MAX, RepeatFrom};
+use failures::Failure;
+pub use failures::{Attempt, FailedOutput, FailureKind};
+pub use repeat::{DoneMark, ROUNDS_MAX, RepeatFrom};
+pub use start::Start;
 
 /// The most bytes of the results and elements of one run.
 pub const RUN_RESULTS_LEN_MAX: usize = 1 << 20;
@@ -60,6 +70,30 @@ pub struct WorkflowRun {
     /// The number of bytes of all results and elements.
     #[doc(hidden)]
     pub results_len: usize,
+    #[doc(hidden)]
+    #[serde(default, rename = "edition@2")]
+    pub edition: Edition,
+    /// `None` until the round begins, and in [`Edition::Level9`].
+    #[doc(hidden)]
+    #[serde(default, rename = "start@2")]
+    pub start: Option<Start>,
+    /// When a part that had got nodes last ended.
+    #[doc(hidden)]
+    #[serde(default, rename = "progressed_at@2")]
+    pub progressed_at: Option<Wall>,
+    /// A handler that has undone steps because of a lost one, which then turned out a success.
+    #[serde(default, rename = "rolled_back_by@2")]
+    rolled_back_by: Option<usize>,
+}
+
+/// The rules of a round: those of the cluster's level when it began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Edition {
+    /// A run knows only whether each part has succeeded.
+    #[default]
+    Level9,
+    /// A run also knows when its work has started, and how and where its parts have failed.
+    Level10,
 }
 
 /// State or result of a step, or of a part of it.
@@ -118,8 +152,18 @@ pub struct StepProgress {
     pub parts: Vec<Part>,
     /// The step whose failure blocks it.
     blocked_by: Option<usize>,
-    /// Steps that were undone, and that a repeat runs again before this one.
+    /// Steps that count as its parents in this round, because it keeps those between them.
     also_after: Vec<usize>,
+    #[serde(default, rename = "output@2")]
+    output: Option<Box<FailedOutput>>,
+    #[serde(default, rename = "mark@2")]
+    mark: Option<Box<DoneMark>>,
+    /// Whether it was undone before a round that has kept it.
+    #[serde(default, rename = "is_undone@2")]
+    is_undone: bool,
+    /// Whether it is a kept approval, and the steps after it have changed since.
+    #[serde(default, rename = "is_outdated@2")]
+    is_outdated: bool,
 }
 
 /// One element of a step with `for_each`, or the whole of another step.
@@ -137,9 +181,21 @@ pub struct Part {
     /// The nodes on which it has succeeded, each with its results, in the order of their names. A
     /// node comes twice if a retry has moved to it from another one.
     pub results: Vec<(NodeName, Arc<Values>)>,
+    /// A repeat keeps these until the part begins again.
+    #[serde(default, rename = "failures@2")]
+    failures: Vec<Failure>,
+    /// The nodes on which it has failed in the last round.
+    #[serde(default, rename = "only_on@2")]
+    only_on: Vec<NodeName>,
 }
 
 impl Part {
+    /// Returns the nodes that are left for a repeat if the part has succeeded on others.
+    #[doc(hidden)]
+    pub fn missing_nodes(&self) -> &[NodeName] {
+        if self.results.is_empty() { &[] } else { &self.only_on }
+    }
+
     fn len(&self) -> usize {
         let results = self.results.iter().map(|(_, results)| run_values::len_of(results));
         results.sum::<usize>() + self.item.as_ref().map_or(0, |item| item.json().len())
@@ -157,6 +213,7 @@ impl WorkflowRun {
         part: Option<usize>,
     ) -> Option<StepExecution> {
         let (step, progress) = self.step(position)?;
+        let missing = progress.parts.first().map(Part::missing_nodes).unwrap_or_default();
         Some(StepExecution {
             run: id,
             round: self.round,
@@ -164,7 +221,7 @@ impl WorkflowRun {
             position,
             part: part.unwrap_or_default(),
             item: part.and_then(|part| progress.parts.get(part)?.item.clone()),
-            nodes: self.nodes_for(step),
+            nodes: if missing.is_empty() { self.nodes_for(step) } else { missing.to_vec() },
             is_approval: step.approval().is_some(),
         })
     }
@@ -177,8 +234,22 @@ impl WorkflowRun {
         params: Values,
     ) -> Self {
         let steps = vec![Arc::default(); definition.all().len()];
-        let (round, cancels, results_len) = (1, 0, 0);
-        Self { definition, inherited, revision, round, times, params, steps, cancels, results_len }
+
+        Self {
+            definition,
+            inherited,
+            revision,
+            round: 1,
+            times,
+            params,
+            steps,
+            cancels: 0,
+            results_len: 0,
+            edition: Edition::default(),
+            start: None,
+            progressed_at: None,
+            rolled_back_by: None,
+        }
     }
 
     /// Returns each step with its progress.
@@ -197,15 +268,26 @@ impl WorkflowRun {
     }
 
     /// Returns the results of the step at `at` if it has succeeded. A step with `for_each`, or for
-    /// several nodes, gives lists: in the order of the elements or of the names of the nodes.
+    /// several nodes, gives lists: in the order of the elements or of the names of the nodes. With
+    /// `may_fail`, these lists have the results of the items or nodes that have succeeded.
     pub fn results_of(&self, at: usize) -> Values {
         let names = self.step(at).into_iter().flat_map(|(step, _)| step.results.keys());
         names.filter_map(|name| Some((name.clone(), self.result(at, name)?))).collect()
     }
 
     fn result(&self, at: usize, name: &str) -> Option<Datum> {
-        let (step, progress) =
-            self.step(at).filter(|(_, it)| it.status == StepStatus::Succeeded)?;
+        let (step, progress) = self.step(at)?;
+        if let Some(given) = progress.mark.as_ref().and_then(|mark| mark.results.get(name)) {
+            return Some(given.clone());
+        }
+        let is_tolerated = step.may_fail
+            && progress.status == StepStatus::Failed
+            && self.edition == Edition::Level10;
+        let is_whole = progress.status == StepStatus::Succeeded && progress.mark.is_none();
+        let has_some = || progress.parts.iter().any(|part| !part.results.is_empty());
+        if !(is_whole || ((is_tolerated || progress.mark.is_some()) && has_some())) {
+            return None;
+        }
         let all = progress.parts.iter().flat_map(|part| &part.results);
         let all: Vec<&Datum> = all.map(|(_, results)| results.get(name)).collect::<Option<_>>()?;
         match step.for_each.is_some() || self.definition.has_many_nodes(at, &self.inherited) {
@@ -248,8 +330,11 @@ impl WorkflowRun {
     /// Returns the outcome that steps with `run_on: always` are told: that of all the others.
     #[doc(hidden)]
     pub fn outcome_so_far(&self) -> &'static str {
-        match self.failures().any(|(step, _)| step.run_on != StepRunOn::Always) {
-            _ if self.cancels > 0 => "cancelled",
+        let is_incomplete = self.edition == Edition::Level10
+            && (self.rolled_back_by.is_some()
+                || self.steps.iter().any(|it| it.status == StepStatus::Blocked));
+        match is_incomplete || self.failures().any(|(step, _)| step.run_on != StepRunOn::Always) {
+            _ if self.is_cut_short(|step| step.run_on != StepRunOn::Always) => "cancelled",
             true => "failed",
             false => "succeeded",
         }
@@ -259,13 +344,15 @@ impl WorkflowRun {
     pub(crate) fn weight(&self) -> usize {
         let of_step = |(step, progress): (&Step, &StepProgress)| {
             let settings = step.executor_config.iter().map(|(key, text)| key.len() + text.len());
-            let parts = progress.parts.iter().map(|part| 32 + part.reason.len());
-            128 + progress.reason.len() + settings.chain(parts).sum::<usize>()
+            let parts =
+                progress.parts.iter().map(|part| 32 + part.reason.len() + 64 * part.failures.len());
+            let output = progress.output.as_ref().map_or(0, |it| it.text.len());
+            128 + output + progress.reason.len() + settings.chain(parts).sum::<usize>()
         };
         self.results_len + self.iter().map(of_step).sum::<usize>()
     }
 
-    /// Returns one line for each step, as the output of the run.
+    /// Returns the output of the run: one line for each step, and what the failed one has printed.
     #[doc(hidden)]
     pub fn summary(&self) -> String {
         let line = |(step, it): (&Step, &StepProgress)| match (it.status, it.reason.as_str()) {
@@ -273,7 +360,10 @@ impl WorkflowRun {
             (StepStatus::Failed, why) => format!("{}: failed: {why}\n", step.name),
             (_, why) => format!("{}: {why}\n", step.name),
         };
-        self.iter().map(line).collect()
+        let output = self.failed_output().filter(|(_, it)| !it.text.is_empty());
+        let output =
+            output.map(|(step, it)| format!("\noutput of step {}:\n{}", step.name, it.text));
+        self.iter().map(line).chain(output).collect()
     }
 }
 
@@ -288,6 +378,7 @@ impl WorkflowRun {
     pub fn on_opened(&mut self, part: (usize, usize), execution: ExecutionId) {
         if let Some(part) = self.part_mut(part) {
             part.execution = Some(execution);
+            part.failures.clear();
         }
     }
 
@@ -339,6 +430,7 @@ impl WorkflowRun {
         part.status = if has_succeeded { StepStatus::Succeeded } else { StepStatus::Failed };
         if has_succeeded {
             part.reason.clear();
+            part.failures.clear();
         }
     }
 }

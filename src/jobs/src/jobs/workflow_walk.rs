@@ -8,7 +8,7 @@ use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 use crate::jobs::run_details::RunTimes;
 use crate::jobs::run_values::{Datum, Precision, Values};
-use crate::jobs::workflow_run::{Event, WorkflowRun};
+use crate::jobs::workflow_run::{Edition, Event, WorkflowRun};
 use crate::time::Wall;
 
 /// What happens in a walk. Everything else succeeds.
@@ -39,6 +39,7 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
     let params = spec.rules().params.of_run(&script.params)?;
     let definition = (steps.clone(), spec.inherited(), Revision(0));
     let mut run = WorkflowRun::new(definition, RunTimes::default(), params);
+    run.edition = Edition::Level10;
     let failures = script.failures.iter().map(|(name, item)| Ok((steps.find(name)?, item.clone())));
     let failures: BTreeSet<(usize, Option<String>)> = failures.collect::<Result<_, String>>()?;
     let cancel_in = script.cancel_in.as_ref().map(|name| steps.find(name)).transpose()?;

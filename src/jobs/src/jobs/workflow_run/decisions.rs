@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{PARTS_MAX, Part, StepProgress, StepStatus, WorkflowRun};
+use super::{Edition, PARTS_MAX, Part, StepProgress, StepStatus, WorkflowRun};
 use crate::executors::references::{self, Kinds, Subject};
 use crate::id::NodeName;
 use crate::jobs::options::steps::{
@@ -42,6 +42,11 @@ impl WorkflowRun {
             let mut has_ended = false;
             for (at, step) in definition.all().iter().enumerate().take(self.steps.len()) {
                 let before = self.steps[at].status;
+                if self.steps[at].mark.is_some() && self.steps[at].ended_at.is_none() {
+                    let marked = Arc::make_mut(&mut self.steps[at]);
+                    (marked.began_at, marked.ended_at) = (Some(now), Some(now));
+                    events.push(Event::Passed(at));
+                }
                 if before == StepStatus::Pending && self.is_ready(step, at) {
                     self.decide(step, at, now, precision, &mut events);
                 }
@@ -79,7 +84,11 @@ impl WorkflowRun {
                 .iter()
                 .all(|(it, is)| it.run_on == StepRunOn::Always || is.status.has_ended());
         }
-        self.parents(step, at).all(|(_, _, progress)| progress.status.has_ended())
+        let is_ready = self.parents(step, at).all(|(_, _, progress)| progress.status.has_ended());
+        // A repeat keeps the order of two steps also if it keeps the steps between them.
+        let has_ended = |at: &usize| self.steps.get(*at).is_none_or(|it| it.status.has_ended());
+        let has_gaps = self.round > 1 && self.edition == Edition::Level10;
+        is_ready && (!has_gaps || self.definition.before(at).iter().all(has_ended))
     }
 
     fn decide(
@@ -162,8 +171,10 @@ impl WorkflowRun {
     #[doc(hidden)]
     pub fn nodes_for(&self, step: &Step) -> Vec<NodeName> {
         let other = step.same_node_as.and_then(|at| self.steps.get(at));
-        let parts = other.into_iter().flat_map(|progress| &progress.parts);
-        let mut nodes = Vec::from_iter(parts.flat_map(|part| &part.results).map(|it| it.0.clone()));
+        let mut nodes = Vec::from_iter(other.into_iter().flat_map(|it| it.nodes()).cloned());
+        if other.is_some_and(|it| it.mark.is_some()) {
+            nodes.sort();
+        }
         nodes.dedup();
         nodes
     }
@@ -171,8 +182,8 @@ impl WorkflowRun {
     /// Returns the parts of a step that runs. Those that a repeat has kept stay.
     fn parts(&self, step: &Step, at: usize, precision: Precision) -> Result<Vec<Part>, String> {
         let items = match &step.for_each {
+            _ if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
             None => return Ok(vec![Part::default()]),
-            Some(_) if !self.steps[at].parts.is_empty() => return Ok(self.steps[at].parts.clone()),
             Some(Elements::Written(items)) => items.clone(),
             Some(Elements::Of(source)) => {
                 self.value(source)?.elements(precision).ok_or_else(|| {
@@ -227,8 +238,16 @@ impl WorkflowRun {
 }
 
 impl StepProgress {
+    /// Returns the nodes on which the step has succeeded, or where a person has done its work.
+    #[doc(hidden)]
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeName> {
+        let marked = self.mark.iter().flat_map(|_| &self.parts).flat_map(|part| &part.failures);
+        let good = self.parts.iter().flat_map(|part| &part.results).map(|(node, _)| node);
+        good.chain(marked.filter_map(|it| it.node.as_ref()))
+    }
+
     /// Ends a step whose parts have ended.
-    fn end(&mut self, now: Wall) {
+    pub(super) fn end(&mut self, now: Wall) {
         let mut failed = self.parts.iter().filter(|part| part.status != StepStatus::Succeeded);
         (self.status, self.reason) = match (failed.next(), failed.count()) {
             (None, _) => (StepStatus::Succeeded, String::new()),
@@ -257,4 +276,13 @@ pub(super) fn reads(step: &Step) -> impl Iterator<Item = (Source, bool)> {
         Subject::Param(name) => Some((Source::Param(name), it.default.is_some())),
         Subject::Result { step, name } => Some((Source::Result(step, name), it.default.is_some())),
     })
+}
+
+/// Returns the values in `if` and `for_each` of a step, and whether each has a default.
+pub(super) fn decision_inputs(step: &Step) -> impl Iterator<Item = (Source, bool)> {
+    let list = match &step.for_each {
+        Some(Elements::Of(source)) => Some((source.clone(), false)),
+        Some(Elements::Written(_)) | None => None,
+    };
+    step.conditions.iter().map(|it| (it.source.clone(), it.or.is_some())).chain(list)
 }

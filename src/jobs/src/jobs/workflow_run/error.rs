@@ -27,6 +27,8 @@ pub enum WorkflowError {
     SeveralNodes { step: String, other: String },
     #[error("step {step} needs {value}, which this run lacks: repeat from {giver}")]
     ResultNotKept { step: String, value: Source, giver: String },
+    #[error("step {step} cannot be marked as done: {why}")]
+    NotMarkable { step: String, why: String },
 }
 
 /// The reason of a failed step is stored as text.
