@@ -34,13 +34,14 @@ const PURE: [(&str, &[&str]); 7] = [
 ];
 
 /// Modules, and the modules of their own crates that they do not use.
-const APART: [(&str, &[&str]); 9] = [
+const APART: [(&str, &[&str]); 10] = [
     ("codec", &["consensus", "leader", "membership"]),
     ("consensus", &["leader", "membership"]),
     ("membership", &["consensus", "leader"]),
     ("schedule", &["values"]),
     ("executors", &["jobs", "history"]),
     ("jobs", &["history"]),
+    ("verdict", &["state", "dispatch", "view"]),
     ("state", &["dispatch", "view"]),
     ("node", &["driver", "fuzzing"]),
     ("driver", &["fuzzing"]),

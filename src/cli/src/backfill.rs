@@ -230,7 +230,7 @@ fn plan_text(plan: &Value) -> String {
     }
     if let Some(count) = plan["counts"]["unknown"].as_u64() {
         let times = counted(count, "time is", "times are");
-        all += &format!("{times} older than the execution history, and may have run before\n");
+        all += &format!("{times} unknown: without a record, the work may have been done before\n");
     }
     let order = if plan["newest_first"] == true { "newest" } else { "oldest" };
     let children = if plan["children"] == true { ", with child jobs" } else { "" };

@@ -88,6 +88,8 @@ pub(super) struct Answer {
     pub(super) run: Option<String>,
     /// Whether that run cannot start yet.
     pub(super) waits: bool,
+    /// The first warning in its headers.
+    pub(super) warning: Option<String>,
     /// Scheme, host and port of the server that has answered, for links to its manual.
     pub(super) origin: String,
 }
@@ -96,11 +98,12 @@ impl Answer {
     async fn read(response: Response) -> Result<Self, reqwest::Error> {
         let status = response.status();
         let [location, run] = ["location", "x-cronclave-run"].map(|name| header(&response, name));
+        let warning = header(&response, "x-cronclave-warning");
         let waits = header(&response, "x-cronclave-waits").is_some();
         let origin = response.url().origin().ascii_serialization();
         let text = response.text().await?;
         let body = serde_json::from_str(&text).unwrap_or(Value::String(text));
-        Ok(Self { status, body, location, run, waits, origin })
+        Ok(Self { status, body, location, run, waits, warning, origin })
     }
 
     /// Returns whether the server has changed nothing, and another one may answer better.
@@ -332,6 +335,7 @@ impl ClusterClient {
             location: None,
             run: None,
             waits: false,
+            warning: None,
             origin,
         }))
     }

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 pub(crate) use self::versions::changes_since;
 use crate::cluster_client::{
-    ANSWER_TIMEOUT, ClusterClient, TeamFilter, plain, rows, table, text, with_steps,
+    ANSWER_TIMEOUT, ClusterClient, TeamFilter, plain, rows, table, text, warn, with_steps,
 };
 use crate::run_params::RunParams;
 use crate::terminal::{Goal, Progress, Tone, paint};
@@ -305,6 +305,7 @@ fn start(asking: &ClusterClient, args: &RunArgs) -> Result<(), ExitError> {
         asking.call(&Method::POST, &["v1", "jobs", job, "run"], &query, body.as_ref(), within)?;
     drop(progress);
     let mut answer = answer.good()?;
+    warn(&json!({ "warning": answer.warning }));
     let single = answer.location.as_deref().and_then(|place| place.rsplit('/').next());
     let has_steps = answer.body["steps"].is_array()
         || answer.body["executions"].get(0).is_some_and(|first| first["round"].is_u64());

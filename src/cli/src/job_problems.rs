@@ -76,7 +76,9 @@ impl fmt::Display for JobProblems {
             let (problem, count) = (&group["example"], group["jobs_total"].as_u64().unwrap_or(1));
             let field = |name: &str| plain(&text(problem, name));
             let is_recovered = problem["recovered_at"].is_string();
+            let is_undone = problem["not_made_up_since"].is_string();
             let label = match problem["acknowledgement"].is_object() {
+                _ if is_recovered && is_undone => paint(Tone::Warning, "RECOVERED, NOT MADE UP"),
                 _ if is_recovered => paint(Tone::Good, "RECOVERED"),
                 true => paint(Tone::Strong, "ACKNOWLEDGED"),
                 false => paint(Tone::Warning, if count > 1 { "JOBS" } else { "JOB" }),
@@ -95,8 +97,11 @@ impl fmt::Display for JobProblems {
                     writeln!(f, "  {label}: {}", field(name))?;
                 }
             }
+            if let (true, Some(times)) = (is_recovered, group["scheduled_times"].as_str()) {
+                writeln!(f, "  {}", plain(times))?;
+            }
             f.write_str(&note(problem))?;
-            if !is_recovered {
+            if !is_recovered || is_undone {
                 writeln!(f, "  -> {}", field("remedy"))?;
             }
         }

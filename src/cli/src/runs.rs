@@ -189,6 +189,11 @@ fn described(run: &Value) -> String {
         round.map(|round| format!(", in round {round}")).unwrap_or_default(),
         if is_open && run["cancelled"] == true { ", cancelled" } else { "" },
     );
+    for (number, round) in (1..).zip(list(&run["earlier_rounds"])) {
+        let result =
+            format!("round {number} {}: {}", text(round, "outcome"), text(round, "reason"));
+        all += &format!("{}\n", plain(result.trim_end_matches(": ")));
+    }
     let params = pairs(&run["params"]);
     if !params.is_empty() {
         all += &format!("parameters: {}\n", plain(&params));

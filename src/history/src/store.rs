@@ -33,6 +33,7 @@ mod audit_log;
 mod by_time;
 mod error;
 mod page;
+mod rerun_index;
 mod scheduled;
 mod step_index;
 mod tables;

@@ -153,7 +153,7 @@ struct TimeView {
     /// The same in the job's time zone, for people.
     local_time: String,
     /// What the history has for it: `not_run`, `failed`, `succeeded`, `active`, or `unknown` if
-    /// the history does not reach back to it.
+    /// it has no record.
     earlier: &'static str,
     /// Whether it would run.
     runs: bool,

@@ -232,6 +232,7 @@ pub(super) async fn test(
         node: String::new(),
         reason: "this is a test, no job has failed".to_owned(),
         owner_email: String::new(),
+        event: None,
     };
     let telling = OutgoingMessage::new(&view.state, &name, &rule, vec![Arc::new(notice)]);
     notifier.send(&telling).await.map_err(ApiError::Conflict)?;

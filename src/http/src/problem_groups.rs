@@ -20,6 +20,7 @@ use cronclave_core::node::job_problems::{JobProblem, Kind};
 use cronclave_core::node::problems::{Problem, Severity};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::verdict::Arrears;
 
 /// Number of groups that come before the failures of single jobs. More would hide those.
 const LEADING_GROUPS: usize = 2;
@@ -52,6 +53,8 @@ const THREATS: [(&str, &str); 5] = [
 pub(super) enum Status {
     Open,
     Acknowledged,
+    /// The job works again, but the work of a scheduled time is still undone.
+    NotMadeUp,
     Recovered,
 }
 
@@ -77,6 +80,7 @@ impl<'a> Member<'a> {
 
     pub(super) fn status(&self) -> Status {
         match (self.problem.recovered_at, self.note) {
+            (Some(_), _) if self.problem.arrears.count > 0 => Status::NotMadeUp,
             (Some(_), _) => Status::Recovered,
             (None, Some(_)) => Status::Acknowledged,
             (None, None) => Status::Open,
@@ -104,6 +108,11 @@ impl<'a> Group<'a> {
 
     pub(super) fn nodes(&self) -> BTreeSet<&'a NodeName> {
         self.0.iter().filter_map(|it| it.problem.node.as_ref()).collect()
+    }
+
+    /// Returns what has become of the scheduled times of all its jobs.
+    pub(super) fn arrears(&self) -> Arrears {
+        self.0.iter().map(|it| it.problem.arrears).reduce(Arrears::and).unwrap_or_default()
     }
 
     /// Returns when the first of the problems began, and when the last one occurred.

@@ -122,6 +122,8 @@ struct GroupView {
     jobs_total: usize,
     /// Names of the first 100 nodes on which the problems last occurred.
     nodes: Vec<String>,
+    /// Whether the scheduled times of all its jobs are made up, in words.
+    scheduled_times: Option<String>,
     /// The problem of the first job. The others have the same kind and acknowledgement.
     example: JobProblemView,
 }
@@ -151,6 +153,7 @@ impl GroupView {
             jobs: group.jobs().take(NAMES_MAX).map(ToString::to_string).collect(),
             jobs_total: count,
             nodes: nodes.iter().take(NAMES_MAX).map(ToString::to_string).collect(),
+            scheduled_times: group.arrears().text(),
             example: JobProblemView::new(state, group.example()),
         }
     }
@@ -176,6 +179,12 @@ struct JobProblemView {
     count: u64,
     /// The time at which a run went well again; `null` if none has.
     recovered_at: Option<String>,
+    /// Number of scheduled times of the last 7 days with this problem that are not made up.
+    not_made_up: u64,
+    /// None of those is before this time; `null` if there is none.
+    not_made_up_since: Option<String>,
+    /// Whether the scheduled times are made up, in words; `null` if none had the problem.
+    scheduled_times: Option<String>,
     /// The last execution with the problem.
     execution: Option<String>,
     /// The node of that execution.
@@ -207,6 +216,9 @@ impl JobProblemView {
             last_at: problem.last_at.to_string(),
             count: problem.count,
             recovered_at: problem.recovered_at.map(|at| at.to_string()),
+            not_made_up: problem.arrears.count,
+            not_made_up_since: problem.arrears.since.map(|at| at.to_string()),
+            scheduled_times: problem.arrears.text(),
             execution: problem.execution.map(|id| id.to_string()),
             node: problem.node.as_ref().map(ToString::to_string),
             exit_code: problem.exit_code,

@@ -17,6 +17,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::level::Level;
 use cronclave_core::values;
 use cronclave_formats::json;
+use cronclave_scheduler::verdict::Arrears;
 use schemars::JsonSchema;
 use serde_json::{Map, Value};
 
@@ -88,7 +89,7 @@ impl Given {
         asked: &ApiCall,
         state: &State,
         job: &Job,
-    ) -> Result<(RunOptions, Option<&'static str>), ApiError> {
+    ) -> Result<(RunOptions, Option<String>), ApiError> {
         let Self { mut options, unread } = self;
         if let Some(text) = unread.filter(|_| !job.spec.rules().params.is_empty()) {
             return Err(ApiError::Payload(text));
@@ -113,14 +114,22 @@ impl Given {
                 return Err(needs_upgrade("a run with params or for"));
             }
             let text = "Idempotency-Key has no effect until all servers have version 0.5.0";
-            let warning = (!std::mem::take(&mut options.id).is_empty()).then_some(text);
+            let warning = (!std::mem::take(&mut options.id).is_empty()).then(|| text.to_owned());
             return Ok((options, warning));
         }
         if let Some(earlier) = earlier {
             keep_values(&mut options, &earlier, (state, job), asked);
         }
-        Ok((checked(options, job).await?, None))
+        let warning = if options.time.is_empty() { left_undone(state, job) } else { None };
+        Ok((checked(options, job).await?, warning))
     }
+}
+
+/// Returns the warning for a run for the present moment, if earlier times of its job are undone.
+fn left_undone(state: &State, job: &Job) -> Option<String> {
+    let all = state.problems_of(&job.spec.name).iter().map(|it| it.arrears);
+    let arrears = all.reduce(Arrears::and).filter(|it| it.count > 0 && !job.spec.is_child())?;
+    Some(format!("this run is for now, and {}: use cronclave rerun, or --for", arrears.text()?))
 }
 
 /// Checks the settings and parameters of a run on another thread, so that the leader need not.

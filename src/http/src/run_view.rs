@@ -1,6 +1,8 @@
 //! A run with its steps and executions, as the API shows it: [`RunView`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use cronclave_scheduler::verdict::decisive_execution;
+
+use std::collections::BTreeMap;
 
 use chrono::Timelike;
 use cronclave_core::jobs::execution::{Execution, Outcome};
@@ -48,12 +50,27 @@ pub(super) struct RunView<'a> {
     revision: u64,
     /// 1, and one more for each repeat.
     round: u32,
+    /// The results of the rounds before that one, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    earlier_rounds: Vec<RoundView>,
     /// The backfill that has created the run.
     backfill: Option<String>,
     /// The steps of a workflow, in the order of its file. Empty until the run begins.
     steps: Vec<StepView<'a>>,
     /// The executions that belong to no step, oldest first.
     executions: Vec<ExecutionView<'a>>,
+}
+
+/// A round of a run that another one has followed.
+#[derive(JsonSchema, Serialize)]
+#[schemars(rename = "EarlierRound")]
+struct RoundView {
+    /// How the round ended.
+    outcome: &'static str,
+    /// The beginning of its reason.
+    reason: String,
+    /// When it ended.
+    finished_at: Option<String>,
 }
 
 /// A step in a run.
@@ -118,7 +135,7 @@ impl<'a> RunView<'a> {
         let record = &*run.record;
         let own: Vec<&Execution> =
             run.all().map(|row| &**row).filter(|row| row.course.step.is_none()).collect();
-        let decisive = decisive(&own).unwrap_or(record);
+        let decisive = decisive_execution(&own).unwrap_or(record);
         let started_at = own.iter().filter_map(|row| row.started_at).min();
         let outcome = match decisive.outcome {
             Outcome::Claimed
@@ -155,22 +172,20 @@ impl<'a> RunView<'a> {
             params: params_of(record).map_or_else(|| json!({}), as_json),
             revision: record.revision.0,
             round: workflow.map_or(1, |it| it.round),
+            earlier_rounds: record
+                .earlier_rounds()
+                .iter()
+                .map(|it| RoundView {
+                    outcome: it.outcome.as_str(),
+                    reason: it.reason.clone(),
+                    finished_at: it.finished_at.map(|at| at.to_string()),
+                })
+                .collect(),
             backfill: record.backfill().map(|id| id.to_string()),
             steps: workflow.map(|it| steps(it, run)).unwrap_or_default(),
             executions: own.into_iter().map(ExecutionView::from).collect(),
         }
     }
-}
-
-/// Returns the execution that gives a run its outcome: of the last attempts on its nodes, one that
-/// has not ended, else one that has not succeeded.
-fn decisive<'a>(own: &[&'a Execution]) -> Option<&'a Execution> {
-    let retried: BTreeSet<_> =
-        own.iter().filter(|row| row.attempt > 1).filter_map(|row| row.course.after).collect();
-    let last = own.iter().copied().filter(|row| !retried.contains(&row.id));
-    last.min_by_key(|row| {
-        (!row.outcome.is_open(), row.outcome == Outcome::Succeeded || row.is_spare())
-    })
 }
 
 fn steps<'a>(workflow: &'a WorkflowRun, run: &'a Run) -> Vec<StepView<'a>> {

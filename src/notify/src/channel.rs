@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cronclave_core::executors::secret_refs;
-use cronclave_core::jobs::notifications::{Notice, Occasion};
+use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_net::url::{below, escape};
 use serde_json::{Value, json};
 
@@ -140,7 +140,7 @@ pub(super) fn messages(
     notices: &[Arc<Notice>],
 ) -> Vec<Vec<Arc<Notice>>> {
     let has_address = settings.get("to").is_some_and(|to| !to.trim().is_empty());
-    let is_monitor = matches!(channel, "pagerduty" | "opsgenie" | "healthchecks" | "cronitor");
+    let is_monitor = Notify::is_monitor(channel);
     let of: fn(&Notice) -> &str = match channel {
         MAIL if !has_address => |notice| &notice.owner_email,
         _ if is_monitor => |notice| notice.job.as_str(),

@@ -22,6 +22,7 @@ pub fn fuzz_template(bytes: &[u8]) {
         node: "n2".to_owned(),
         reason: "exit code 3".to_owned(),
         owner_email: String::new(),
+        event: None,
     };
     let message = Message::new("n1", &[Arc::new(notice)], text.to_string());
     for error in [check(&text).err(), message.fill(&text).err()].into_iter().flatten() {

@@ -290,7 +290,8 @@ impl Message {
 }
 
 fn id_of(notice: &Notice) -> String {
-    format!("{}/{}", notice.execution, notice.occasion)
+    let (event, occasion) = notice.id();
+    format!("{event}/{occasion}")
 }
 
 /// Checks a template by rendering it for an example of each event.
@@ -307,6 +308,7 @@ pub fn check(template: &str) -> Result<(), String> {
             node: text(),
             reason: text(),
             owner_email: text(),
+            event: None,
         };
         let message = Message::new("example", &[Arc::new(notice)], text());
         render(template, message.fields(), message.style)?;

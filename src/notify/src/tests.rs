@@ -36,6 +36,7 @@ fn notice(job: &str, occasion: Occasion, reason: &str) -> Arc<Notice> {
         node: "n2".to_owned(),
         reason: reason.to_owned(),
         owner_email: format!("{job}@example.com"),
+        event: None,
     })
 }
 

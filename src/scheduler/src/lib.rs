@@ -16,6 +16,7 @@ macro_rules! changed {
 
 pub mod dispatch;
 pub mod state;
+pub mod verdict;
 pub mod view;
 
 use cronclave_base::{codec, collections, planted, time};

@@ -28,6 +28,7 @@ use super::known_failures::KnownFailure;
 use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, OpId, Start};
 use super::promises::Requests;
 use super::promises::runs::Runs;
+use super::promises::verdicts::Verdicts;
 use super::runs::clock_changes::ClockChanges;
 use super::runs::retention::Retention;
 use super::setup::Setup;
@@ -114,6 +115,7 @@ pub struct Checkers {
     promises: Promises,
     requests: Requests,
     runs: Runs,
+    verdicts: Verdicts,
     owners: Owners,
     views: Views,
     event_streams: EventStreams,
@@ -167,6 +169,7 @@ impl Checkers {
             promises: Promises::new(),
             requests: Requests::new(),
             runs: Runs::new(),
+            verdicts: Verdicts::new(),
             owners: Owners::new(),
             views: Views::new(),
             event_streams: EventStreams::new(),
@@ -453,6 +456,7 @@ impl Checkers {
                 self.execution_lists.verdict(judge),
                 self.requests.verdict(judge),
                 self.runs.verdict(judge),
+                self.verdicts.verdict(judge),
                 self.views.verdict(judge),
                 self.event_streams.verdict(judge),
                 self.step_runs.verdict(judge),
@@ -526,6 +530,7 @@ impl Checkers {
         if let Some(node) = node.filter(|_| self.has_log()) {
             self.teams.on_launch(&mut self.judge, spec, node.name.as_str());
             self.step_runs.on_launch(&mut self.judge, spec);
+            self.verdicts.on_launch(&mut self.judge, spec);
         }
     }
 

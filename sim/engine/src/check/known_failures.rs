@@ -9,8 +9,6 @@
 pub enum KnownFailure {
     /// A restore leaves out jobs of a team whose quota was lowered below their number.
     RestoreDropsJobsOverQuota,
-    /// Two events of a backfill, or of two rounds of a run, give notifications with the same id.
-    NotificationsShareAnId,
     /// An undo brings a shared job back, but not the jobs of other teams that followed it.
     UndoLeavesOtherTeamBroken,
     /// `concurrency` does not count a lost execution whose node is back and still runs it.
@@ -31,22 +29,14 @@ pub enum KnownFailure {
     QuotaRefusesSmallerSet,
     /// A job that is renamed out of its team gets the rights of its node.
     RenameLiftsConfinement,
-    /// A rerun overwrites the record of its run.
-    RerunErasesResult,
-    /// With `concurrency: replace`, a run for an old time cancels the run for a later one.
-    RerunReplacesNewerRun,
     /// A rerun repeats an undone step, and keeps the steps that have read its old results.
     RerunKeepsStaleStep,
     /// A rerun keeps the approval of a step whose command has changed.
     ApprovalCoversOtherCommand,
     /// A lost step stays failed when its success arrives.
     LateSuccessOfStepIsIgnored,
-    /// A successful backfill resets the count of `pause_after_failures`.
-    BackfillResetsFailures,
     /// A backfill does not wait for its children, so `concurrency: forbid` skips them.
     BackfillDropsChild,
-    /// A run for an old time counts for a later run of a job with independent parents.
-    OldRunOpensLaterJoin,
     /// With `may_fail`, one failed item discards the results of the others.
     FailedItemLosesAllResults,
     /// A change that unshares a job and edits its child is refused as if the child had changed.

@@ -12,6 +12,7 @@
 //! | `durability`, `linearizability` | an answer to a client that contradicts the log |
 //! | `requests` | a request without a lasting effect; a refusal without a cause |
 //! | `runs` | a live process that does not count; a stranded run; a harmful rerun or backfill |
+//! | `verdicts` | a report, an overview or a status that a rerun makes wrong; a gap in periods |
 //! | `lists of executions` | a list that is out of date, or that was never right |
 //! | `what clients have done` | an audit log with a wrong, missing or repeated record |
 //! | `run ledger` | a run that starts twice, too early or never; a lost scheduled time or result |

@@ -33,6 +33,9 @@ const ALERTS: [Alert<'static>; ALERTS_MAX] = {
     ]
 };
 
+/// The one of these rules that goes to a pager.
+const PAGER: usize = 2;
+
 /// How often in a million seconds one of these rules is saved again or deleted.
 const CHANGED_PPM: u32 = 20_000;
 
@@ -81,7 +84,7 @@ impl Sim {
                 on: on.to_vec(),
                 jobs: texts(jobs),
                 labels: texts(labels),
-                channel: "webhook".to_owned(),
+                channel: if number == PAGER { "pagerduty" } else { "webhook" }.to_owned(),
                 settings: StringMap::default(),
                 gap: Duration::from_secs(gap),
             };

@@ -9,7 +9,7 @@ use super::error::HistoryError;
 use super::tables::{
     BareRow, ENDS, JobRecord, ROWS, end_of, id_of, key_of, keys_of, read_sort_value,
 };
-use super::{Store, step_index};
+use super::{Store, rerun_index, step_index};
 use crate::history::query::{Page, Sort};
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX};
@@ -34,12 +34,15 @@ impl Store {
     ) -> Result<Page, HistoryError> {
         let matches = |record: &Execution| {
             record.course.step.is_none()
-                && record.time() <= to
-                && record.span.map_or(record.time(), |span| span.last) >= from
+                && record
+                    .times()
+                    .any(|time| time <= to && record.span.map_or(time, |span| span.last) >= from)
         };
         let mut page = Page::default();
         page.scan.complete_from = self.complete_from(txn, job)?;
         if let Some(job) = job {
+            page.scan.reruns_from =
+                rerun_index::complete_from(txn, job.number, self.limits.rows_per_job)?;
             let (start, end) = keys_of(job).into_inner();
             let start = after.map_or(Bound::Included(start), |id| Bound::Excluded(key_of(job, id)));
             let table = txn.open_table(ROWS)?;
@@ -78,8 +81,9 @@ impl Store {
             from = from.min(self.meta.newest - self.limits.age);
         }
         if let Some(job) = job
-            && job.rows.saturating_sub(step_index::count(txn, job.number)?)
-                >= self.limits.rows_per_job
+            && job.rows.saturating_sub(
+                step_index::count(txn, job.number)? + rerun_index::count(txn, job.number)?,
+            ) >= self.limits.rows_per_job
             && let Some((key, value)) =
                 txn.open_table(ROWS)?.range(keys_of(job))?.next().transpose()?
         {

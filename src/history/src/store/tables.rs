@@ -8,6 +8,7 @@
 //! | `outputs` | the same | the output, if it is not empty |
 //! | `ends` | the end of the execution, then the same | nothing |
 //! | `steps`, `step_counts` | see `step_index` | |
+//! | `reruns`, `rerun_counts` | see `rerun_index` | |
 //!
 //! A value in `rows` begins with a checksum of the rest. The sort keys follow, then the length and
 //! the checksum of the output, and then the record as [`codec::value`] writes it. So records can be

@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
 use super::page::read_output;
+use super::rerun_index::{RERUN_COUNTS, RERUNS};
 use super::step_index::{STEP_COUNTS, STEPS};
 use super::tables::{BareRow, ENDS, JOBS, JobRecord, Meta, OUTPUTS, ROWS, keys_of};
 use super::writer::Writer;
@@ -118,6 +119,8 @@ impl Store {
         txn.delete_table(ENDS)?;
         txn.delete_table(STEPS)?;
         txn.delete_table(STEP_COUNTS)?;
+        txn.delete_table(RERUNS)?;
+        txn.delete_table(RERUN_COUNTS)?;
         AuditTables::clear(&txn)?;
         let meta = Meta { job_next: self.meta.job_next, ..Meta::default() };
         let writer = Writer::open(&txn, self.limits, meta)?;

@@ -7,6 +7,7 @@ use redb::{ReadableTable, Table, WriteTransaction};
 
 use super::audit_log::AuditTables;
 use super::error::HistoryError;
+use super::rerun_index::RerunIndex;
 use super::step_index::StepIndex;
 use super::tables::{
     BareRow, ENDS, EndKey, JOBS, JobRecord, Meta, OUTPUTS, ROW_OVERHEAD, ROWS, RowKey, encode_row,
@@ -31,6 +32,7 @@ pub(super) struct Writer<'t> {
     outputs: Table<'t, RowKey, &'static [u8]>,
     ends: Table<'t, EndKey, ()>,
     steps: StepIndex<'t>,
+    reruns: RerunIndex<'t>,
     deeds: AuditTables<'t>,
     /// The records with the earliest end, the next one to delete last; empty until it is needed.
     oldest: Vec<EndKey>,
@@ -54,6 +56,7 @@ impl<'t> Writer<'t> {
             outputs: txn.open_table(OUTPUTS)?,
             ends: txn.open_table(ENDS)?,
             steps: StepIndex::open(txn)?,
+            reruns: RerunIndex::open(txn)?,
             deeds: AuditTables::open(txn)?,
             oldest: Vec::new(),
             none_before: i64::MIN,
@@ -111,6 +114,7 @@ impl<'t> Writer<'t> {
         if let Some(step) = &row.course.step {
             self.steps.set(step.run, key, true)?;
         }
+        self.reruns.set(row, key, true)?;
         if self.oldest.last().is_some_and(|oldest| end_of(row).as_micros() <= oldest.0) {
             self.oldest.clear();
         }
@@ -132,13 +136,7 @@ impl<'t> Writer<'t> {
         let making_up = weight(added, added.output.len()).div_ceil(ROW_OVERHEAD);
         let mut drops = DROPS_MAX + making_up;
         if job.rows > self.limits.rows_per_job {
-            let rows = job.rows.saturating_sub(self.steps.count(job.number)?);
-            let excess = rows.saturating_sub(self.limits.rows_per_job).min(drops);
-            drops -= excess;
-            for _ in 0..excess {
-                let Some(key) = self.oldest_run(job)? else { break };
-                self.drop_run(key)?;
-            }
+            drops -= self.drop_of_job(added, job, drops)?;
         }
         let oldest_kept = (end_of(added) - self.limits.age).as_micros();
         while drops > 0 && (self.none_before < oldest_kept || self.meta.bytes > self.limits.bytes) {
@@ -153,6 +151,32 @@ impl<'t> Writer<'t> {
             drops -= 1;
         }
         Ok(())
+    }
+
+    /// Deletes up to `most` records over the limits of one job, and returns their number. A regular
+    /// run takes the reruns that are older than itself with it.
+    fn drop_of_job(
+        &mut self,
+        added: &Execution,
+        job: JobRecord,
+        most: u64,
+    ) -> Result<u64, HistoryError> {
+        let runs = job.rows.saturating_sub(self.steps.count(job.number)?);
+        for dropped in 0..most {
+            let reruns = self.reruns.count(job.number)?;
+            let rows = runs.saturating_sub(dropped + reruns);
+            let excess = rows.saturating_sub(self.limits.rows_per_job);
+            let key = if excess > 0 {
+                self.oldest_run(job)?
+            } else if reruns > self.limits.rows_per_job {
+                self.reruns.earliest(key_of(job, added.id))?
+            } else {
+                None
+            };
+            let Some(key) = key else { return Ok(dropped) };
+            self.drop_run(key)?;
+        }
+        Ok(most)
     }
 
     /// Returns the first record of a job that does not belong to a step.
@@ -210,6 +234,7 @@ impl<'t> Writer<'t> {
         self.rows.retain_in(keys_of(job), |_, _| false)?;
         self.outputs.retain_in(keys_of(job), |_, _| false)?;
         self.steps.forget(job.number)?;
+        self.reruns.forget(job.number)?;
         self.jobs.remove(name.as_str())?;
         self.meta.rows = self.meta.rows.saturating_sub(job.rows);
         self.meta.bytes = self.meta.bytes.saturating_sub(job.bytes);
@@ -274,6 +299,7 @@ impl<'t> Writer<'t> {
         if let Some(step) = &row.execution.course.step {
             self.steps.set(step.run, key, false)?;
         }
+        self.reruns.set(&row.execution, key, false)?;
         self.meta.rows = self.meta.rows.saturating_sub(1);
         self.meta.bytes = self.meta.bytes.saturating_sub(row.weight());
         Ok(())

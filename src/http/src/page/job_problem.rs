@@ -3,6 +3,7 @@
 use cronclave_core::jobs::recent::Acknowledgement;
 use cronclave_core::node::job_problems::Kind;
 use cronclave_core::state::State;
+use cronclave_scheduler::verdict::Arrears;
 
 use super::formatting::{Moment, link};
 use crate::problem_groups::{Group, Member, line};
@@ -27,6 +28,8 @@ pub(super) struct Trouble {
     pub(super) since: Moment,
     pub(super) last: Moment,
     pub(super) recovered: Option<Moment>,
+    /// Whether the scheduled times with the problem are made up.
+    pub(super) arrears: Arrears,
     pub(super) node: Option<String>,
     pub(super) reason: String,
     /// The line of the output that names the error, or else the last one.
@@ -46,6 +49,11 @@ pub(super) fn acknowledged(it: &Acknowledgement) -> String {
 }
 
 impl Trouble {
+    /// Returns the first scheduled time that may not be made up.
+    pub(super) fn undone_since(&self) -> Option<Moment> {
+        self.arrears.since.map(Moment)
+    }
+
     /// Returns one row for all problems of a group.
     pub(super) fn of_group(state: &State, group: &Group<'_>) -> Self {
         let (example, members, nodes) = (group.example(), group.members(), group.nodes());
@@ -54,7 +62,7 @@ impl Trouble {
             let first = members.iter().take(NAMES_MAX);
             row.alike = first.map(|it| Self::new(state, it)).collect();
             (row.job_count, row.count, row.again) = (members.len(), 1, None);
-            row.since = Moment(group.period().0);
+            (row.since, row.arrears) = (Moment(group.period().0), group.arrears());
             if nodes.len() > 1 {
                 row.node = Some(format!("{} nodes", nodes.len()));
             }
@@ -88,6 +96,7 @@ impl Trouble {
             since: Moment(problem.since),
             last: Moment(problem.last_at),
             recovered: problem.recovered_at.map(Moment),
+            arrears: problem.arrears,
             node: problem.node.as_ref().map(ToString::to_string),
             reason: problem.reason.clone(),
             line: line(problem).to_owned(),

@@ -57,6 +57,8 @@ struct Now<'a> {
     known_problems: Vec<(&'a Problem, Option<String>)>,
     known: Vec<Trouble>,
     recovered: Vec<Trouble>,
+    /// The problems of jobs that work again, while the work of a scheduled time is undone.
+    undone: Vec<Trouble>,
     /// Number of problems of jobs that are not shown.
     left_out: usize,
     is_long: bool,
@@ -146,6 +148,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let backfills = state.backfills().filter(|it| !it.status.has_ended());
     let backfills = backfills.filter(|it| state.job(&it.plan.job).is_some());
     let (recovered, troubles): (_, Vec<_>) = all.partition(|it| it.recovered.is_some());
+    let (undone, recovered) = recovered.into_iter().partition(|it| it.arrears.count > 0);
     let (known, troubles) = troubles.into_iter().partition(|it| it.note.is_some());
     let note = |it: &Problem| state.acknowledgement(None, it.name, look.now);
     let noted = problems.iter().map(|it| (it, note(it).map(|note| acknowledged(note))));
@@ -168,6 +171,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         known_problems,
         known,
         recovered,
+        undone,
         left_out: groups.len().saturating_sub(shown),
         is_long,
         approvals: Approvals::among(&look, state.open()),

@@ -39,6 +39,8 @@ struct Shown {
     approvals: Approvals,
     /// The number of the round; 0 if no step has begun.
     round: u32,
+    /// The outcome and the reason of each round before it.
+    earlier_rounds: Vec<(&'static str, String)>,
     is_cancelled: bool,
     graph: Graph,
     steps: Vec<StepRow>,
@@ -221,6 +223,11 @@ pub(super) async fn show(
             params: params.map(|it| assignments(it, PARAM_LEN)).unwrap_or_default(),
             approvals: Approvals::among(&look, open.filter(|row| row.run() == id)),
             round: run.as_ref().map_or(0, |run| run.round),
+            earlier_rounds: record
+                .earlier_rounds()
+                .iter()
+                .map(|it| (it.outcome.as_str(), it.reason.clone()))
+                .collect(),
             is_cancelled: run.as_ref().is_some_and(|run| run.cancels > 0),
             graph: Graph::new(definition, labels.into_values()),
             steps,

@@ -194,4 +194,19 @@ pub struct Scan {
     pub complete_from: Option<Wall>,
     /// The value of `to` for the next page of [`Select::Latest`]; `None` on the last one.
     pub next_to: Option<Wall>,
+    /// The limits of the history may have deleted the job's reruns for times before this one.
+    #[doc(hidden)]
+    pub reruns_from: Option<Wall>,
+}
+
+impl Scan {
+    /// Returns what this page and the `later` one leave out together.
+    #[doc(hidden)]
+    pub fn and(self, later: Self) -> Self {
+        Self {
+            complete_from: self.complete_from.max(later.complete_from),
+            reruns_from: self.reruns_from.max(later.reruns_from),
+            ..later
+        }
+    }
 }

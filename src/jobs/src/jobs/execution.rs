@@ -10,6 +10,7 @@ use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision};
 use crate::jobs::late_times::Span;
 use crate::jobs::lineage::Lineage;
 use crate::jobs::options::Expect;
+pub use crate::jobs::outcome::Outcome;
 use crate::jobs::run_details::{InTurn, RunRequest, StepExecution};
 use crate::jobs::run_values::{Values, len_of};
 use crate::jobs::text_ends::{error_line, last_line};
@@ -152,6 +153,14 @@ pub struct ExecutionDetails {
     /// Whether it has its node, and still waits for free slots there.
     #[serde(default, rename = "awaits_slots@2")]
     pub awaits_slots: bool,
+    /// Whether it is a retry in a run that a client has started.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_manual_retry@2")]
+    pub is_manual_retry: bool,
+    /// Whether the history counts it among the reruns of its job, which have a limit of their own.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_kept_as_rerun@2")]
+    pub is_kept_as_rerun: bool,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because
@@ -226,52 +235,6 @@ pub struct Target {
     pub id: NodeId,
     /// The node's name.
     pub name: NodeName,
-}
-
-/// State or result of an execution.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Assigned to a node, which has not reported the start yet.
-    Claimed,
-    /// Started by its node.
-    Running,
-    /// Ended with success.
-    Succeeded,
-    /// Ended with an error, or could not be started.
-    Failed,
-    /// Deliberately not started, because of a rule.
-    Skipped,
-    /// Could not run in time.
-    Missed,
-    /// Assigned to a node that died. It may have run, and its result is unknown.
-    Lost,
-    /// Ended, or not started, because a client or a later run of the job asked for that.
-    Cancelled,
-    /// Has no node yet: it waits for a limit, an earlier run, the end of a pause or a matching
-    /// node, or it is a retry.
-    Waiting,
-}
-
-impl Outcome {
-    /// Returns the name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Claimed => "claimed",
-            Self::Running => "running",
-            Self::Succeeded => "succeeded",
-            Self::Failed => "failed",
-            Self::Skipped => "skipped",
-            Self::Missed => "missed",
-            Self::Lost => "lost",
-            Self::Cancelled => "cancelled",
-            Self::Waiting => "waiting",
-        }
-    }
-
-    /// Returns whether the execution has not ended.
-    pub fn is_open(self) -> bool {
-        matches!(self, Self::Claimed | Self::Running | Self::Waiting)
-    }
 }
 
 /// What an execution stands for.
@@ -380,7 +343,7 @@ impl Execution {
     /// Returns about how many bytes its parameters, its results and the progress of its steps have.
     pub fn values_len(&self) -> usize {
         let ExecutionDetails { request, results, workflow, step, .. } = &self.course;
-        request.as_ref().map_or(0, |it| len_of(&it.params) + len_of(&it.inputs))
+        request.as_ref().map_or(0, |it| it.weight())
             + results.as_deref().map_or(0, len_of)
             + step.as_ref().and_then(|it| it.item.as_ref()).map_or(0, |item| item.json().len())
             + workflow.as_ref().map_or(0, |run| run.weight())

@@ -280,6 +280,10 @@ pub struct Job {
     /// What its options need to know of its last runs.
     #[serde(default, rename = "recent@2")]
     pub recent: BoxedDefault<Recent>,
+    /// The scheduled time of the run that has set `status`. No rerun for an earlier one changes it.
+    #[doc(hidden)]
+    #[serde(default, rename = "status_time@2")]
+    pub status_time: Wall,
 }
 
 impl Job {
@@ -304,6 +308,7 @@ impl Job {
             late: BoxedDefault::default(),
             totals: BoxedDefault::default(),
             recent: BoxedDefault::default(),
+            status_time: Wall::EPOCH,
         }
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
@@ -21,15 +20,54 @@ pub struct Lineage {
     /// Empty in the execution history, which needs only the time, except in the run of a workflow.
     #[doc(hidden)]
     pub origins: Origins,
+    /// The purpose of the parent's run; of several, the greatest.
+    #[doc(hidden)]
+    #[serde(default, rename = "purpose@2")]
+    pub purpose: Purpose,
+    /// The times of the independent parents whose repairs the run follows.
+    #[doc(hidden)]
+    #[serde(default, rename = "also_for@2")]
+    pub also_for: Vec<Wall>,
 }
 
-constructor!(Lineage { time: Wall, origins: Origins });
+/// Why a run exists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// A scheduled time has come.
+    #[default]
+    Scheduled,
+    /// A client has asked for it, without a time.
+    Manual,
+    /// It is for a chosen time, or it is a further round of a run.
+    Rerun,
+    /// A rerun for the latest time of its job, which had not succeeded. Its end decides that.
+    Repair,
+}
+
+impl Purpose {
+    /// Returns whether it is any kind of rerun.
+    pub fn is_rerun(self) -> bool {
+        self >= Self::Rerun
+    }
+}
 
 impl Lineage {
+    #[doc(hidden)]
+    pub fn new(time: Wall, origins: Origins) -> Self {
+        Self { time, origins, ..Self::default() }
+    }
+
+    /// Returns a copy with other origins.
+    #[doc(hidden)]
+    pub fn with_origins(&self, origins: Origins) -> Self {
+        Self { origins, also_for: self.also_for.clone(), ..*self }
+    }
+
     /// Returns the lineage of a run of a first job.
     #[doc(hidden)]
     pub fn first(job: &JobName, run: ExecutionId, time: Wall) -> Self {
-        Self { time, origins: Origins::from([(job.clone(), run)]) }
+        Self::new(time, Origins::from([(job.clone(), run)]))
     }
 }
 

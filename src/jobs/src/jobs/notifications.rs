@@ -127,6 +127,18 @@ pub struct Notify {
 }
 
 impl Notify {
+    /// Returns whether the receiver has one alert for each job, which has to be resolved.
+    #[doc(hidden)]
+    pub fn is_pager(&self) -> bool {
+        matches!(&*self.channel, "pagerduty" | "opsgenie")
+    }
+
+    /// Returns whether the receivers of a channel take the last message for the state of its job.
+    #[doc(hidden)]
+    pub fn is_monitor(channel: &str) -> bool {
+        matches!(channel, "pagerduty" | "opsgenie" | "healthchecks" | "cronitor")
+    }
+
     /// Returns whether the rule applies to this job.
     pub fn covers(&self, spec: &JobSpec) -> bool {
         let is_named = |pattern: &String| matches(pattern, spec.name.as_str());
@@ -156,11 +168,15 @@ pub struct Notice {
     pub reason: String,
     /// Email address of the job's owner; may be empty.
     pub owner_email: String,
+    /// Identifies the notification in place of `execution`, if that can have its event again.
+    #[doc(hidden)]
+    #[serde(default, rename = "event@2")]
+    pub event: Option<ExecutionId>,
 }
 
 impl Notice {
-    /// Returns the execution and the event, which identify the notification.
+    /// Returns what identifies the notification: mostly its execution, and the event.
     pub fn id(&self) -> (ExecutionId, Occasion) {
-        (self.execution, self.occasion)
+        (self.event.unwrap_or(self.execution), self.occasion)
     }
 }

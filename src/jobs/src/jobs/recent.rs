@@ -24,11 +24,24 @@ pub struct Recent {
     pub failures: u32,
     /// At most one for each kind of problem. A recovery removes it.
     pub acknowledged: Vec<Arc<Acknowledgement>>,
+    /// For `concurrency`: when the last rerun ended. Runs that waited for it are not too late.
+    #[doc(hidden)]
+    #[serde(default, rename = "rerun_ended_at@2")]
+    pub rerun_ended_at: Option<Wall>,
+    /// The last schedules by which the job has run before its present one, oldest first.
+    #[doc(hidden)]
+    #[serde(default, rename = "schedules@2")]
+    pub schedules: Vec<Arc<FormerSchedule>>,
 }
 
 impl Nothing for Recent {
-    const NOTHING: &'static Self =
-        &Self { nodes: Vec::new(), failures: 0, acknowledged: Vec::new() };
+    const NOTHING: &'static Self = &Self {
+        nodes: Vec::new(),
+        failures: 0,
+        acknowledged: Vec::new(),
+        rerun_ended_at: None,
+        schedules: Vec::new(),
+    };
 }
 
 /// The note of somebody who has seen a problem.
@@ -71,4 +84,22 @@ impl fmt::Display for Acknowledge {
             Some(note) => write!(f, ": {note}"),
         }
     }
+}
+
+/// What gave a job its scheduled times after `since`, up to and including `until`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FormerSchedule {
+    /// When the job got it.
+    pub since: Wall,
+    /// When the job got another one.
+    pub until: Wall,
+    /// The job's field `schedule`.
+    pub schedule: String,
+    /// The job's field `timezone`.
+    pub timezone: String,
+    /// The names of the job's calendars.
+    pub calendars: Vec<String>,
+    /// The time from which `@every` counted.
+    pub anchor: Wall,
 }

@@ -4,7 +4,9 @@ use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, NodeName};
-use crate::jobs::run_values::{Datum, Values};
+use crate::jobs::options::Expect;
+use crate::jobs::outcome::Outcome;
+use crate::jobs::run_values::{Datum, Values, len_of};
 use crate::time::Wall;
 
 /// The time and the values with which a run was created. All its attempts share them.
@@ -21,6 +23,51 @@ pub struct RunRequest {
     pub backfill: Option<ExecutionId>,
     /// Whether no child jobs follow the run.
     pub is_without_children: bool,
+    /// The only nodes that the run is for; empty for all that its job has.
+    #[doc(hidden)]
+    #[serde(default, rename = "nodes@2")]
+    pub nodes: Vec<NodeName>,
+    /// The decision of a person that stands in for the run.
+    #[doc(hidden)]
+    #[serde(default, rename = "mark@2")]
+    pub mark: Option<Mark>,
+    /// The rounds of a workflow's run before the present one, oldest first.
+    #[doc(hidden)]
+    #[serde(default, rename = "earlier_rounds@2")]
+    pub earlier_rounds: Vec<EarlierRound>,
+    /// Whether its period follows from the present schedule, even if the job had another one then.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_by_present_schedule@2")]
+    pub is_by_present_schedule: bool,
+}
+
+/// The decision of a person that a scheduled time is done.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Mark {
+    /// The name of the client, or else its address.
+    pub by: String,
+    /// The person's note.
+    pub note: String,
+}
+
+constructor!(Mark { by: String, note: String });
+
+/// The result of a round of a workflow's run that another round has followed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EarlierRound {
+    /// How the round ended.
+    pub outcome: Outcome,
+    /// The beginning of its reason.
+    pub reason: String,
+    /// When it started.
+    pub started_at: Option<Wall>,
+    /// When it ended.
+    pub finished_at: Option<Wall>,
+    pub(crate) expect: Expect,
+    /// Its parameters, unless they are those of the next round.
+    pub(crate) params: Option<Values>,
 }
 
 impl RunRequest {
@@ -28,6 +75,15 @@ impl RunRequest {
     #[doc(hidden)]
     pub fn new(params: Values, inputs: Values) -> Self {
         Self { params, inputs, ..Self::default() }
+    }
+
+    /// Returns about how many bytes its values and texts have.
+    pub(crate) fn weight(&self) -> usize {
+        let of_round = |it: &EarlierRound| it.reason.len() + it.params.as_ref().map_or(0, len_of);
+        len_of(&self.params)
+            + len_of(&self.inputs)
+            + self.nodes.iter().map(|node| node.as_str().len()).sum::<usize>()
+            + self.earlier_rounds.iter().map(of_round).sum::<usize>()
     }
 }
 

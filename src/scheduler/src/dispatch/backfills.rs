@@ -1,26 +1,24 @@
 //! Finds the scheduled times that a backfill runs: [`plan`].
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::timing::{Schedules, parse_in};
 use crate::history::query::Page;
-use crate::id::ExecutionId;
 use crate::jobs::backfill::{
     AT_ONCE_MAX, Backfill, BackfillOptions, BackfillTimes, Redo, TIMES_MAX,
 };
-use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::{Concurrency, Job};
 use crate::state::State;
 use crate::time::{TICK, Wall};
+use crate::verdict::{Account, Accounts, Verdict};
 
 /// What the history knows about a scheduled time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Earlier {
-    /// The history does not reach back to it, so it may have run.
+    /// It has no record. Its work may have been done by another schedule, or in another cluster.
     Unknown,
-    /// It has not run: it was missed or skipped, or has no record.
+    /// It has not run: it was missed or skipped.
     NotRun,
     /// The job has run for this time, and not succeeded.
     Failed,
@@ -31,6 +29,17 @@ pub enum Earlier {
 }
 
 impl Earlier {
+    fn of(account: &Account) -> Self {
+        match account.verdict() {
+            Verdict::OnTime | Verdict::Late | Verdict::MadeUp => Self::Succeeded,
+            Verdict::Pending => Self::Active,
+            Verdict::Failed | Verdict::Lost | Verdict::Cancelled => Self::Failed,
+            _ if account.has_failure() => Self::Failed,
+            Verdict::Missed | Verdict::Skipped | Verdict::Disabled => Self::NotRun,
+            Verdict::Unknown => Self::Unknown,
+        }
+    }
+
     /// Returns the name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -84,18 +93,12 @@ pub fn plan(
         job.next.is_some_and(|next| time >= next && time > job.cursor)
             || job.late.spans.iter().any(|span| (span.first..=span.last).contains(&time))
     };
-    let since = history.iter().filter_map(|page| page.scan.complete_from).max();
-    let rows = history.iter().flat_map(|page| &page.rows).chain(state.open_of(job));
-    let known = known(&rows.map(|row| &**row).collect::<Vec<_>>());
+    let accounts = Accounts::of(history, state.open_of(job), options.params.clone());
     let mut schedules = Schedules::default();
     let next = schedules.unbounded(state, job).ok_or("the job has no schedule")?;
     let times = std::iter::successors(next(options.from - TICK), |time| next(*time));
-    let earlier = |time: Wall| match known.get(&time) {
-        _ if is_own(time) => Earlier::Active,
-        Some(earlier) => *earlier,
-        None if since.is_none_or(|since| since <= time) => Earlier::NotRun,
-        None => Earlier::Unknown,
-    };
+    let earlier =
+        |time| if is_own(time) { Earlier::Active } else { Earlier::of(&accounts.at(time)) };
     let times = times.take_while(|time| *time <= options.to).take(TIMES_MAX + 1);
     let all: Vec<(Wall, Earlier)> = times.map(|time| (time, earlier(time))).collect();
     if all.len() > TIMES_MAX {
@@ -153,38 +156,4 @@ fn check(state: &State, job: &Job, options: &BackfillOptions) -> Result<(), Stri
         return Ok(());
     };
     Err(why)
-}
-
-/// Returns the best result for each time that has a record.
-fn known(history: &[&Execution]) -> BTreeMap<Wall, Earlier> {
-    let rows = || history.iter().filter(|row| row.course.step.is_none());
-    let retried: BTreeSet<ExecutionId> =
-        rows().filter(|it| it.attempt > 1).filter_map(|it| it.course.after).collect();
-    let mut runs: BTreeMap<ExecutionId, (Wall, Earlier)> = BTreeMap::new();
-    for row in rows().filter(|row| !retried.contains(&row.id)) {
-        let own = match row.outcome {
-            Outcome::Claimed | Outcome::Running | Outcome::Waiting => Earlier::Active,
-            _ if row.is_spare() => Earlier::Succeeded,
-            Outcome::Succeeded => Earlier::Succeeded,
-            Outcome::Skipped | Outcome::Missed if row.course.workflow.is_none() => Earlier::NotRun,
-            Outcome::Failed
-            | Outcome::Lost
-            | Outcome::Cancelled
-            | Outcome::Skipped
-            | Outcome::Missed => Earlier::Failed,
-        };
-        // A run has succeeded only if it has on all its nodes.
-        let (_, all) = runs.entry(row.group).or_insert((row.time(), own));
-        *all = if own == Earlier::Active || *all == Earlier::Active {
-            Earlier::Active
-        } else {
-            own.min(*all)
-        };
-    }
-    let mut known = BTreeMap::new();
-    for (time, earlier) in runs.into_values() {
-        let best = known.entry(time).or_insert(earlier);
-        *best = earlier.max(*best);
-    }
-    known
 }

@@ -5,34 +5,37 @@
 //! | [`result`] | the report, as the API returns it |
 //! | `lifetimes` | the definitions that jobs had during the period, from the audit log |
 //! | `timetable` | the scheduled times that follow from these definitions |
-//! | `runs` | the verdict of one run, from its executions |
+//! | `runs` | the reasons and the lateness of runs; [`crate::verdict`] judges them |
 //! | `findings` | verdicts for ranges of time, of which later ones replace earlier ones |
-//! | `account` | the verdicts of one job, from its timetable, its records and the state |
+//! | `job_period` | the verdicts of one job, from its timetable, its records and the state |
 //! | `summary` | the counts, lines and notes of one job |
+//! | `times` | its single scheduled times with their accounts, for reruns |
 //!
 //! **Invariants**
 //! - A scheduled time without a record never counts as a success, and never as missed.
 //! - A report shows one state of the cluster, however long the history takes to read.
 //! - The work depends on the number of records and of days, and not on that of scheduled times.
 
-mod account;
 mod findings;
+mod job_period;
 mod lifetimes;
 pub mod result;
 mod runs;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod times;
 mod timetable;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::account::{Account, Records, Workflow};
+use self::job_period::{JobPeriod, Records, Workflow};
 use self::lifetimes::{Lifetime, Lifetimes};
 use self::result::{JobReport, Report, Verdict};
 use self::summary::Summary;
+pub use self::times::ScheduledTime;
 use crate::history::query::{Page, Select};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::Role;
@@ -152,6 +155,8 @@ pub struct Reporter {
     /// The finished jobs, each with its lifetime.
     jobs: Vec<(usize, JobReport)>,
     lines_left: usize,
+    /// The single times of the finished jobs, if they are wanted.
+    times: Option<Vec<ScheduledTime>>,
 }
 
 impl Reporter {
@@ -181,6 +186,7 @@ impl Reporter {
             workflow: None,
             jobs: Vec::new(),
             lines_left: LINES_MAX,
+            times: None,
         })
     }
 
@@ -212,7 +218,7 @@ impl Reporter {
             record.job_created == job.created && Some(record.id.claim) <= self.state.applied()
         });
         self.records.all.extend(stored.map(|record| (record.id, record)));
-        self.records.complete_from = self.records.complete_from.max(page.scan.complete_from);
+        self.records.scan = self.records.scan.and(page.scan);
         if self.records.all.len() > RECORDS_MAX {
             return Err(ReportError::TooManyRecords(job.spec.name.clone()));
         }
@@ -221,13 +227,12 @@ impl Reporter {
             return Ok(());
         }
         let period = self.options.from..=self.options.to;
-        let open = self
-            .state
-            .open_of(&job)
-            .filter(|record| record.course.step.is_none() && period.contains(&record.time()));
+        let open = self.state.open_of(&job).filter(|record| {
+            record.course.step.is_none() && record.times().any(|it| period.contains(&it))
+        });
         self.records.all.extend(open.map(|record| (record.id, Arc::clone(record))));
         self.tasks.pop();
-        self.account(&task)
+        self.finish_job(&task)
     }
 
     /// Lists the jobs to read. Deleted ones have no records, and are finished at once.
@@ -262,25 +267,40 @@ impl Reporter {
         tasks.sort_unstable_by(|a, b| b.cmp(a));
         tasks.dedup();
         self.tasks = tasks;
-        deleted.iter().try_for_each(|task| self.account(task))
+        deleted.iter().try_for_each(|task| self.finish_job(task))
     }
 
     /// Finishes a job whose records are read.
-    fn account(&mut self, task: &Task) -> Result<(), ReportError> {
+    fn finish_job(&mut self, task: &Task) -> Result<(), ReportError> {
         let at = task.child.unwrap_or(task.first);
         let (life, records) = (&self.lifetimes.all[at], std::mem::take(&mut self.records));
         let first = task.child.and(self.workflow.as_ref());
         let first = first.map(|workflow| (&self.lifetimes.all[task.first], workflow));
         let sources = (&self.state, &self.lifetimes, &self.options);
-        let mut account = Account::new(sources, life, first, &records);
+        let mut verdicts = JobPeriod::new(sources, life, first, &records);
         if self.options.selects(&life.spec) && life.begins_by(self.options.to) {
-            let summary = Summary { account: &mut account, lines_left: &mut self.lines_left };
+            let summary = Summary { verdicts: &mut verdicts, lines_left: &mut self.lines_left };
             self.jobs.push((at, summary.finish()?));
+            if let (Some(all), Some(_)) = (&mut self.times, &life.job) {
+                times::collect(&mut verdicts, all, LINES_MAX)?;
+            }
         }
         if task.child.is_none() && self.tasks.last().is_some_and(|next| next.first == at) {
-            self.workflow = Some(account.into_workflow(&records));
+            self.workflow = Some(verdicts.into_workflow(&records));
         }
         Ok(())
+    }
+
+    /// Makes the reporter keep each time whose verdict is in the details, before it reads anything.
+    #[doc(hidden)]
+    pub fn with_accounts(self) -> Self {
+        Self { times: Some(Vec::new()), ..self }
+    }
+
+    /// Returns the times that it has [kept](Self::with_accounts), job by job.
+    #[doc(hidden)]
+    pub fn into_accounts(self) -> Vec<ScheduledTime> {
+        self.times.unwrap_or_default()
     }
 
     /// Returns the report.

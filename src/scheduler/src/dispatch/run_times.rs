@@ -6,6 +6,7 @@ use chrono::{NaiveDate, NaiveTime};
 
 use super::timing::{Schedules, local_text, time_zone_of};
 use crate::executors::Quoted;
+use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
 use crate::jobs::run_details::RunTimes;
 use crate::schedule::Zone;
@@ -17,18 +18,58 @@ use crate::values;
 const LOOKS_BACK: Duration = Duration::from_secs(9 * 366 * 86_400);
 
 impl Schedules {
-    /// Returns the times of the run of `job` for `time`.
-    pub(crate) fn run_times(&mut self, state: &State, job: &Job, time: Wall) -> RunTimes {
+    /// Returns the times of the run of `record`.
+    pub(crate) fn run_times(&mut self, state: &State, job: &Job, record: &Execution) -> RunTimes {
+        let is_anew = record.course.request.as_ref().is_some_and(|it| it.is_by_present_schedule);
+        self.times_for(state, job, record.time(), is_anew)
+    }
+
+    /// Returns the times of a run for `time`. See [`Self::period_start`] for `is_anew`.
+    pub(super) fn times_for(
+        &mut self,
+        state: &State,
+        job: &Job,
+        time: Wall,
+        is_anew: bool,
+    ) -> RunTimes {
         let previous = match job.spec.is_child() {
-            false => self.before(state, job, time),
+            false => self.period_start(state, job, time, is_anew),
             true => {
                 let firsts = state.firsts_of(&job.spec.name);
                 let firsts = firsts.iter().filter_map(|name| state.job(name));
-                firsts.filter_map(|first| self.before(state, first, time)).max()
+                firsts.filter_map(|first| self.period_start(state, first, time, is_anew)).max()
             }
         };
         let text = |time| local_text(state, &job.spec, time);
         RunTimes::new(text(time), previous.map(text))
+    }
+
+    /// Returns the scheduled time before `time`, by the schedules that the job had then. A time
+    /// from before the last change follows the present schedule if it was no scheduled time, or if
+    /// the past is calculated `anew`.
+    fn period_start(&mut self, state: &State, job: &Job, time: Wall, anew: bool) -> Option<Wall> {
+        let (present, formers) = (self.before(state, job, time), &job.recent.schedules);
+        let Some(changed) = formers.last().map(|it| it.until.max(job.anchor)) else {
+            return present;
+        };
+        // The cache knows a schedule by the name and the revision of its job.
+        let before = |former, time| Self::default().before(state, &job.with_schedule(former), time);
+        let own = formers.iter().find(|it| it.since < time && time <= it.until);
+        let unbroken = match own {
+            Some(own) if !anew && before(own, time + TICK) == Some(time) => before(own, time),
+            None if time > changed
+                && present <= Some(changed)
+                && self.unbounded(state, job).is_some() =>
+            {
+                present
+            }
+            Some(_) | None => return present,
+        };
+        let mut earlier = formers.iter().rev().filter(|it| it.since < time);
+        let last = earlier.find_map(|former| {
+            before(former, time.min(former.until + TICK)).filter(|found| *found > former.since)
+        });
+        last.or(unbroken)
     }
 
     /// Returns the last time before `time` that the schedule and the calendars of `job` have. The

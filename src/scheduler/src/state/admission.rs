@@ -69,7 +69,8 @@ impl<'a> AdmissionView<'a> {
     }
 
     /// Decides about a new run by pauses, the concurrency policy, limits and quotas, in this order.
-    pub(crate) fn admit(&self, job: &Job) -> Admission {
+    /// `rerun_for` is its time if it is a rerun.
+    pub(crate) fn admit(&self, job: &Job, rerun_for: Option<Wall>) -> Admission {
         if let Some(pause) = self.pause(&job.spec) {
             return Admission::Skip(pause);
         }
@@ -79,9 +80,21 @@ impl<'a> AdmissionView<'a> {
             (_, Some(earlier)) if self.state.open_of(job).all(|it| it.backfill().is_some()) => {
                 Admission::Wait(earlier)
             }
+            (_, Some(earlier)) if self.waits_by_time(job, rerun_for) => Admission::Wait(earlier),
             (Concurrency::Forbid, Some(earlier)) => Admission::Skip(earlier),
             (Concurrency::Queue, Some(earlier)) => Admission::Wait(earlier),
             (Concurrency::Replace, Some(_)) => Admission::ReplaceEarlier,
+        }
+    }
+
+    /// Returns whether a new run waits, because its policy would let a rerun cost a later run.
+    fn waits_by_time(&self, job: &Job, rerun_for: Option<Wall>) -> bool {
+        let mut runs = self.state.open_of(job).filter(|it| it.course.step.is_none()).peekable();
+        match (job.spec.concurrency, rerun_for) {
+            _ if self.state.level() < Level::VERDICTS => false,
+            (Concurrency::Forbid, None) => runs.peek().is_some() && runs.all(|it| it.is_rerun()),
+            (Concurrency::Replace, Some(time)) => runs.any(|it| it.time() > time),
+            _ => false,
         }
     }
 
@@ -376,8 +389,9 @@ impl Deadline {
         let schedule = has_window.then(|| Schedule::parse_form(&spec.schedule, &spec.name));
         let window = schedule.and_then(|it| it.ok()?.grace());
         let grace = deadline(state, own, WaitKind::Scheduled { window }, default);
-        // Neither the turns of its nodes nor a backfill of its job make a run too late.
+        // Neither the turns of its nodes nor reruns of its job make a run too late.
         let is_excused = run.course.in_turn.is_some()
+            || job.recent.rerun_ended_at >= Some(run.due)
             || (spec.concurrency != Concurrency::Allow && state.backfill_of(&spec.name).is_some());
         let from = if is_excused { run.ready_at() } else { run.due };
         Self { grace, from, is_firm: !is_excused }

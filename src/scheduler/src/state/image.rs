@@ -41,6 +41,7 @@ use crate::state::writes::staged_parts::Staged;
 use crate::state::writes::write_dedup::ClientImage;
 use crate::state::{NodeRecord, State};
 use crate::time::Wall;
+use crate::verdict::recent::RecentAccounts;
 
 /// The fields of an [`Image`] before its jobs.
 type Head = (Option<LogIndex>, Wall, Option<ClusterId>, String, Vec<(NodeName, NodeRecord)>);
@@ -111,6 +112,8 @@ struct Image {
     acknowledged: Vec<Arc<Acknowledgement>>,
     #[serde(default, rename = "pass@2")]
     pass: Pass,
+    #[serde(default, rename = "accounts@2")]
+    accounts: Vec<(JobName, Arc<RecentAccounts>)>,
 }
 
 impl Image {
@@ -154,6 +157,7 @@ impl Image {
             known_nodes: state.known_nodes().cloned().collect(),
             acknowledged: alerts.acknowledged().clone(),
             pass: catalog.pass().clone(),
+            accounts: entries(alerts.accounts()),
         }
     }
 
@@ -192,6 +196,7 @@ impl Image {
         let reruns = (self.backfills, self.repeat_ended);
         state.flows.restore(self.joins, self.met, self.newest_runs, reruns);
         state.runs.restore_groups(self.groups);
+        state.alerts.restore_accounts(self.accounts);
         // The queue of a step depends on its run, which has a lower id.
         self.open.into_iter().for_each(|record| state.store_open(record));
         self.lost.into_iter().for_each(|record| state.store_lost(record));

@@ -158,6 +158,10 @@ impl Level {
     /// jobs of a large cluster in steps.
     pub(crate) const PASSES: Self = Self(9);
 
+    /// The first level at which a rerun erases nothing, and leaves the runs for later times alone.
+    #[doc(hidden)]
+    pub const VERDICTS: Self = Self(10);
+
     /// The first level at which a scheduled run has one deadline, whatever it waits for.
     pub(crate) const ONE_DEADLINE: Self = Self(10);
 

@@ -89,6 +89,7 @@ impl Checkers {
         self.transactions.on_entry(judge, (before, &made), entry);
         self.requests.on_entry(judge, (&self.model.actual, &made), entry);
         self.runs.on_entry(judge, (before, &made), (&entry.command, &self.availability));
+        self.verdicts.on_entry(judge, (before, &made), &entry.command);
         self.owners.on_entry(judge, (before, &made), entry);
         self.planned_runs.on_entry(judge, (before, &made), entry, (&self.model, &self.steps));
         let (command, world) = (&entry.command, (&self.model, &self.steps[..]));

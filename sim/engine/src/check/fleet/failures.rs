@@ -125,6 +125,7 @@ fn plain_outcome(entry: &Entry<'_>, record: &Execution) -> Option<Outcome> {
         && job.last_group.is_some_and(|run| run.succeeded + run.failed == 1)
         && record.node.is_some()
         && record.backfill().is_none()
+        && job.last_group.is_some_and(|run| run.id == record.group)
         && record.course.recovery.is_none()
         && entry.before.open_execution(record.id).is_some()
         && state.open_of(job).all(|other| other.group != record.group);

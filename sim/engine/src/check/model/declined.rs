@@ -12,6 +12,7 @@ use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
+use cronclave_core::state::level::Level;
 
 use super::executions::ExpectedExecution;
 use super::run_counts::{Days, Ends, Group, RunCounts};
@@ -59,7 +60,8 @@ impl Model {
             (*has_relatives && self.jobs.contains_key(job)) || self.executions.open_named(job) > 0
         });
         let is_beyond = |it: &&Arc<Execution>| {
-            let is_rerun = it.course.workflow.as_ref().is_some_and(|run| run.round > 1);
+            let is_rerun = it.course.workflow.as_ref().is_some_and(|run| run.round > 1)
+                || (it.is_rerun() && before.level() >= Level::VERDICTS);
             it.course.step.is_none()
                 && (is_rerun || it.backfill().is_some() || self.is_copied(it.id))
         };

@@ -35,6 +35,8 @@ pub(crate) struct KeptRecords {
     bytes: u64,
     /// The run of each record of a step. A run counts once, and is deleted with its steps.
     runs: BTreeMap<ExecutionId, ExecutionId>,
+    /// The scheduled time of each record of a rerun. These have the limit of a job for themselves.
+    reruns: BTreeMap<ExecutionId, Wall>,
     /// Number and size of the records after each entry that changed them.
     sizes: BTreeMap<LogIndex, (u64, u64)>,
     /// The entries that deleted a record (true), or brought it back with a corrected result.
@@ -97,11 +99,16 @@ impl KeptRecords {
         self.by_end.insert((end, row.id), (row.job.clone(), size));
         self.bytes += size;
         self.runs.extend(row.course.step.as_ref().map(|step| (row.id, step.run)));
+        if row.course.is_kept_as_rerun {
+            self.reruns.insert(row.id, row.time());
+        }
         if let Some(deletions) = self.deletions.get_mut(&row.id) {
             deletions.push((index, false));
         }
         for _ in 0..DELETED_MAX + size.div_ceil(OVERHEAD) {
-            let Some((job, id, bound)) = self.excess(limits, &row.job, end) else { break };
+            let Some((job, id, bound)) = self.excess(limits, (&row.job, row.id), end) else {
+                break;
+            };
             let own = &self.by_job[&job];
             let run = *self.runs.get(&id).filter(|run| own.contains_key(run)).unwrap_or(&id);
             let steps = own.keys().filter(|it| self.runs.get(it) == Some(&run));
@@ -113,19 +120,25 @@ impl KeptRecords {
         }
     }
 
-    /// Returns the next record to delete after an execution of `job` has ended at `now`.
+    /// Returns the next record to delete after the execution `added` of `job` has ended at `now`.
     fn excess(
         &self,
         limits: Limits,
-        job: &JobName,
+        (job, added): (&JobName, ExecutionId),
         now: Wall,
     ) -> Option<(JobName, ExecutionId, Bound)> {
         let own = self.by_job.get(job)?;
-        let mut runs = own.keys().filter(|id| !self.runs.contains_key(id));
-        if own.len() as u64 > limits.rows_per_job
-            && runs.clone().count() as u64 > limits.rows_per_job
-        {
-            return Some((job.clone(), *runs.next()?, Bound::Rows));
+        if own.len() as u64 > limits.rows_per_job {
+            let mut runs = own.keys().filter(|id| !self.runs.contains_key(id));
+            let (reruns, regular): (Vec<&ExecutionId>, Vec<_>) =
+                runs.clone().partition(|id| self.reruns.contains_key(id));
+            if regular.len() as u64 > limits.rows_per_job {
+                return Some((job.clone(), *runs.next()?, Bound::Rows));
+            }
+            if reruns.len() as u64 > limits.rows_per_job {
+                let others = reruns.into_iter().filter(|id| **id != added);
+                return Some((job.clone(), *others.min_by_key(|id| self.reruns[id])?, Bound::Rows));
+            }
         }
         let ((end, id), (job, _)) = self.by_end.first_key_value()?;
         let is_old = now.saturating_since(*end) > limits.age;

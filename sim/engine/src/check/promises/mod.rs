@@ -10,10 +10,13 @@
 //! | `writes` | the promise of each write: its effect, and the causes for a refusal |
 //! | `facts` | for how long an effect lasts |
 //! | `runs` | the checker `runs`: what holds for runs whatever clients request |
+//! | `verdicts`, `periods` | the checker `verdicts`: what holds for each scheduled time |
 
 mod answers;
 mod facts;
+mod periods;
 pub(crate) mod runs;
+pub(crate) mod verdicts;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

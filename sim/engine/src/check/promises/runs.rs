@@ -12,6 +12,7 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::{ended, suits};
@@ -134,6 +135,11 @@ impl Case<'_> {
         });
     }
 
+    /// Returns whether the cluster tells reruns from other runs.
+    fn has_verdicts(&self) -> bool {
+        self.before.level() >= Level::VERDICTS
+    }
+
     /// Returns the record of a live process, unless it is lost and its node is still away.
     fn reachable(&self, id: ExecutionId) -> Option<Arc<Execution>> {
         let record = self.before.open_execution(id).or(self.runs.ended.get(&id))?;
@@ -166,13 +172,11 @@ impl Case<'_> {
                 let mut later =
                     before.open_of(job).filter(|it| it.time() > new.time() && !is_cancelled(it));
                 let cancels = later.any(|it| after.find(it.id).is_some_and(|it| is_cancelled(it)));
-                let replaces =
-                    job.spec.concurrency == Concurrency::Replace && new.backfill().is_none();
                 self.never(
-                    cancels,
+                    cancels && self.has_verdicts(),
                     new,
                     "cancels a run for a later time",
-                    replaces.then_some(RerunReplacesNewerRun),
+                    None,
                 );
             }
             if let (Some(earlier), Some(next)) = (earlier, &new.course.workflow) {
@@ -323,13 +327,14 @@ impl Case<'_> {
     fn on_end(&mut self, record: &Arc<Execution>) {
         let (before, after) = (self.before, self.after);
         let earlier = self.runs.ended.insert(record.id, Arc::clone(record)).map(|it| it.outcome);
-        let erases = earlier.is_some_and(|it| it != Outcome::Lost && it != record.outcome);
+        let kept = record.earlier_rounds().last().map_or(record.outcome, |it| it.outcome);
+        let erases = earlier.is_some_and(|it| ![Outcome::Lost, record.outcome, kept].contains(&it));
         let is_rerun = record.course.workflow.as_ref().is_some_and(|it| it.round > 1);
         self.never(
-            erases,
+            erases && (!is_rerun || self.has_verdicts()),
             record,
             "loses its earlier result",
-            is_rerun.then_some(RerunErasesResult),
+            None,
         );
         if let Some(run) = &record.course.workflow {
             let loses = run.iter().enumerate().any(|(at, (step, it))| {
@@ -388,12 +393,11 @@ impl Case<'_> {
             };
             let counts =
                 failures(before).zip(failures(after.state)).filter(|(old, new)| old != new);
-            let known = counts.is_some_and(|(_, new)| new == 0).then_some(BackfillResetsFailures);
             self.never(
-                counts.is_some(),
+                counts.is_some_and(|(_, new)| new > 0 || self.has_verdicts()),
                 record,
                 "is a backfill, but changes the failures in a row",
-                known,
+                None,
             );
         } else if record.trigger == Trigger::Parent && record.outcome == Outcome::Skipped {
             let parent = record.course.after.and_then(|it| self.runs.ended.get(&it));
@@ -424,6 +428,13 @@ impl Case<'_> {
         let since = newest(child.job.clone())
             .find(|it| it.trigger == Trigger::Parent && it.node.is_some())
             .map(|it| it.due);
+        // A run that makes up for the last time of its job is what the child has waited for.
+        let is_outdated = |run: &Execution| {
+            let earlier = newest(run.job.clone()).filter(|it| it.finished_at < run.finished_at);
+            let last =
+                earlier.filter(|it| it.trigger == Trigger::Schedule && it.started_at.is_some());
+            last.max_by_key(|it| it.finished_at).is_some_and(|it| it.due > run.time())
+        };
         let is_early = job.spec.rules().parents.iter().any(|parent| {
             let mut runs = newest(parent.clone()).filter(|it| it.finished_at >= since).peekable();
             runs.peek().is_some()
@@ -431,13 +442,14 @@ impl Case<'_> {
                     it.trigger == Trigger::Manual
                         && it.course.lineage.is_none()
                         && it.time() < it.due.min(child.time())
+                        && is_outdated(it)
                 })
         });
         self.never(
-            is_early,
+            is_early && self.has_verdicts(),
             child,
             "follows a parent's run for an older time",
-            Some(OldRunOpensLaterJoin),
+            None,
         );
     }
 

@@ -30,6 +30,8 @@ pub(crate) struct Happening {
 pub(crate) struct Happenings {
     /// The last ended run of each job, and whether it succeeded.
     over: BTreeMap<JobName, (ExecutionId, bool)>,
+    /// The last attempts that have not succeeded, by their runs and their first lost attempts.
+    failures: BTreeMap<ExecutionId, BTreeMap<ExecutionId, (ExecutionId, Outcome)>>,
 }
 
 impl Happenings {
@@ -40,6 +42,9 @@ impl Happenings {
         command: &Command,
         (model, steps): (&Model, &[Step]),
     ) -> Vec<Happening> {
+        if before.level() >= Level::VERDICTS {
+            self.note_failures(applied);
+        }
         let mut all = self.ends(before, model, steps);
         let job_of = |id| {
             let row = model.executions.get(id).filter(|row| row.is_of(&model.jobs));
@@ -98,6 +103,40 @@ impl Happenings {
         all
     }
 
+    fn note_failures(&mut self, applied: &AppliedEntry<'_>) {
+        for change in applied.changes {
+            let Change::Put(row) = change else { continue };
+            let is_good =
+                matches!(row.outcome, Outcome::Succeeded | Outcome::Skipped) || row.is_spare();
+            let run = self.failures.entry(row.group).or_default();
+            let known = run.get(&row.first_lost()).copied();
+            let is_unplaced =
+                row.node.is_none() && row.attempt > 1 && row.outcome == Outcome::Failed;
+            // Neither an older attempt nor a retry without a node says what has become of the work.
+            if is_good
+                || !known
+                    .is_some_and(|(id, it)| id > row.id || (it == Outcome::Lost && is_unplaced))
+            {
+                run.retain(|first, (id, _)| {
+                    *first != row.first_lost() && Some(*id) != row.course.after
+                });
+                run.extend((!is_good).then_some((row.first_lost(), (row.id, row.outcome))));
+            }
+        }
+    }
+
+    /// Returns the result of a run on all its nodes, if it is known.
+    fn outcome_of(&self, run: ExecutionId) -> Option<Outcome> {
+        let all = self.failures.get(&run)?;
+        let order = [Outcome::Failed, Outcome::Lost, Outcome::Cancelled];
+        Some(
+            order
+                .into_iter()
+                .find(|it| all.values().any(|own| own.1 == *it))
+                .unwrap_or(Outcome::Succeeded),
+        )
+    }
+
     /// Returns the ends of runs.
     fn ends(&mut self, before: &State, model: &Model, steps: &[Step]) -> Vec<Happening> {
         use Occasion::{Failure, Lost, Paused, Recovery, Success};
@@ -133,15 +172,16 @@ impl Happenings {
                 // An older cluster announces the failure again.
                 all.push(Happening { execution: *id, job: None, occasions: &[Failure] });
             }
-            if is_known || row.outcome == Outcome::Cancelled {
+            let outcome = self.outcome_of(row.group).unwrap_or(row.outcome);
+            if is_known || (outcome == Outcome::Cancelled && !is_paused) {
                 continue;
             }
             let occasions: &[Occasion] = match (is_good, was_bad) {
                 (true, true) => &[Recovery, Success],
                 (true, false) => &[Success],
-                (false, _) if is_paused && row.outcome == Outcome::Lost => &[Paused, Lost, Failure],
+                (false, _) if is_paused && outcome == Outcome::Lost => &[Paused, Lost, Failure],
                 (false, _) if is_paused => &[Paused, Failure],
-                (false, _) if row.outcome == Outcome::Lost => &[Lost, Failure],
+                (false, _) if outcome == Outcome::Lost => &[Lost, Failure],
                 (false, _) => &[Failure],
             };
             all.push(Happening { execution: *id, job: Some(row.job.clone()), occasions });

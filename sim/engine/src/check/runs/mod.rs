@@ -29,6 +29,7 @@ pub(crate) mod ledger;
 pub(crate) mod ledger_end;
 pub(crate) mod next_run_times;
 pub(crate) mod notifications;
+mod open_alerts;
 pub(crate) mod planned_runs;
 pub(crate) mod promises;
 pub(crate) mod reasons;

@@ -17,13 +17,14 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::notifications::{Notice, Notify, Occasion};
 use cronclave_core::jobs::wildcard::matches;
 use cronclave_core::planted::stress::{Limit, limit};
+use cronclave_core::state::level::Level;
 
 use cronclave_core::state::command::{ClusterRule, Command};
 use cronclave_core::state::outlet::NotificationQueue;
-use cronclave_core::time::Mono;
+use cronclave_core::time::{Mono, Wall};
 
 use super::happenings::Happening;
-use crate::check::KnownFailure;
+use super::open_alerts::OpenAlerts;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::coverage::{Coverage, Situation};
 use crate::check::model::cluster_rules::has_label;
@@ -71,13 +72,19 @@ struct Deliveries {
     /// Those that may be sent and need not be: their job or rule was deleted, or they were dropped.
     optional: BTreeSet<Key>,
     sent: BTreeMap<Key, Sent>,
-    /// Those that a declined job has had for more than one event.
+    /// Those that stand for more than one event, as older levels have them.
     shared: BTreeSet<Key>,
     /// The times at which the rule was changed while it had notifications.
     changes: Vec<Mono>,
+    alerts: OpenAlerts,
 }
 
 impl Deliveries {
+    fn expect(&mut self, key: Key, job: &JobName, at: Mono) {
+        self.due.insert(key, (job.clone(), at));
+        self.unsent.insert(key);
+    }
+
     fn is_settled(&self, key: &Key) -> bool {
         let is_over = |it: &Replies| it.accepted > 0 || it.is_rejected;
         self.sent.get(key).is_some_and(|sent| sent.replies.iter().all(is_over))
@@ -129,7 +136,23 @@ impl Notifications {
         for (name, old) in model.actual.before.outlets() {
             let deliveries = self.rules.entry(name.clone()).or_default();
             let new = applied.state.outlet(name).map(Arc::as_ref);
+            let added = new.map(|new| added_to(old, new, model.last_stamp)).unwrap_or_default();
+            let is_full =
+                new.is_some_and(|it| it.waiting.len() >= limit(Limit::QueuedNotices, QUEUED_MAX));
+            let states = (&model.actual.before, applied);
+            let resolving = deliveries.alerts.on_entry(
+                (judge, &mut self.count),
+                states,
+                new,
+                (&added, is_full),
+            );
+            resolving.iter().for_each(|it| deliveries.expect(it.id(), &it.job, judge.at));
             for Happening { execution, job, occasions } in happenings {
+                if occasions.contains(&Occasion::Success)
+                    && resolving.iter().any(|it| it.execution == *execution)
+                {
+                    continue;
+                }
                 let mut keys = occasions.iter().filter(|it| old.rule.on.contains(it));
                 let Some(job) = job.as_ref().and_then(|job| applied.state.job(job)) else {
                     deliveries.optional.extend(keys.map(|occasion| (*execution, *occasion)));
@@ -139,19 +162,14 @@ impl Notifications {
                     covers(&old.rule, &job.spec)
                         && reaches(&model.rules.teams, name, &job.spec.name)
                 }) {
-                    let key = (*execution, *occasion);
-                    deliveries.due.insert(key, (job.spec.name.clone(), judge.at));
-                    deliveries.unsent.insert(key);
+                    deliveries.expect((*execution, *occasion), &job.spec.name, judge.at);
                 }
             }
-            let added = new.into_iter().flat_map(|it| it.waiting.iter().rev());
-            let added = added.take_while(|it| {
-                it.at == model.last_stamp
-                    && !old.waiting.iter().rev().any(|known| Arc::ptr_eq(known, it))
-            });
-            for notice in added.filter(|it| model.declined.has(&it.job)) {
+            for notice in added.iter().filter(|it| model.declined.has(&it.job)) {
                 let key = notice.id();
-                if deliveries.due.contains_key(&key) || deliveries.sent.contains_key(&key) {
+                let is_known =
+                    deliveries.due.contains_key(&key) || deliveries.sent.contains_key(&key);
+                if is_known && applied.state.level() < Level::VERDICTS {
                     deliveries.shared.insert(key);
                 }
                 deliveries.due.entry(key).or_insert((notice.job.clone(), judge.at));
@@ -170,7 +188,6 @@ impl Notifications {
                 deliveries.take_lost(None);
                 continue;
             };
-            let is_full = new.waiting.len() >= limit(Limit::QueuedNotices, QUEUED_MAX);
             if is_saved || is_full || matches!(command, Command::Told { .. } | Command::Delivery(_))
             {
                 let lost = deliveries.take_lost(Some(new));
@@ -236,9 +253,7 @@ impl Notifications {
                 let causes = self.elections.iter().skip(1).chain(&deliveries.changes);
                 let most = 1 + unconfirmed + causes.filter(explains).count();
                 let count = replies.iter().map(|it| it.accepted).max().unwrap_or(0);
-                let known =
-                    deliveries.shared.contains(key).then_some(KnownFailure::NotificationsShareAnId);
-                self.count.check_known(judge, count <= most, known, || {
+                self.count.check(judge, count <= most || deliveries.shared.contains(key), || {
                     format!("a recipient of {name} got {key:?} of {job} {count} times, not {most}")
                 });
             }
@@ -248,6 +263,21 @@ impl Notifications {
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         self.count.verdict(judge)
     }
+}
+
+/// Returns the notifications that an entry with this stamp has added to a queue, the newest first.
+fn added_to<'a>(
+    old: &NotificationQueue,
+    new: &'a NotificationQueue,
+    stamp: Wall,
+) -> Vec<&'a Notice> {
+    let is_old = |it| old.waiting.iter().rev().any(|known| Arc::ptr_eq(known, it));
+    new.waiting
+        .iter()
+        .rev()
+        .take_while(|it| it.at == stamp && !is_old(*it))
+        .map(Arc::as_ref)
+        .collect()
 }
 
 /// Returns the name of the rule that a command saves or deletes.

@@ -202,7 +202,7 @@ impl Leader {
         let workflow = execution.course.step.as_ref().and_then(|step| state.workflow_run(step.run));
         let times = match workflow {
             Some(run) => run.times.clone(),
-            None => self.schedules.run_times(state, job, execution.time()),
+            None => self.schedules.run_times(state, job, execution),
         };
         let run = run_context::of(state, (&job.spec, execution), &times, &config)?;
         old_levels::check_steps(view, || {

@@ -242,7 +242,7 @@ impl Leader {
             .then(|| deadline.reason(&"its turn came too late"))
             .and_then(give_up);
         if begins_workflow(job, record) {
-            let begins = Some(Box::new(self.schedules.run_times(state, job, record.time())));
+            let begins = Some(Box::new(self.schedules.run_times(state, job, record)));
             return too_late.or(Some(Placement { begins, ..Placement::on(execution, Vec::new()) }));
         }
         let awaited = self.awaits_nodes(now, state, (&job.spec, deadline.at()), nodes);

@@ -20,6 +20,7 @@ pub(super) struct Finding {
     pub(super) delay: Option<Duration>,
     pub(super) attempts: u32,
     pub(super) nodes: Vec<NodeName>,
+    pub(super) marked_by: Option<String>,
 }
 
 impl Finding {
@@ -27,7 +28,17 @@ impl Finding {
     pub(super) fn new(verdict: Verdict, reason: impl Into<String>) -> Self {
         let (run, started_at, finished_at, delay) = (None, None, None, None);
         let (reason, nodes) = (reason.into(), Vec::new());
-        Self { verdict, reason, run, started_at, finished_at, delay, attempts: 0, nodes }
+        Self {
+            verdict,
+            reason,
+            run,
+            started_at,
+            finished_at,
+            delay,
+            attempts: 0,
+            nodes,
+            marked_by: None,
+        }
     }
 }
 

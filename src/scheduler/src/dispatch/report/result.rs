@@ -1,91 +1,11 @@
 //! The report of a period, as the API returns it: [`Report`].
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What became of a scheduled time.
-#[derive(
-    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize,
-)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Verdict {
-    /// The run started in time, and succeeded on all its nodes.
-    OnTime,
-    /// The run succeeded on all its nodes, but started or ended late.
-    Late,
-    /// The scheduled run did not succeed, but a later run for the same time did.
-    MadeUp,
-    /// The run failed on a node, in its last attempt.
-    Failed,
-    /// A node of the run died, and its result is unknown.
-    Lost,
-    /// A client or a later run cancelled the run.
-    Cancelled,
-    /// The run could not start in time.
-    Missed,
-    /// A pause, the concurrency policy or the result of a parent job prevented the run.
-    Skipped,
-    /// The job was disabled.
-    Disabled,
-    /// The run has not ended, or not started yet.
-    Pending,
-    /// The execution history does not have the result.
-    Unknown,
-}
-
-impl Verdict {
-    /// All verdicts, in the order in which reports show them.
-    pub const ALL: [Self; 11] = [
-        Self::OnTime,
-        Self::Late,
-        Self::MadeUp,
-        Self::Failed,
-        Self::Lost,
-        Self::Cancelled,
-        Self::Missed,
-        Self::Skipped,
-        Self::Disabled,
-        Self::Pending,
-        Self::Unknown,
-    ];
-
-    /// Returns the name in the API.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::OnTime => "on_time",
-            Self::Late => "late",
-            Self::MadeUp => "made_up",
-            Self::Failed => "failed",
-            Self::Lost => "lost",
-            Self::Cancelled => "cancelled",
-            Self::Missed => "missed",
-            Self::Skipped => "skipped",
-            Self::Disabled => "disabled",
-            Self::Pending => "pending",
-            Self::Unknown => "unknown",
-        }
-    }
-
-    /// Returns whether a run for the scheduled time has succeeded.
-    pub(super) fn is_success(self) -> bool {
-        matches!(self, Self::OnTime | Self::Late | Self::MadeUp)
-    }
-}
-
-impl FromStr for Verdict {
-    /// The valid names, to follow "must be".
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let name = text.trim().to_ascii_lowercase().replace(['-', ' '], "_");
-        let found = Self::ALL.into_iter().find(|verdict| verdict.as_str() == name);
-        found.ok_or_else(|| format!("one of {}", Self::ALL.map(Self::as_str).join(", ")))
-    }
-}
+pub use crate::verdict::Verdict;
 
 /// The verdicts for all scheduled times of a period. Times have the offset of `timezone`.
 #[derive(Clone, Debug, PartialEq, JsonSchema, Serialize, Deserialize)]
@@ -176,4 +96,27 @@ pub struct Line {
     pub attempts: u32,
     /// The nodes of the run.
     pub nodes: Vec<String>,
+    /// The person who has marked the time or one of its steps as done.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub marked_by: Option<String>,
+    /// All runs for the time, oldest first, if it has another one than its regular run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub runs: Vec<LineRun>,
+}
+
+/// One run for a scheduled time. The rounds of a workflow's run have the same id.
+#[derive(Clone, Debug, PartialEq, JsonSchema, Serialize, Deserialize)]
+#[schemars(rename = "ReportRun")]
+#[non_exhaustive]
+pub struct LineRun {
+    /// Id of the first execution of the run.
+    pub run: String,
+    /// `succeeded`, or else the verdict of this run alone.
+    pub result: String,
+    /// When the last execution of the run ended.
+    pub finished_at: Option<String>,
+    /// The values of the job's parameters, as the processes got them.
+    pub params: BTreeMap<String, String>,
+    /// Whether it has the parameters and settings of the regular run, and so counts for the time.
+    pub counts: bool,
 }

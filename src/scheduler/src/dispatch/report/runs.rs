@@ -1,122 +1,118 @@
-//! The verdict of one run, from its executions on all nodes and in all attempts: [`judge`].
+//! What a report says about runs: their reasons, their times, and whether they were late.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::findings::Finding;
-use super::result::Verdict;
-use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::schedule::format_go_duration;
-use crate::time::Wall;
+use crate::verdict::recorded::RecordedRun;
+use crate::verdict::{Account, Verdict};
 
 /// The delay beyond which a run is late, if neither the report nor the job sets one.
 const LATE_AFTER: Duration = Duration::from_secs(60);
 
-/// The verdicts of nodes that decide that of their run, the strongest first.
-const PRECEDENCE: [Verdict; 6] = [
-    Verdict::Pending,
-    Verdict::Failed,
-    Verdict::Lost,
-    Verdict::Cancelled,
-    Verdict::Missed,
-    Verdict::Skipped,
-];
+/// The most nodes that a reason names.
+const NAMED_MAX: usize = 5;
 
-/// Returns the finding for a run. `run` has its executions in the order of their ids, at least one.
-/// A run that was created before `complete_from` may have had more.
-pub(super) fn judge(
-    run: &[&Execution],
-    late_after: Option<Duration>,
-    complete_from: Option<Wall>,
-) -> Finding {
-    let (first, series) = (run[0], attempts(run));
-    let results: Vec<(Verdict, String)> = series.iter().map(|it| result_of(it)).collect();
-    let started = |attempts: &Vec<&Execution>| attempts.iter().find_map(|it| it.lateness());
-    let placed = || run.iter().filter_map(|it| Some((it, it.node.as_ref()?)));
+/// Returns the finding for one run alone.
+pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Finding {
+    let RecordedRun { results, records, delay } = run;
+    let placed = || records.iter().filter_map(|it| Some((it, it.node.as_ref()?)));
     let nodes: BTreeSet<_> = placed().map(|(_, node)| &node.name).collect();
-    let has_run = !nodes.is_empty() || first.course.workflow.is_some();
-    let has_ended = has_run && run.iter().all(|it| !it.outcome.is_open());
+    let has_ended = results.has_run && records.iter().all(|it| !it.outcome.is_open());
     let mut finding = Finding {
-        verdict: Verdict::OnTime,
-        reason: String::new(),
-        run: Some(first.group),
-        started_at: run.iter().filter_map(|it| it.started_at).min(),
-        finished_at: run.iter().filter_map(|it| it.finished_at).max().filter(|_| has_ended),
-        delay: series.iter().filter_map(started).max(),
+        run: Some(results.id),
+        started_at: records.iter().filter_map(|it| it.started_at).min(),
+        finished_at: records.iter().filter_map(|it| it.finished_at).max().filter(|_| has_ended),
+        delay: *delay,
         attempts: placed().map(|(it, _)| it.attempt).max().unwrap_or(0),
         nodes: nodes.into_iter().cloned().collect(),
+        ..Finding::new(results.verdict(), "")
     };
-    let with = |verdict| results.iter().filter(move |result| result.0 == verdict);
-    let decisive = PRECEDENCE.into_iter().find_map(|verdict| with(verdict).next());
-    (finding.verdict, finding.reason) = match decisive {
-        Some((verdict, reason)) if results.len() > 1 => (
-            *verdict,
-            format!("on {} of {} nodes: {reason}", with(*verdict).count(), results.len()),
-        ),
-        Some(result) => result.clone(),
-        None if first.id != first.group || Some(first.claimed_at) < complete_from => {
-            let reason = "the executions that the history still has succeeded, but others of the \
-                          run may have been deleted";
-            (Verdict::Unknown, reason.to_owned())
-        }
-        None => timeliness(first, &finding, late_after),
-    };
+    if let Some(result) = results.decisive() {
+        let reason =
+            records.iter().find(|it| it.id == result.execution).map_or("", |it| reason_of(it));
+        let alike = results.nodes.iter().filter(|it| it.verdict == result.verdict).count();
+        finding.reason = match results.nodes.len() {
+            1 => reason.to_owned(),
+            all => format!("on {alike} of {all} nodes: {reason}"),
+        };
+    } else if finding.verdict.is_success() {
+        (finding.verdict, finding.reason) = timeliness(&records[0], &finding, late_after);
+    } else {
+        finding.reason = "the executions that the history still has succeeded, but others of the \
+                          run may have been deleted"
+            .to_owned();
+    }
     finding
 }
 
-/// Divides a run into its first attempts, one for each node, each followed by its retries.
-fn attempts<'a>(run: &[&'a Execution]) -> Vec<Vec<&'a Execution>> {
-    let mut series: Vec<Vec<&Execution>> = Vec::new();
-    let mut places: BTreeMap<ExecutionId, usize> = BTreeMap::new();
-    for record in run {
-        let place = match record.course.after {
-            _ if record.attempt == 1 => None,
-            Some(before) => places.get(&before).copied(),
-            // The first release did not link retries, and ran them on the same node.
-            None => series.iter().position(|attempts| attempts[0].node == record.node),
-        };
-        let place = place.unwrap_or_else(|| {
-            series.push(Vec::new());
-            series.len() - 1
-        });
-        series[place].push(record);
-        places.insert(record.id, place);
+/// Returns the finding for a time whose `regular` run did not succeed, and which has `reruns`.
+pub(super) fn after_reruns(
+    regular: &Finding,
+    account: &Account,
+    reruns: &[&RecordedRun],
+) -> Finding {
+    let verdict = account.verdict();
+    let before = format!("before it: {}: {}", regular.verdict.as_str(), regular.reason);
+    let counted = || reruns.iter().filter(|run| account.difference(&run.results).is_none());
+    let good = counted().rfind(|run| run.results.verdict().is_success());
+    match (verdict, good.or(counted().next_back())) {
+        (Verdict::MadeUp, Some(run)) => {
+            let (marked_by, how) = decision_in(&run.records[0]).unzip();
+            let reason = format!("{}; {before}", how.as_deref().unwrap_or("a later run succeeded"));
+            let finished_at = run.records.iter().filter_map(|it| it.finished_at).max();
+            Finding { verdict, reason, delay: None, finished_at, marked_by, ..describe(run, None) }
+        }
+        (Verdict::Pending, _) if regular.verdict != verdict => Finding {
+            verdict,
+            reason: format!("a rerun has not ended; {before}"),
+            ..regular.clone()
+        },
+        _ => {
+            let last = reruns.last().map(|run| shortfall(account, run)).unwrap_or_default();
+            Finding { verdict, reason: format!("{}; {last}", regular.reason), ..regular.clone() }
+        }
     }
-    series
 }
 
-/// Returns the result of an attempt and its retries. [`Verdict::OnTime`] stands for any success.
-fn result_of(attempts: &[&Execution]) -> (Verdict, String) {
-    // A lost attempt can turn out to have succeeded, whatever its retries did.
-    if attempts.iter().any(|it| it.outcome == Outcome::Succeeded || it.is_spare()) {
-        return (Verdict::OnTime, String::new());
+/// Returns the person who has marked the work of a run as done, and that decision in words.
+fn decision_in(record: &Execution) -> Option<(String, String)> {
+    if let Some(mark) = record.mark() {
+        return Some((mark.by.clone(), format!("marked as done by {}: {}", mark.by, mark.note)));
     }
-    let mut last = attempts[attempts.len() - 1];
-    // A retry that got no node does not tell what a lost attempt has done.
-    if let [.., before, retry] = attempts
-        && (before.outcome, retry.outcome) == (Outcome::Lost, Outcome::Failed)
-        && retry.node.is_none()
-    {
-        last = before;
+    let mark = record.course.workflow.as_ref()?.marks().next()?;
+    Some((
+        mark.by.clone(),
+        format!("step {} was marked as done by {}: {}", mark.step, mark.by, mark.note),
+    ))
+}
+
+/// Returns why a rerun has not made up for its time.
+fn shortfall(account: &Account, run: &RecordedRun) -> String {
+    let (id, own) = (run.results.id, describe(run, None));
+    if let Some(difference) = account.difference(&run.results) {
+        return format!("run {id} does not count, because it had {difference}");
     }
-    // The reason of a range begins with its times, which a report may show only in part.
-    let without_times = last.span.and_then(|_| last.reason.split_once(": "));
-    let reason = without_times.map_or(last.reason.as_str(), |(_, reason)| reason);
-    let (verdict, reason) = match last.outcome {
-        Outcome::Succeeded => (Verdict::OnTime, ""),
-        Outcome::Failed => (Verdict::Failed, reason),
-        Outcome::Lost => (Verdict::Lost, reason),
-        Outcome::Cancelled => (Verdict::Cancelled, reason),
-        Outcome::Missed => (Verdict::Missed, reason),
-        Outcome::Skipped => (Verdict::Skipped, reason),
-        Outcome::Running => (Verdict::Pending, "it is running"),
-        Outcome::Claimed | Outcome::Waiting if last.attempt > 1 => {
-            (Verdict::Pending, "it waits for a retry")
-        }
-        Outcome::Claimed | Outcome::Waiting => (Verdict::Pending, "it waits for its start"),
-    };
-    (verdict, reason.to_owned())
+    if !own.verdict.is_success() {
+        return format!("rerun {id}: {}: {}", own.verdict.as_str(), own.reason);
+    }
+    let missing = account.missing();
+    let names = missing.iter().map(|it| it.node.as_ref().map_or("other nodes", |it| it.as_str()));
+    let more = if missing.len() > NAMED_MAX { " and more" } else { "" };
+    format!("rerun {id} left out {}{more}", Vec::from_iter(names.take(NAMED_MAX)).join(", "))
+}
+
+fn reason_of(record: &Execution) -> &str {
+    match record.reason.split_once(": ") {
+        _ if record.outcome == Outcome::Running => "it is running",
+        _ if record.outcome.is_open() && record.is_retry() => "it waits for a retry",
+        _ if record.outcome.is_open() => "it waits for its start",
+        // The reason of a range begins with its times, which a report may show only in part.
+        Some((_, reason)) if record.span.is_some() => reason,
+        Some(_) | None => &record.reason,
+    }
 }
 
 /// Returns whether a successful run was on time. `first` is its first execution.

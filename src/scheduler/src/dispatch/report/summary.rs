@@ -1,20 +1,22 @@
-//! The counts, lines and notes of one job, from its account: [`Summary`].
+//! The counts, lines and notes of one job, from its verdicts: [`Summary`].
 
-use super::account::Account;
 use super::findings::Finding;
+use super::job_period::JobPeriod;
 use super::lifetimes::Lifetimes;
-use super::result::{Gap, JobReport, Line, Verdict};
+use super::result::{Gap, JobReport, Line, LineRun, Verdict};
+use super::runs::describe;
 use super::timetable::Timetable;
 use super::{Options, ReportError};
 use crate::jobs::late_times::Span;
 use crate::time::{TICK, Wall};
+use crate::verdict::Accounts;
 
 /// The longest range whose scheduled times get a line each.
 const LISTED_MAX: u64 = 100;
 
 /// Writes the report of one job.
 pub(super) struct Summary<'a, 'b> {
-    pub(super) account: &'a mut Account<'b>,
+    pub(super) verdicts: &'a mut JobPeriod<'b>,
     /// Number of lines that the whole report can still have.
     pub(super) lines_left: &'a mut usize,
 }
@@ -25,8 +27,8 @@ impl Summary<'_, '_> {
     /// # Errors
     /// If it has too many lines.
     pub(super) fn finish(self) -> Result<JobReport, ReportError> {
-        let notes = notes(self.account);
-        let Account { options, life, timetable, findings, gaps, .. } = self.account;
+        let notes = notes(self.verdicts);
+        let JobPeriod { options, life, timetable, accounts, findings, gaps, .. } = self.verdicts;
         let mut counts = Verdict::ALL.map(|verdict| (verdict, 0_u64));
         let mut lines = Vec::new();
         for (first, piece) in &findings.pieces {
@@ -41,7 +43,9 @@ impl Summary<'_, '_> {
                 let spans = divided(timetable, span);
                 *self.lines_left =
                     self.lines_left.checked_sub(spans.len()).ok_or(ReportError::TooManyLines)?;
-                lines.extend(spans.into_iter().map(|span| line(options, span, &piece.finding)));
+                lines.extend(
+                    spans.into_iter().map(|span| line(options, accounts, span, &piece.finding)),
+                );
             }
         }
         gaps.sort();
@@ -73,7 +77,7 @@ fn divided(timetable: &mut Timetable<'_>, span: Span) -> Vec<Span> {
     times.map(|time| Span { first: time, last: time, count: 1 }).collect()
 }
 
-fn line(options: &Options, span: Span, finding: &Finding) -> Line {
+fn line(options: &Options, accounts: &Accounts, span: Span, finding: &Finding) -> Line {
     Line {
         due: options.show(span.first),
         due_last: (span.count > 1).then(|| options.show(span.last)),
@@ -86,12 +90,34 @@ fn line(options: &Options, span: Span, finding: &Finding) -> Line {
         delay_seconds: finding.delay.map(|delay| delay.as_micros() as f64 / 1e6),
         attempts: finding.attempts,
         nodes: finding.nodes.iter().map(ToString::to_string).collect(),
+        marked_by: finding.marked_by.clone(),
+        runs: all_runs(options, accounts, span.first),
     }
 }
 
+/// Returns the runs for a time, unless it has only its regular one.
+fn all_runs(options: &Options, accounts: &Accounts, time: Wall) -> Vec<LineRun> {
+    let runs = accounts.runs_for(time);
+    if runs.iter().all(|run| run.is_regular_for(time)) {
+        return Vec::new();
+    }
+    let account = accounts.at(time);
+    let listed = runs.into_iter().map(|run| {
+        let Finding { verdict, finished_at, .. } = describe(run, None);
+        LineRun {
+            run: run.results.id.to_string(),
+            result: if verdict.is_success() { "succeeded" } else { verdict.as_str() }.to_owned(),
+            finished_at: finished_at.map(|time| options.show(time)),
+            params: run.results.params.iter().map(|(name, it)| (name.clone(), it.text())).collect(),
+            counts: account.difference(&run.results).is_none(),
+        }
+    });
+    listed.collect()
+}
+
 /// Returns the facts that explain the number of a job's scheduled times.
-fn notes(account: &Account<'_>) -> Vec<String> {
-    let Account { options, life, .. } = account;
+fn notes(verdicts: &JobPeriod<'_>) -> Vec<String> {
+    let JobPeriod { options, life, .. } = verdicts;
     let period = (options.from, options.to);
     let since_start = |time: Option<Wall>| time.filter(|time| *time >= options.from);
     let mut notes = Vec::new();
@@ -118,7 +144,7 @@ fn notes(account: &Account<'_>) -> Vec<String> {
             ));
         }
     }
-    if !account.unscheduled.is_empty() {
+    if !verdicts.unscheduled.is_empty() {
         notes.push("its times after other jobs are counted by its own records alone".to_owned());
     }
     notes

@@ -1,6 +1,7 @@
 //! Tests of reports, about histories that the real leader, state and store have produced.
 
 mod random;
+mod reruns;
 mod verdicts;
 
 use std::sync::Arc;

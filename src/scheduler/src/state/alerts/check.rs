@@ -7,11 +7,14 @@ use super::outlet::{DEFERRED_MAX, WAITING_MAX};
 use crate::state::invariants::{Checked, each};
 
 impl Alerts {
-    /// Checks the problems and the queues of notifications. This part has no index.
+    /// Checks the problems, accounts and queues of notifications. This part has no index.
     pub(crate) fn check(&self) -> Checked {
         each("a list has problems of its job, one of each kind", &self.problems, |job, all| {
             let kinds = all.iter().filter(|it| it.job == *job).map(|it| it.kind);
             !all.is_empty() && kinds.collect::<BTreeSet<_>>().len() == all.len()
+        })?;
+        each("the accounts of a job are within their limits", &self.accounts, |_, accounts| {
+            accounts.is_bounded() && **accounts != Default::default()
         })?;
         each("a queue of notifications is bounded", &self.outlets, |_, outlet| {
             let deferred: usize = outlet.deferred.values().map(|it| it.notices.len()).sum();

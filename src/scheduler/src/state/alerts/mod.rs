@@ -9,14 +9,13 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use self::outlet::NotificationQueue;
+use self::outlet::{NotificationQueue, OpenAlert};
 use self::run_counts::DailyCounts;
-use self::run_problems::{JobProblem, Kind};
+use self::run_problems::{Ended, JobProblem, Kind};
 use crate::id::JobName;
 use crate::jobs::definitions::Definition;
 use crate::jobs::execution::Execution;
 use crate::jobs::execution_totals::Totals;
-use crate::jobs::job::Job;
 use crate::jobs::lineage::Rename;
 use crate::jobs::notifications::{Notice, Notify};
 use crate::jobs::recent::Acknowledgement;
@@ -25,6 +24,7 @@ use crate::state::command_result::{Applied, Reject};
 use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
 use crate::time::Wall;
+use crate::verdict::recent::RecentAccounts;
 
 /// The most notification rules in a cluster.
 pub const RULES_MAX: usize = 1_000;
@@ -38,6 +38,8 @@ pub(crate) struct Alerts {
     acknowledged: Vec<Arc<Acknowledgement>>,
     tally: DailyCounts,
     totals: Totals,
+    /// The accounts of the last scheduled times that went wrong. No entry is empty.
+    accounts: OrdMap<JobName, Arc<RecentAccounts>>,
 }
 
 impl Alerts {
@@ -47,6 +49,7 @@ impl Alerts {
         acknowledged: Vec<Arc<Acknowledgement>>,
         tally: DailyCounts,
         totals: Totals,
+        accounts: OrdMap<JobName, Arc<RecentAccounts>>,
     }
 
     pub(crate) fn new(
@@ -55,13 +58,19 @@ impl Alerts {
         acknowledged: Vec<Arc<Acknowledgement>>,
         (tally, totals): (DailyCounts, Totals),
     ) -> Self {
-        Self { outlets, problems, acknowledged, tally, totals }
+        Self { outlets, problems, acknowledged, tally, totals, accounts: OrdMap::new() }
+    }
+
+    /// Takes the accounts of a snapshot.
+    pub(crate) fn restore_accounts(&mut self, accounts: Vec<(JobName, Arc<RecentAccounts>)>) {
+        self.accounts = accounts.into();
     }
 
     /// Keeps only some rules, and the problems of some jobs, for the view of a role.
     pub(crate) fn retain(&mut self, rules: impl Fn(&str) -> bool, jobs: impl Fn(&JobName) -> bool) {
         self.outlets = only(&self.outlets, |name| rules(name));
         self.problems = only(&self.problems, jobs);
+        self.accounts.clear();
     }
 
     /// Saves or deletes a notification rule. If the rule existed before, its unsent notifications
@@ -122,6 +131,17 @@ impl Alerts {
         }
     }
 
+    /// Opens the alert of a job at a rule, or resolves it with `None`.
+    pub(crate) fn set_alert(&mut self, rule: &str, job: &JobName, alert: Option<OpenAlert>) {
+        if let Some(outlet) = self.outlets.get_mut(rule) {
+            let alerts = &mut Arc::make_mut(outlet).alerts;
+            match alert {
+                Some(alert) => drop(alerts.insert(job.clone(), alert)),
+                None => drop(alerts.remove(job)),
+            }
+        }
+    }
+
     /// Changes the patterns of job names in a setting, if it is a notification rule.
     pub(crate) fn edit_patterns(&mut self, setting: &Definition, edit: impl Fn(&mut Vec<String>)) {
         if let Definition::Notification(name, _) = setting
@@ -131,21 +151,16 @@ impl Alerts {
         }
     }
 
-    /// Records the problems and recoveries that an ended execution of `job` shows.
-    pub(crate) fn record_problems(
-        &mut self,
-        job: &Job,
-        record: &Execution,
-        now: Wall,
-        level: Level,
-    ) {
+    /// Records the problems and recoveries that an ended execution  shows.
+    pub(crate) fn record_problems(&mut self, end: Ended<'_>, now: Wall, level: Level) {
+        let Ended { job, record, .. } = end;
         let before = self.problems.get(&record.job).map_or(&[][..], |it| it);
         if before.is_empty() && Kind::all_of(record).next().is_none() {
             return;
         }
         let mut problems = before.to_vec();
         problems.retain(|problem| problem.recovered_at.is_none() || !problem.is_old(now));
-        for problem in problems.iter_mut().filter(|it| it.kind.is_ended_by(job, record)) {
+        for problem in problems.iter_mut().filter(|it| end.ends(it.kind, it.time)) {
             problem.recovered_at.get_or_insert(now);
         }
         for kind in Kind::all_of(record) {
@@ -154,7 +169,17 @@ impl Alerts {
             if level < Level::ACKNOWLEDGEMENTS {
                 problem.error_line = String::new();
             }
-            problem.add_to(&mut problems);
+            if level >= Level::VERDICTS {
+                problem.time = job.scheduled_time_of(record);
+            }
+            let is_later = |it: &&mut JobProblem| {
+                it.kind == kind && it.recovered_at.is_none() && it.time > problem.time
+            };
+            match problems.iter_mut().find(is_later) {
+                // The error of a rerun must not hide that of a later time.
+                Some(later) if end.is_old() => later.count = later.count.saturating_add(1),
+                Some(_) | None => problem.add_to(&mut problems),
+            }
         }
         if problems.is_empty() {
             self.problems.remove(&record.job);
@@ -164,11 +189,48 @@ impl Alerts {
         }
     }
 
-    pub(crate) fn forget_job(&mut self, job: &JobName) {
+    /// Adds an ended execution to the accounts of its job. Returns whether that can matter.
+    pub(crate) fn book(&mut self, record: &Execution, now: Wall) -> bool {
+        let known = self.accounts.get(&record.job);
+        let matters = RecentAccounts::begins_with(record)
+            || known.is_some_and(|it| it.concerns(record) || it.has_old(now));
+        if matters {
+            Arc::make_mut(self.accounts.entry(record.job.clone()).or_default()).add(record);
+        }
+        matters
+    }
+
+    /// Changes the accounts of a job, if it has any.
+    pub(crate) fn edit_accounts(&mut self, job: &JobName, edit: impl FnOnce(&mut RecentAccounts)) {
+        let Some(accounts) = self.accounts.get_mut(job) else { return };
+        edit(Arc::make_mut(accounts));
+        if **accounts == RecentAccounts::default() {
+            self.accounts.remove(job);
+        }
+    }
+
+    /// Lets each problem of a job say which of its scheduled times are made up.
+    pub(crate) fn update_arrears(&mut self, job: &JobName) {
+        for problem in self.problems.get_mut(job).into_iter().flat_map(Arc::make_mut) {
+            let known = self.accounts.get(job).zip(problem.kind.verdict());
+            let arrears = known.map(|(accounts, own)| accounts.arrears(|verdict| verdict == own));
+            problem.arrears = arrears.unwrap_or_default();
+        }
+    }
+
+    pub(crate) fn forget_problems(&mut self, job: &JobName) {
         self.problems.remove(job);
     }
 
+    pub(crate) fn forget_job(&mut self, job: &JobName) {
+        self.forget_problems(job);
+        self.accounts.remove(job);
+    }
+
     pub(crate) fn rename(&mut self, rename: Rename<'_>) {
+        if let Some(accounts) = self.accounts.remove(rename.from) {
+            self.accounts.insert(rename.to.clone(), accounts);
+        }
         if let Some(mut problems) = self.problems.remove(rename.from) {
             Arc::make_mut(&mut problems).iter_mut().for_each(|it| rename.name(&mut it.job));
             self.problems.insert(rename.to.clone(), problems);

@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::Vector;
+use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
+use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::notifications::{Notice, Notify};
 use crate::planted::stress::{Limit, limit};
 use crate::state::delivery::{DeliveryResult, RECIPIENTS_MAX, RecipientError, shortened};
@@ -73,6 +74,17 @@ pub struct NotificationQueue {
     /// The recipient and the reason, if the last notification was dropped for one recipient.
     #[doc(hidden)]
     pub drop_reason: String,
+    /// The jobs of which the receiver has heard a problem, and no recovery yet.
+    #[doc(hidden)]
+    pub alerts: OrdMap<JobName, OpenAlert>,
+}
+
+/// The problem of a job that a recovery has to follow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OpenAlert {
+    /// The latest scheduled time with a problem. No rerun for an earlier one resolves the alert.
+    pub(crate) time: Wall,
+    pub(crate) execution: ExecutionId,
 }
 
 /// Notifications that a mail server has deferred for one recipient.
@@ -135,6 +147,8 @@ struct Image {
     deferred: Arc<BTreeMap<String, Arc<DeferredMail>>>,
     #[serde(default, rename = "drop_reason@2")]
     drop_reason: String,
+    #[serde(default, rename = "alerts@2")]
+    alerts: Vec<(JobName, OpenAlert)>,
 }
 
 impl From<Image> for NotificationQueue {
@@ -153,6 +167,7 @@ impl From<Image> for NotificationQueue {
             dropped_at,
             deferred,
             drop_reason,
+            alerts: image.alerts.into(),
         }
     }
 }
@@ -174,6 +189,7 @@ impl From<NotificationQueue> for Image {
             dropped_at,
             deferred,
             drop_reason,
+            alerts: outlet.alerts.into_iter().collect(),
         }
     }
 }
@@ -191,6 +207,7 @@ impl NotificationQueue {
             dropped_at: None,
             deferred: Arc::default(),
             drop_reason: String::new(),
+            alerts: OrdMap::new(),
         }
     }
 
@@ -217,6 +234,13 @@ impl NotificationQueue {
     /// of its recipients.
     pub fn deferred_count(&self) -> usize {
         self.deferred.values().map(|mail| mail.notices.len()).sum()
+    }
+
+    /// Returns an id for the next notification of the entry `claim`. No execution has it.
+    pub(crate) fn next_event(&self, claim: LogIndex) -> ExecutionId {
+        const FIRST: u32 = 1_000_000_000;
+        let added = self.dropped.wrapping_add(self.waiting.len() as u64) % u64::from(FIRST);
+        ExecutionId { claim, slot: FIRST + u32::try_from(added).unwrap_or(0) }
     }
 
     /// Returns the number of queued notifications before the number `upto`.

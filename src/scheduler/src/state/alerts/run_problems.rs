@@ -18,6 +18,8 @@ use crate::jobs::run_status::JobStatus;
 use crate::jobs::text_ends::{error_line, head, last_line};
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
+use crate::verdict::recent::ACCOUNTS_KEPT;
+use crate::verdict::{Arrears, Verdict};
 
 /// How long a problem from which its job has recovered is kept after it last occurred.
 pub const KEPT: Duration = Duration::from_secs(86_400);
@@ -85,15 +87,43 @@ impl Kind {
         kinds.into_iter().filter_map(|(kind, is_there)| is_there.then_some(kind))
     }
 
-    /// Returns whether an ended execution without this problem shows that `job` has recovered.
-    pub(crate) fn is_ended_by(self, job: &Job, record: &Execution) -> bool {
+    /// Returns the verdict of a scheduled time with this problem, if that leaves its work undone.
+    pub(super) fn verdict(self) -> Option<Verdict> {
         match self {
-            Self::Failed | Self::Lost => {
-                let is_last = job.last_group.is_some_and(|group| group.id == record.group);
-                is_last && job.status == JobStatus::Success
-            }
-            Self::Missed | Self::Late | Self::Overdue | Self::Waiting | Self::NodeSilent => {
-                matches!(record.outcome, Outcome::Succeeded | Outcome::Failed)
+            Self::Failed => Some(Verdict::Failed),
+            Self::Lost => Some(Verdict::Lost),
+            Self::Missed => Some(Verdict::Missed),
+            Self::Late | Self::Overdue | Self::Waiting | Self::NodeSilent => None,
+        }
+    }
+}
+
+/// An execution that has ended, with its job after that.
+#[derive(Clone, Copy)]
+pub(crate) struct Ended<'a> {
+    pub(crate) job: &'a Job,
+    pub(crate) record: &'a Execution,
+    /// For a rerun: whether it has ended, and leaves nothing to do for its time.
+    pub(crate) rerun_is_done: Option<bool>,
+}
+
+impl Ended<'_> {
+    fn has_set_status(self) -> bool {
+        self.job.last_group.is_some_and(|group| group.id == self.record.group)
+    }
+
+    pub(super) fn is_old(self) -> bool {
+        self.rerun_is_done.is_some() && !self.has_set_status()
+    }
+
+    /// Returns whether it shows a recovery from a problem that the job last had for `time`.
+    pub(crate) fn ends(self, kind: Kind, time: Wall) -> bool {
+        let is_failure = matches!(kind, Kind::Failed | Kind::Lost);
+        match self.rerun_is_done {
+            _ if is_failure && self.has_set_status() => self.job.status == JobStatus::Success,
+            Some(is_done) => is_done && time <= self.record.time(),
+            None => {
+                !is_failure && matches!(self.record.outcome, Outcome::Succeeded | Outcome::Failed)
             }
         }
     }
@@ -127,6 +157,14 @@ pub struct JobProblem {
     /// The line of that output that names an error; empty if there is none.
     #[serde(default, rename = "error_line@2")]
     pub error_line: String,
+    /// The scheduled time for which the problem last occurred.
+    #[doc(hidden)]
+    #[serde(default, rename = "time@2")]
+    pub time: Wall,
+    /// Whether its scheduled times are made up. A recovery does not say that.
+    #[doc(hidden)]
+    #[serde(default, rename = "arrears@2")]
+    pub arrears: Arrears,
 }
 
 impl JobProblem {
@@ -146,6 +184,8 @@ impl JobProblem {
             reason: String::new(),
             last_line: String::new(),
             error_line: String::new(),
+            time: Wall::EPOCH,
+            arrears: Arrears::default(),
         }
     }
 
@@ -179,10 +219,11 @@ impl JobProblem {
         *earlier = self;
     }
 
-    /// Returns whether the problem has not occurred for [`KEPT`].
+    /// Returns whether the problem has not occurred for [`KEPT`], or longer if work is undone.
     #[doc(hidden)]
     pub fn is_old(&self, now: Wall) -> bool {
-        now.saturating_since(self.last_at) > KEPT
+        now.saturating_since(self.last_at)
+            > if self.arrears.count > 0 { ACCOUNTS_KEPT } else { KEPT }
     }
 }
 
@@ -229,6 +270,9 @@ impl JobProblem {
     /// Returns what to do about the problem.
     pub fn remedy(&self) -> String {
         let job = &self.job;
+        if let (Some(_), Some(since)) = (self.recovered_at, self.arrears.since) {
+            return format!("run what is missing: cronclave rerun --job {job} --since {since}");
+        }
         match (self.kind, self.execution) {
             (Kind::Failed | Kind::Overdue, Some(id)) => {
                 format!("read the output: cronclave job logs {job} {id}")

@@ -21,6 +21,7 @@ use crate::jobs::notifications::Occasion;
 use crate::jobs::run_details::RunRequest;
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::level::Level;
 use crate::state::run_command::BackfillChange;
 use crate::time::Wall;
 
@@ -176,6 +177,7 @@ impl State {
             request.time = Some(time);
             request.params = options.params.clone();
             request.backfill = Some(backfill.id);
+            request.is_by_present_schedule = self.level >= Level::VERDICTS;
             request.is_without_children = !options.has_children;
             let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
             match self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause) {
@@ -196,6 +198,10 @@ impl State {
             format!("is paused, since {}", backfill.reason)
         };
         record.reason = format!("backfill {} {state}: {}", backfill.id, backfill.progress());
+        // Its alert is resolved when the last failed time is made up, or the job succeeds.
+        let failed = backfill.failed_times.iter().max().copied();
+        Arc::make_mut(record.course.request.get_or_insert_default()).time =
+            failed.or(Some(backfill.plan.options.from));
         let is_good = is_done && backfill.failed == 0;
         record.outcome = if is_good { Outcome::Succeeded } else { Outcome::Failed };
         let occasion = if is_good { Occasion::Success } else { Occasion::Failure };

@@ -16,7 +16,7 @@ use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::Job;
-use crate::jobs::lineage::{Lineage, Origins};
+use crate::jobs::lineage::{Lineage, Origins, Purpose};
 use crate::jobs::options::RunOn;
 use crate::jobs::run_details::RunRequest;
 use crate::jobs::run_status::{Group, JobStatus};
@@ -44,7 +44,7 @@ impl State {
             JobStatus::PartiallyFailed => Ending::PartiallyFailed,
             JobStatus::Failed | JobStatus::Untriggered => Ending::Failed,
         };
-        if let Some(end) = self.end_of(row, ending) {
+        if let Some(end) = self.end_of(turn, row, ending) {
             self.pass_on(turn, &end);
         }
     }
@@ -59,7 +59,7 @@ impl State {
             return;
         }
         note_results(turn, row, group);
-        let Some(end) = self.end_of(row, Ending::Succeeded) else { return };
+        let Some(end) = self.end_of(turn, row, Ending::Succeeded) else { return };
         let (again, others): (Vec<JobName>, Vec<JobName>) =
             self.children_of(&row.job).cloned().partition(|it| self.run_on(it) == RunOn::Success);
         for child in &others {
@@ -82,7 +82,7 @@ impl State {
         }
         if self.catalog.parents_of(&row.job).is_empty() {
             turn.unstarted.insert(row.id);
-        } else if let Some(end) = self.end_of(row, ending) {
+        } else if let Some(end) = self.end_of(turn, row, ending) {
             self.pass_on(turn, &end);
         }
     }
@@ -102,7 +102,7 @@ impl State {
     }
 
     /// Returns the end of a run for the children of its job; `None` if no job ever needed it.
-    fn end_of(&mut self, row: &Execution, ending: Ending) -> Option<End> {
+    fn end_of(&mut self, turn: &Turn, row: &Execution, ending: Ending) -> Option<End> {
         let (job, run, time) = (&row.job, row.group, row.time());
         if !self.flows.children().contains_key(job) && !self.flows.newest_runs().contains_key(job) {
             return None;
@@ -111,10 +111,26 @@ impl State {
         let own = row.course.lineage.as_ref().map(|lineage| &lineage.origins);
         let origin = |first: &JobName| {
             let known = own.and_then(|own| own.get(first).copied());
-            (first.clone(), known.unwrap_or_else(|| self.run_before(first, run)))
+            // A child that is rerun for an old time belongs to no run of its first job.
+            let is_apart = self.rerun_time(row).is_some() && self.newest_run(first).1 != Some(time);
+            (
+                first.clone(),
+                known.unwrap_or_else(|| if is_apart { run } else { self.run_before(first, run) }),
+            )
         };
-        let lineage = Lineage::new(time, self.firsts_of(job).iter().map(origin).collect());
+        let mut lineage = Lineage::new(time, self.firsts_of(job).iter().map(origin).collect());
+        lineage.purpose = self.purpose_for_children(turn, row);
+        lineage.also_for = row.times().skip(1).collect();
         Some(self.flows.end(job, run, ending, Arc::new(lineage)))
+    }
+
+    fn purpose_for_children(&self, turn: &Turn, row: &Execution) -> Purpose {
+        match (row.is_rerun(), turn.repairs.contains(&row.group)) {
+            _ if self.level < Level::VERDICTS => Purpose::default(),
+            (true, true) => Purpose::Repair,
+            (true, false) => Purpose::Rerun,
+            (false, _) => row.purpose(),
+        }
     }
 
     /// Returns the newest run of a first job that has ended, with its time if that is known.
@@ -219,7 +235,9 @@ impl State {
             let times = row.span.map(|span| format!(" {} times", span.count)).unwrap_or_default();
             let reason = format!("its first job {} was {}{times}", row.job, row.outcome.as_str());
             let time = row.span.map_or(row.time(), |span| span.last);
-            let lineage = Some(Arc::new(Lineage::new(time, Origins::new())));
+            let mut lineage = Lineage::new(time, Origins::new());
+            lineage.purpose = self.purpose_for_children(turn, &row);
+            let lineage = Some(Arc::new(lineage));
             let cause = Cause { after: Some(row.id), lineage, request: None };
             for name in self.flows.parents_first(std::iter::once(&row.job)).iter().skip(1) {
                 if let Some(job) = self.job(name) {
@@ -318,13 +336,14 @@ impl State {
         cause: Cause,
     ) -> Option<ExecutionId> {
         let spec = &job.spec;
+        let rerun_for = cause.lineage.as_ref().filter(|it| it.purpose.is_rerun()).map(|it| it.time);
         let reason = if spec.disabled {
             "the job is disabled".to_owned()
         } else if let Some(starts) = spec.starts_at.filter(|at| *at > turn.stamp) {
             format!("the job starts at {starts}")
         } else if let Some(expired) = spec.expires_at.filter(|at| *at < turn.stamp) {
             format!("the job has expired at {expired}")
-        } else if let Admission::Skip(hold) = self.admit_run(turn, job) {
+        } else if let Admission::Skip(hold) = self.admit_run(turn, job, rerun_for) {
             hold.to_string()
         } else {
             let rows = self.open_waiting(turn, job, Trigger::Parent, turn.stamp, cause);

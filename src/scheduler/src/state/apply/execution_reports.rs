@@ -1,4 +1,4 @@
-//! Reports of nodes that an execution has started or ended, and the end of a run.
+//! Reports of nodes that an execution has started or ended.
 //!
 //! **Invariants**
 //! - Every execution of an existing job gets its record in the history when it ends, and not
@@ -12,7 +12,7 @@ use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, OUTPUT_LEN_MAX, Outcome, RunResult};
 use crate::jobs::job::Job;
-use crate::jobs::run_status::{Group, JobStatus};
+use crate::jobs::run_status::JobStatus;
 use crate::jobs::text_ends::{head, tail};
 use crate::state::State;
 use crate::state::command_result::{Applied, REASON_LEN_MAX, Reject};
@@ -129,30 +129,6 @@ impl State {
             None => self.end_in(turn, job, record, ended),
         }
         retry
-    }
-
-    /// Saves the end of an execution, and that of its run if `ended` is given.
-    pub(super) fn end_in(
-        &mut self,
-        turn: &mut Turn,
-        mut job: Job,
-        record: Execution,
-        ended: Option<Group>,
-    ) {
-        if let Some(group) = ended {
-            let before = std::mem::replace(&mut job.status, group.status());
-            job.last_group = Some(group);
-            if !self.pause_if_failing(turn, &mut job, &record) {
-                self.notice_end(turn.stamp, &job, before, &record);
-            }
-        }
-        let over = job.last_group.is_some_and(|group| group.id == record.group);
-        let ended = ended.map(|group| (record.clone(), group));
-        turn.put_row(record);
-        self.settle(turn, job, over);
-        if let Some((record, group)) = ended {
-            self.follow(turn, &record, group);
-        }
     }
 
     /// Saves a job after one of its executions has ended. An ephemeral job is deleted when its run

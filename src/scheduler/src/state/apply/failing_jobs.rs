@@ -8,6 +8,7 @@ use crate::jobs::notifications::Occasion;
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_status::JobStatus;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::state::reasons::Reason;
 
 /// Remembers the node on which an execution of a sticky job has succeeded.
@@ -23,6 +24,11 @@ pub(super) fn note_node(job: &mut Job, record: &Execution) {
 }
 
 impl State {
+    /// Returns whether a run can change the number of failures in a row.
+    pub(super) fn counts_in_row(&self, record: &Execution) -> bool {
+        record.backfill().is_none() || self.level < Level::VERDICTS
+    }
+
     /// Counts a run that has ended with `record`, and has set the status of its job. Returns
     /// whether the job is paused because of it. Then the notifications for that end are made too.
     pub(super) fn pause_if_failing(
@@ -30,7 +36,11 @@ impl State {
         turn: &Turn,
         job: &mut Job,
         record: &Execution,
+        outcome: Outcome,
     ) -> bool {
+        if !self.counts_in_row(record) {
+            return false;
+        }
         let is_good = job.status == JobStatus::Success;
         let Some(most) = job.spec.rules().pause_after_failures.filter(|_| !is_good) else {
             if job.recent.failures > 0 {
@@ -52,7 +62,7 @@ impl State {
         job.recent.edit(|recent| recent.failures = if is_paused { 0 } else { failures });
         if is_paused {
             let reason = Reason::PauseNotice(failures, &record.reason).to_string();
-            let lost = (record.outcome == Outcome::Lost).then_some(Occasion::Lost);
+            let lost = (outcome == Outcome::Lost).then_some(Occasion::Lost);
             let occasions = [Some(Occasion::Paused), lost, Some(Occasion::Failure)];
             let occasions: Vec<Occasion> = occasions.into_iter().flatten().collect();
             self.notice(turn.stamp, &job.spec, &Execution { reason, ..record.clone() }, &occasions);

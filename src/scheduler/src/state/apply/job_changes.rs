@@ -70,6 +70,9 @@ impl State {
         let same_schedule = old.spec.has_schedule_of(spec);
         let keeps_next = old.spec.has_times_of(spec) && !old.spec.disabled && !spec.disabled;
         let mut job = Job { spec: Arc::clone(spec), revision: turn.revision(), ..old.clone() };
+        if self.level >= Level::VERDICTS {
+            job.remember_schedule(old, turn.stamp);
+        }
         if !same_schedule {
             job.anchor = timing.anchor;
             job.served = Served::nothing(job.cursor);
@@ -113,6 +116,7 @@ impl State {
             turn.edits.push(Edit::new(pause, ended));
         }
         let job = self.remove_job(turn, name)?;
+        self.release_alerts(turn.stamp, name, None);
         let waits = |record: &&Arc<Execution>| record.outcome == Outcome::Waiting;
         let waiting: Vec<Arc<Execution>> = self.open_of(&job).filter(waits).cloned().collect();
         for record in waiting {

@@ -11,7 +11,8 @@
 //! | `transactions`, `audit` | many such changes, all or none; their audit log |
 //! | `late_runs`, `clock` | scheduled times that are late or change |
 //! | `new_runs`, `waiting_runs` | how a run begins and gets its nodes |
-//! | `execution_reports`, `retries`, `failing_jobs` | what follows the end of an execution |
+//! | `execution_reports`, `retries` | what follows the end of an execution |
+//! | `run_ends`, `failing_jobs` | what follows the end of a run |
 //! | `child_runs`, [`step_runs`], `backfills` | runs that follow from other runs |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
@@ -32,6 +33,7 @@ mod old_levels;
 mod problem_updates;
 mod renames;
 mod retries;
+mod run_ends;
 pub mod step_runs;
 mod store;
 mod transactions;
@@ -82,7 +84,8 @@ impl State {
         };
         self.notice_missed(turn.stamp, &turn.changes);
         self.count_ends(index, &turn.changes);
-        self.record_problems(turn.stamp, &turn.changes);
+        self.record_problems(&turn);
+        self.close_accounts(&mut turn);
         (applied, turn.changes)
     }
 

@@ -24,6 +24,7 @@ use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::level::Level;
 use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
+use crate::time::Wall;
 
 /// Claims: decisions about scheduled times, and manual runs.
 impl State {
@@ -48,7 +49,7 @@ impl State {
             | Plan::Wait { .. }
             | Plan::SkipAll { .. }
             | Plan::MissAll { .. }
-            | Plan::Force(_) => self.claim_plain(turn, claim),
+            | Plan::Force(_) => self.claim_plain(turn, claim, None),
         }
     }
 
@@ -91,8 +92,8 @@ impl State {
         request: Option<&Arc<RunRequest>>,
     ) -> Result<Rows, Reject> {
         let plan = if is_forced { Plan::Force } else { Plan::Run };
-        let rows =
-            self.claim_plain(turn, &Claim { plan: plan(targets.to_vec()), ..claim.clone() })?;
+        let claim = Claim { plan: plan(targets.to_vec()), ..claim.clone() };
+        let rows = self.claim_plain(turn, &claim, request.and_then(|request| request.time))?;
         for id in rows.ids() {
             self.runs.edit(id, |Execution { course, .. }| {
                 course.with = settings.cloned();
@@ -103,7 +104,12 @@ impl State {
         Ok(rows)
     }
 
-    fn claim_plain(&mut self, turn: &mut Turn, claim: &Claim) -> Result<Rows, Reject> {
+    fn claim_plain(
+        &mut self,
+        turn: &mut Turn,
+        claim: &Claim,
+        rerun_for: Option<Wall>,
+    ) -> Result<Rows, Reject> {
         let job = self.job(&claim.job).cloned().ok_or(Reject::JobNotFound)?;
         if job.revision != claim.revision {
             return Err(Reject::StaleRevision(job.revision));
@@ -117,7 +123,7 @@ impl State {
         };
         let rows = match &claim.plan {
             Plan::Run(targets) => {
-                let admission = self.admit_run(turn, &job);
+                let admission = self.admit_run(turn, &job, rerun_for);
                 let waits = admission != Admission::Start && !targets.is_empty();
                 let rows = if let Admission::Skip(hold) = admission {
                     not_run(turn, &job, claim, Outcome::Skipped, &hold.to_string())
@@ -143,7 +149,7 @@ impl State {
             Plan::SkipAll { reason, .. } => turn.pass(&job, span, Outcome::Skipped, reason),
             Plan::MissAll { reason, .. } => turn.pass(&job, span, Outcome::Missed, reason),
         };
-        if claim.trigger == Trigger::Manual {
+        if claim.trigger == Trigger::Manual && rerun_for.is_none() {
             self.join_newest(turn, &claim.job, rows);
         }
         Ok(rows)

@@ -4,17 +4,35 @@
 //! [`NotificationQueue`] of each rule that matches. The notification stays there until the leader
 //! has sent it, so none is lost when a leader dies. If one was being sent at that moment, it is
 //! sent again with the same id.
+//!
+//! A notification about a problem opens an [alert](OpenAlert). The next success resolves it, unless
+//! that is a rerun for an earlier time.
 
+use super::old_levels::execution_before_verdicts;
+use super::run_ends::RunEnd;
 use crate::history::change::Change;
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Marks, Outcome};
 use crate::jobs::job::{Job, JobSpec};
-use crate::jobs::notifications::{Notice, Occasion};
+use crate::jobs::notifications::{Notice, Notify, Occasion};
 use crate::jobs::run_status::JobStatus;
 use crate::state::State;
-use crate::state::alerts::outlet::NotificationQueue;
+use crate::state::alerts::outlet::{NotificationQueue, OpenAlert};
 use crate::state::delivery::shortened;
+use crate::state::level::Level;
 use crate::time::Wall;
+use crate::verdict::recent::is_problem;
+
+/// An event of a run.
+#[derive(Clone, Copy)]
+struct RunEvent<'a> {
+    spec: &'a JobSpec,
+    row: &'a Execution,
+    /// The names of the event. A rule gets only the first of them that it asks for.
+    occasions: &'a [Occasion],
+    /// Whether a run has succeeded, and leaves nothing to do for its time.
+    is_done: bool,
+}
 
 impl State {
     /// Adds a notification to each matching rule. `occasions` describe one event, and a rule gets
@@ -26,47 +44,124 @@ impl State {
         row: &Execution,
         occasions: &[Occasion],
     ) {
+        self.publish(now, &RunEvent { spec, row, occasions, is_done: false });
+    }
+
+    fn publish(&mut self, now: Wall, event: &RunEvent<'_>) {
+        let RunEvent { spec, row, .. } = *event;
+        let rules = self.outlets().filter(|(name, _)| self.may_tell(name, &spec.name));
+        let found = rules.filter_map(|(name, outlet)| {
+            let (occasion, alert) = self.reaction(outlet, event);
+            let notice =
+                occasion.map(|occasion| self.notice_for(outlet, now, (spec, row), occasion));
+            let is_news = notice.is_some() || alert.as_ref() != outlet.alerts.get(&spec.name);
+            is_news.then(|| (name.clone(), notice, alert))
+        });
+        for (name, notice, alert) in found.collect::<Vec<_>>() {
+            self.alerts.set_alert(&name, &spec.name, alert);
+            if let Some(notice) = notice {
+                self.alerts.push(&name, notice, self.level);
+            }
+        }
+    }
+
+    /// Returns what a rule sends for an event, and the alert that the job has there afterwards.
+    fn reaction(
+        &self,
+        outlet: &NotificationQueue,
+        event: &RunEvent<'_>,
+    ) -> (Option<Occasion>, Option<OpenAlert>) {
+        let (RunEvent { spec, row, occasions, is_done }, rule) = (*event, &outlet.rule);
+        let (open, rerun_for) = (outlet.alerts.get(&spec.name).copied(), self.rerun_time(row));
+        let stays = open.filter(|alert| !is_done || rerun_for.is_some_and(|it| it < alert.time));
+        let hears_recovery = rule.is_pager() || rule.on.contains(&Occasion::Recovery);
+        if open != stays && hears_recovery {
+            return (Some(Occasion::Recovery), None);
+        }
+        let is_monitor = Notify::is_monitor(&rule.channel);
+        let is_old =
+            || rerun_for.zip(self.job(&spec.name)).is_some_and(|(it, job)| it < job.status_time);
         // A backfill has one notification for all its runs, and a run has one for all its steps.
-        let is_wanted = |occasion: &Occasion| match occasion {
+        let is_single = row.backfill().is_none() && row.course.step.is_none();
+        let is_sent = |occasion: &Occasion| match occasion {
             Occasion::Approval => true,
             Occasion::Overdue => row.backfill().is_none(),
-            Occasion::Start
-            | Occasion::Success
-            | Occasion::Failure
-            | Occasion::Recovery
+            Occasion::Recovery => stays.is_none() && (is_single || rerun_for.is_some()),
+            // A monitor would take these for the state of the job.
+            Occasion::Start => is_single && !(is_monitor && is_old()),
+            Occasion::Success => is_single && !(is_monitor && (stays.is_some() || is_old())),
+            Occasion::Failure
             | Occasion::Missed
             | Occasion::Late
             | Occasion::Paused
-            | Occasion::Lost => row.backfill().is_none() && row.course.step.is_none(),
+            | Occasion::Lost => is_single,
         };
-        if self.alerts.outlets().is_empty() || !occasions.iter().any(is_wanted) {
-            return;
+        let asked = occasions.iter().copied().find(|it| rule.on.contains(it) && is_sent(it));
+        match asked {
+            Some(_) if !rule.covers(spec) => (None, stays),
+            Some(it)
+                if it.is_bad()
+                    && (hears_recovery || is_monitor)
+                    && self.level >= Level::VERDICTS =>
+            {
+                let time = self.job(&spec.name).map(|job| job.scheduled_time_of(row));
+                (asked, stays.max(time.map(|time| OpenAlert { time, execution: row.id })))
+            }
+            _ => (asked, stays),
         }
-        // The id of a notification must differ between the rounds of a run.
-        let rounds = row.course.workflow.iter().filter(|run| run.round > 1);
-        let parts = rounds.flat_map(|run| &run.steps).flat_map(|step| &step.parts);
-        let execution = parts.filter_map(|part| part.execution).max().unwrap_or(row.id);
-        let wanted = |outlet: &NotificationQueue| {
-            let rule = &outlet.rule;
-            let occasion = occasions.iter().copied().find(|occasion| rule.on.contains(occasion))?;
-            rule.covers(spec).then_some(occasion)
-        };
-        let found = self.outlets().filter(|(name, _)| self.may_tell(name, &spec.name));
-        let found = found.filter_map(|(name, it)| Some((name.clone(), wanted(it)?)));
-        let found: Vec<(String, Occasion)> = found.collect();
-        for (name, occasion) in found {
-            let notice = Notice {
-                occasion,
-                job: spec.name.clone(),
-                execution,
+    }
+
+    fn notice_for(
+        &self,
+        outlet: &NotificationQueue,
+        now: Wall,
+        (spec, row): (&JobSpec, &Execution),
+        occasion: Occasion,
+    ) -> Notice {
+        // The rounds of a run have one id, and the notifications of a backfill that of some run.
+        let event = self.rerun_time(row).and(self.applied).map(|index| outlet.next_event(index));
+        let made_up = (occasion == Occasion::Recovery && row.reason.is_empty())
+            .then(|| self.alerts.accounts().get(&spec.name)?.arrears(is_problem).text());
+        Notice {
+            occasion,
+            job: spec.name.clone(),
+            execution: if event.is_some() { row.id } else { execution_before_verdicts(row) },
+            at: now,
+            due: self.rerun_time(row).unwrap_or(row.due),
+            started: row.started_at,
+            node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
+            reason: made_up.flatten().unwrap_or_else(|| shortened(&row.reason)),
+            owner_email: spec.owner_email.to_string(),
+            event,
+        }
+    }
+
+    /// Resolves the alerts of a job that is deleted or gets the name `to`. Pagers know it by its
+    /// name, so no later run would. Other receivers get their recovery under the new name.
+    pub(super) fn release_alerts(&mut self, now: Wall, job: &JobName, to: Option<&JobName>) {
+        let open = self.outlets().filter_map(|(name, outlet)| {
+            let alert = *outlet.alerts.get(job)?;
+            let notice = outlet.rule.is_pager().then(|| Notice {
+                occasion: Occasion::Recovery,
+                job: job.clone(),
+                execution: alert.execution,
                 at: now,
-                due: row.due,
-                started: row.started_at,
-                node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
-                reason: shortened(&row.reason),
-                owner_email: spec.owner_email.to_string(),
-            };
-            self.alerts.push(&name, notice, self.level);
+                due: alert.time,
+                started: None,
+                node: String::new(),
+                reason: format!("the job was {}", if to.is_some() { "renamed" } else { "deleted" }),
+                owner_email: String::new(),
+                event: self.applied.map(|index| outlet.next_event(index)),
+            });
+            Some((name.clone(), alert, notice))
+        });
+        for (name, alert, notice) in open.collect::<Vec<_>>() {
+            self.alerts.set_alert(&name, job, None);
+            if let Some(notice) = notice {
+                self.alerts.push(&name, notice, self.level);
+            } else if let Some(to) = to.filter(|to| self.may_tell(&name, to)) {
+                self.alerts.set_alert(&name, to, Some(alert));
+            }
         }
     }
 
@@ -82,21 +177,19 @@ impl State {
         }
     }
 
-    /// Adds notifications for the end of a run. `before` is the status of the job before that.
-    /// Nothing is sent for a cancelled run.
-    pub(super) fn notice_end(&mut self, now: Wall, job: &Job, before: JobStatus, row: &Execution) {
-        let was_bad = matches!(before, JobStatus::Failed | JobStatus::PartiallyFailed);
-        let occasions: &[Occasion] = match job.status {
-            _ if row.outcome == Outcome::Cancelled => &[],
-            JobStatus::Success if was_bad => &[Occasion::Recovery, Occasion::Success],
+    /// Adds notifications for the end of a run. Nothing is sent for a cancelled one.
+    pub(super) fn notice_end(&mut self, now: Wall, job: &Job, end: RunEnd, row: &Execution) {
+        let occasions: &[Occasion] = match end.status {
+            _ if end.outcome == Outcome::Cancelled => &[],
+            JobStatus::Success if end.is_recovery => &[Occasion::Recovery, Occasion::Success],
             JobStatus::Success => &[Occasion::Success],
-            JobStatus::Failed | JobStatus::PartiallyFailed if row.outcome == Outcome::Lost => {
+            JobStatus::Failed | JobStatus::PartiallyFailed if end.outcome == Outcome::Lost => {
                 &[Occasion::Lost, Occasion::Failure]
             }
             JobStatus::Failed | JobStatus::PartiallyFailed => &[Occasion::Failure],
             JobStatus::Untriggered => &[],
         };
-        self.notice(now, &job.spec, row, occasions);
+        self.publish(now, &RunEvent { spec: &job.spec, row, occasions, is_done: end.is_done });
     }
 
     /// Adds notifications for marks that an execution did not have before.

@@ -157,3 +157,11 @@ impl State {
 pub(super) fn retries_before_lost(record: &Execution) -> bool {
     record.outcome == Outcome::Failed
 }
+
+/// Returns the execution that a notification names before [`Level::VERDICTS`]. Its id has to differ
+/// between the rounds of a run, so a further round takes that of its last step.
+pub(super) fn execution_before_verdicts(record: &Execution) -> ExecutionId {
+    let rounds = record.course.workflow.iter().filter(|run| run.round > 1);
+    let parts = rounds.flat_map(|run| &run.steps).flat_map(|step| &step.parts);
+    parts.filter_map(|part| part.execution).max().unwrap_or(record.id)
+}

@@ -9,35 +9,42 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::recent::{ACKNOWLEDGED_FOR, Acknowledge, Acknowledgement};
 use crate::state::State;
 use crate::state::alerts::run_counts::DailyCounts;
-use crate::state::alerts::run_problems::Kind;
+use crate::state::alerts::run_problems::{Ended, Kind};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
 use crate::time::Wall;
 
 impl State {
     /// Records the problems and recoveries of the executions that ended with one log entry.
-    pub(super) fn record_problems(&mut self, now: Wall, changes: &[Change]) {
+    pub(super) fn record_problems(&mut self, turn: &Turn) {
         if self.level < Level::PROBLEMS {
             return;
         }
-        for change in changes {
+        for change in &turn.changes {
             match change {
-                Change::Put(record) if record.course.step.is_none() => self.record_end(now, record),
-                Change::Forget(job) => self.alerts.forget_job(job),
+                Change::Put(record) if record.course.step.is_none() => {
+                    self.record_end(turn, record)
+                }
+                Change::Forget(job) => self.alerts.forget_problems(job),
                 Change::Put(_) | Change::Did(_) | Change::Rename { .. } => {}
             }
         }
     }
 
-    fn record_end(&mut self, now: Wall, record: &Execution) {
+    fn record_end(&mut self, turn: &Turn, record: &Execution) {
         let Some(job) = self.catalog.jobs().get(&record.job) else { return };
+        let rerun_is_done =
+            self.rerun_time(record).map(|_| turn.done_reruns.contains(&record.group));
+        let end = Ended { job, record, rerun_is_done };
         if job.created == record.job_created {
-            self.alerts.record_problems(job, record, now, self.level);
+            self.alerts.record_problems(end, turn.stamp, self.level);
         }
         // Notes end with the problems from which the job has recovered.
         if !job.recent.acknowledged.is_empty() {
             let is_over = |kind: &Kind| {
-                kind.is_ended_by(job, record) && Kind::all_of(record).all(|it| it != *kind)
+                let problem = self.problems_of(&record.job).iter().find(|it| it.kind == *kind);
+                end.ends(*kind, problem.map_or(Wall::EPOCH, |it| it.time))
+                    && Kind::all_of(record).all(|it| it != *kind)
             };
             let over: Vec<&str> = Kind::ALL.into_iter().filter(is_over).map(Kind::as_str).collect();
             self.catalog.edit(&record.job, |job| {

@@ -52,6 +52,7 @@ impl State {
         if let Some(owner) = self.writes.set_owner(pause(from).key(), "") {
             self.writes.set_owner(pause(to).key(), &owner);
         }
+        self.release_alerts(turn.stamp, from, Some(to));
         self.alerts.rename(rename);
         // The graph keeps its shape, so no join is decided anew.
         let rewired = turn.rewired.iter().map(|job| rename.of(job)).collect();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use super::execution_reports::{book, count};
 use super::old_levels::retries_before_lost;
+use super::run_ends::RunEnd;
 use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome, Recovery, RunResult, Trigger};
@@ -69,6 +70,7 @@ impl State {
         record.course.after = Some(before.id);
         record.course.with.clone_from(&before.course.with);
         record.course.is_confined = before.course.is_confined;
+        record.course.is_manual_retry = self.level >= Level::VERDICTS && before.is_manual();
         record.course.lineage.clone_from(&before.course.lineage);
         record.course.request.clone_from(&before.course.request);
         (record.course.step, record.course.in_turn) =
@@ -164,19 +166,26 @@ impl State {
         if let (true, Some(group)) = (over, job.last_group) {
             job.status = group.status();
         }
+        turn.put_row(record.clone());
+        self.book_records(turn);
         // A run that still counts as failed on another node was announced already.
         let is_quiet = self.level >= Level::QUIET_CORRECTIONS;
         if job.status != before && (job.status == JobStatus::Success || !is_quiet) {
-            self.notice_end(turn.stamp, &job, before, &record);
+            self.notice_end(
+                turn.stamp,
+                &job,
+                RunEnd::new(before, job.status, record.outcome),
+                &record,
+            );
         }
-        if job.status == JobStatus::Success && before != job.status {
+        if job.status == JobStatus::Success && before != job.status && self.counts_in_row(&record) {
             job.recent.edit(|recent| recent.failures = 0);
         }
         let last = job.last_group;
         let succeeds = over && before != JobStatus::Success && job.status == JobStatus::Success;
-        turn.put_row(record.clone());
         self.settle(turn, job, succeeds || (over && self.level < Level::QUIET_CORRECTIONS));
         if let (true, Some(group)) = (succeeds, last) {
+            turn.repairs.insert(record.group);
             self.follow_late(turn, &record, group);
         }
     }

@@ -131,7 +131,7 @@ impl State {
         if *self.flows.repeat_ended() > *read_at {
             return Err(Reject::Changed);
         }
-        if let Admission::Skip(hold) = self.admit_run(turn, &job) {
+        if let Admission::Skip(hold) = self.admit_run(turn, &job, Some(record.time())) {
             let is_paused = matches!(hold, Hold::Paused(_));
             return Err(if is_paused { Reject::JobIsPaused } else { Reject::RunIsActive });
         }
@@ -144,6 +144,9 @@ impl State {
         next.course.lineage.clone_from(&record.course.lineage);
         let mut request = record.course.request.as_deref().cloned().unwrap_or_default();
         (request.params, request.backfill) = (round.params.clone(), None);
+        if self.level >= Level::VERDICTS {
+            request.earlier_rounds.push(record.as_earlier_round(&round.params));
+        }
         next.course.request = Some(Arc::new(request));
         next.course.workflow = Some(Arc::clone(round));
         self.store_open(Arc::new(next));

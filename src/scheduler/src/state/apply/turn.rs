@@ -47,6 +47,13 @@ pub(crate) struct Turn {
     pub(super) stirred: BTreeSet<JobName>,
     /// The results of the runs that have ended, for their child jobs.
     pub(super) results: BTreeMap<ExecutionId, Arc<Values>>,
+    /// The number of `changes` that the accounts of scheduled times have got, and their jobs.
+    pub(super) booked: usize,
+    pub(super) accounts: BTreeSet<JobName>,
+    /// The reruns that have ended, and leave nothing to do for their times.
+    pub(super) done_reruns: BTreeSet<ExecutionId>,
+    /// The reruns that have ended as [repairs](crate::jobs::lineage::Purpose::Repair).
+    pub(super) repairs: BTreeSet<ExecutionId>,
 }
 
 /// What a run follows, and what it is given.
@@ -93,8 +100,12 @@ impl Turn {
     pub(super) fn put_row(&mut self, mut record: Execution) {
         // The repeat of a workflow has to know the runs from which it descends.
         if let (Some(lineage), None) = (&mut record.course.lineage, &record.course.workflow) {
-            *lineage = Arc::new(Lineage::new(lineage.time, Origins::new()));
+            *lineage = Arc::new(lineage.with_origins(Origins::new()));
         }
+        // A further round of a regular run stays in the place of that run.
+        let follows_rerun = record.course.lineage.as_ref().is_some_and(|it| it.purpose.is_rerun());
+        record.course.is_kept_as_rerun =
+            self.level >= Level::VERDICTS && (record.chosen_time().is_some() || follows_rerun);
         self.changes.push(Change::Put(Arc::new(record)));
     }
 

@@ -35,9 +35,14 @@ pub(super) fn in_turn(job: &Job, place: u32, targets: &[Target]) -> Option<InTur
 
 impl State {
     /// Returns whether a new run starts, waits or is skipped, after it has cancelled the earlier
-    /// runs that it replaces.
-    pub(super) fn admit_run(&mut self, turn: &mut Turn, job: &Job) -> Admission {
-        let admission = AdmissionView::new(self, turn.stamp).admit(job);
+    /// runs that it replaces. `rerun_for` is its time if it is a rerun.
+    pub(super) fn admit_run(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        rerun_for: Option<Wall>,
+    ) -> Admission {
+        let admission = AdmissionView::new(self, turn.stamp).admit(job, rerun_for);
         if admission != Admission::ReplaceEarlier {
             return admission;
         }

@@ -5,9 +5,12 @@
 //! are *independent*: for each of them, or for each set of related ones, the last end counts that
 //! was as `run_on` requires. The child starts when it has such an end of every parent.
 //!
+//! The end of a rerun for an old time changes nothing of that. It is combined only with ends of
+//! independent parents for exactly the same time.
+//!
 //! **Invariants**
-//! - Each parent has at most one end that is [`Stage::Ready`], and between log entries at most
-//!   [`OPEN_RUNS_MAX`] that are [`Stage::Open`].
+//! - Each parent has at most one end that is [`Stage::Ready`], one that is [`Stage::Aside`], and
+//!   between log entries at most [`OPEN_RUNS_MAX`] that are [`Stage::Open`].
 //! - Ends that are [`Stage::Used`] are dropped when a newer run is decided.
 
 use std::collections::BTreeSet;
@@ -16,7 +19,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName};
-use crate::jobs::lineage::{Lineage, Origins, Rename};
+use crate::jobs::lineage::{Lineage, Origins, Purpose, Rename};
 use crate::jobs::options::RunOn;
 use crate::planted::stress::{Limit, limit};
 use crate::state::reasons::Reason;
@@ -118,7 +121,16 @@ impl Decision {
         for end in ends.iter().filter(|end| end.lineage != cause.lineage) {
             let lineage = Arc::make_mut(&mut lineage);
             lineage.time = lineage.time.max(end.lineage.time);
+            lineage.purpose = lineage.purpose.max(end.lineage.purpose);
             add_newer(&mut lineage.origins, &end.lineage.origins);
+        }
+        // Each of these parents has failed before, and left the child a record for its own time.
+        let repairs =
+            ends.iter().map(|end| &end.lineage).filter(|it| it.purpose == Purpose::Repair);
+        let times = repairs.flat_map(|it| it.also_for.iter().copied().chain([it.time]));
+        let times: BTreeSet<Wall> = times.filter(|time| *time != lineage.time).collect();
+        if !times.is_empty() {
+            Arc::make_mut(&mut lineage).also_for = times.into_iter().collect();
         }
         let if_skipped = match ends.iter().find_map(|end| end.failure()) {
             _ if ends.iter().any(|end| end.ending == Ending::GivenUp) => Ending::GivenUp,
@@ -181,6 +193,8 @@ enum Stage {
     Ready,
     /// Its run is decided, but not all parents have succeeded in it. It is kept for a repair.
     Used,
+    /// As [`Stage::Ready`], but of a rerun for an old time.
+    Aside,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -251,7 +265,7 @@ impl Join {
         }
         let is_replaced = |held: &Held| {
             held.end.job == end.job
-                && held.stage != Stage::Ready
+                && matches!(held.stage, Stage::Open | Stage::Used)
                 && (held.key.is_empty() || is_same_run(&held.key, &key))
         };
         let is_repeat = key.values().any(|run| self.recorded.contains(run));
@@ -268,9 +282,18 @@ impl Join {
             .map(|cause| Decision::new(&ends, cause, Some(cause.reason(run_on))));
         // A parent that was skipped has not run, so its earlier run still counts.
         let ends_ready = skip.is_none() || preventing().any(|end| !end.is_skip());
-        let stage = if skip.is_some() { Stage::Used } else { Stage::Ready };
+        let stage = match skip {
+            Some(_) => Stage::Used,
+            None if self.is_old(&chosen) => Stage::Aside,
+            None => Stage::Ready,
+        };
         self.settle(&related, (&chosen, &key), stage, ends_ready);
         skip.or_else(|| self.start(parents, &end))
+    }
+
+    /// Returns whether the ends at these positions are those of a rerun that repairs nothing.
+    fn is_old(&self, chosen: &[usize]) -> bool {
+        chosen.iter().map(|at| self.ends[*at].end.lineage.purpose).max() == Some(Purpose::Rerun)
     }
 
     /// Finds ends of the other related parents for the newest end. Returns the positions of all,
@@ -282,7 +305,7 @@ impl Join {
             let counts = |held: &Held| match held.stage {
                 Stage::Open => true,
                 Stage::Used => repairs && held.end.ending == Ending::Succeeded,
-                Stage::Ready => false,
+                Stage::Ready | Stage::Aside => false,
             };
             // A parent that has run under another first job counts for no later run of this one.
             let is_any = |Held { end, key, .. }: &Held| {
@@ -307,16 +330,18 @@ impl Join {
     ) {
         add_newer(&mut self.decided, key);
         self.record(key.values().copied());
-        let mut positions = 0..;
+        let (mut positions, is_old) = (0.., self.is_old(chosen));
         self.ends.retain_mut(|held| {
             if positions.next().is_some_and(|at| chosen.contains(&at)) {
                 (held.stage, held.key) = (stage, key.clone());
-                return stage == Stage::Ready || !key.is_empty();
+                return stage != Stage::Used || !key.is_empty();
             }
             match held.stage {
                 _ if !related.contains(&&held.end.job) => true,
                 Stage::Open => true,
-                Stage::Ready => !ends_ready,
+                Stage::Ready => is_old || !ends_ready,
+                Stage::Aside => !ends_ready,
+                Stage::Used if is_old && held.end.lineage.purpose != Purpose::Rerun => true,
                 Stage::Used => is_older(key, &held.key),
             }
         });
@@ -324,16 +349,40 @@ impl Join {
 
     /// Returns the decision to run if all parents are ready. `last` is the end that came last.
     fn start(&mut self, parents: &Parents, last: &End) -> Option<Decision> {
-        let ready = || self.ends.iter().filter(|held| held.stage == Stage::Ready);
+        let is_ready = |held: &Held| held.stage == Stage::Ready;
+        let is_for_time = |held: &Held| {
+            matches!(held.stage, Stage::Ready | Stage::Aside)
+                && held.end.lineage.time == last.lineage.time
+        };
+        // Related parents are matched by their run, and can have other times.
+        let are_related = || parents.related(&last.job).len() == parents.all.len();
+        if !self.ends.iter().any(|held| held.stage == Stage::Aside) {
+            self.start_with(parents, last, is_ready)
+        } else if are_related() {
+            self.start_with(parents, last, |held| held.stage == Stage::Aside)
+        } else {
+            self.start_with(parents, last, is_ready)
+                .or_else(|| self.start_with(parents, last, is_for_time))
+        }
+    }
+
+    /// Returns the decision to run if each parent has an end that `counts`, and uses these up.
+    fn start_with(
+        &mut self,
+        parents: &Parents,
+        last: &End,
+        counts: impl Fn(&Held) -> bool,
+    ) -> Option<Decision> {
+        let ready = || self.ends.iter().filter(|held| counts(held));
         let ends: Vec<&End> = ready().map(|held| &held.end).collect();
-        if ends.len() < parents.all.len() {
+        if ends.iter().map(|end| &end.job).collect::<BTreeSet<_>>().len() < parents.all.len() {
             return None;
         }
         let decision = Decision::new(&ends, last, None);
         let bad = ready().filter(|it| it.end.ending != Ending::Succeeded && !it.key.is_empty());
         let bad: Vec<Origins> = bad.map(|held| held.key.clone()).collect();
-        self.ends.retain(|held| held.stage != Stage::Ready || bad.contains(&held.key));
-        for held in self.ends.iter_mut().filter(|held| held.stage == Stage::Ready) {
+        self.ends.retain(|held| !counts(held) || bad.contains(&held.key));
+        for held in self.ends.iter_mut().filter(|held| counts(held)) {
             held.stage = Stage::Used;
         }
         Some(decision)
@@ -360,7 +409,7 @@ impl Join {
         let related = parents.related(&run.end.job);
         let has_ended = |parent: &JobName| match run.stage {
             Stage::Open if related.contains(&parent) => self.has_open(parent, &run.key),
-            Stage::Open | Stage::Ready | Stage::Used => {
+            Stage::Open | Stage::Ready | Stage::Used | Stage::Aside => {
                 self.ends.iter().any(|held| held.stage == Stage::Ready && held.end.job == *parent)
             }
         };
@@ -402,7 +451,8 @@ impl Join {
 
     /// Returns the runs of first jobs for which the child may still be decided.
     pub(crate) fn pending(&self) -> impl Iterator<Item = ExecutionId> {
-        let pending = self.ends.iter().filter(|held| held.stage != Stage::Used);
+        let pending =
+            self.ends.iter().filter(|held| matches!(held.stage, Stage::Open | Stage::Ready));
         pending.flat_map(|held| held.end.lineage.origins.values().copied())
     }
 
@@ -466,6 +516,7 @@ impl Join {
             match held.stage {
                 _ if parents.all.iter().all(|(parent, _)| *parent != held.end.job) => false,
                 Stage::Ready => !has_other_parents,
+                Stage::Aside => false,
                 Stage::Used => !held.key.is_empty(),
                 Stage::Open => {
                     again.extend((!held.is_repeat).then(|| held.end.clone()));

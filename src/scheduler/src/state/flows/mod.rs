@@ -17,7 +17,7 @@ use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::backfill::Backfill;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::JobSpec;
-use crate::jobs::lineage::{Lineage, Origins, Rename};
+use crate::jobs::lineage::{Lineage, Origins, Purpose, Rename};
 use crate::state::catalog::Catalog;
 use crate::state::collections::{only, readers, under};
 use crate::time::Wall;
@@ -144,10 +144,16 @@ impl Flows {
         if !self.is_first(job) {
             return End { job: job.clone(), run, ending, lineage: of };
         }
-        if self.newest_runs.get(job).is_none_or(|(newest, _)| *newest < run) {
+        let is_newer = |(newest, _): &(ExecutionId, Wall)| *newest < run;
+        let newest = self.newest_runs.get(job);
+        // A rerun counts only in place of a run for the same time.
+        let is_old =
+            of.purpose == Purpose::Rerun && newest.is_none_or(|(_, time)| *time != of.time);
+        if newest.is_none_or(is_newer) && !is_old {
             self.newest_runs.insert(job.clone(), (run, of.time));
         }
-        End { job: job.clone(), run, ending, lineage: Arc::new(Lineage::first(job, run, of.time)) }
+        let lineage = Arc::new(of.with_origins(Origins::from([(job.clone(), run)])));
+        End { job: job.clone(), run, ending, lineage }
     }
 
     /// Makes the joins after `job` wait for another end of it, which goes to `children`, and for

@@ -8,6 +8,8 @@ use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::workflow_run::WorkflowRun;
 use crate::state::State;
+use crate::state::level::Level;
+use crate::time::Wall;
 
 impl State {
     /// Returns the executions that wait for a node, oldest first.
@@ -62,6 +64,20 @@ impl State {
         job.late.run.is_some_and(|claim| self.runs.groups().contains_key(&claim))
     }
 
+    /// Returns whether another run may do or have done the work of a lost execution, or a person
+    /// has marked it as done.
+    #[doc(hidden)]
+    pub fn is_time_taken_over(&self, lost: &Execution) -> bool {
+        let mut open = self.job(&lost.job).into_iter().flat_map(|job| self.open_of(job));
+        open.any(|it| it.run() != lost.run() && it.time() == lost.time())
+            || self.alerts.accounts().get(&lost.job).is_some_and(|it| it.may_have_later_run(lost))
+    }
+
+    /// Returns the time of a rerun; `None` for other runs, and at levels that treat all alike.
+    pub(crate) fn rerun_time(&self, record: &Execution) -> Option<Wall> {
+        (self.level >= Level::VERDICTS && record.is_rerun()).then(|| record.time())
+    }
+
     /// Returns the last backfill of each job that has had one, sorted by the names of the jobs.
     pub fn backfills(&self) -> impl Iterator<Item = &Arc<Backfill>> {
         self.flows.backfills().values()
@@ -73,9 +89,11 @@ impl State {
     }
 
     /// Returns whether a backfill is the reason for which a run waits, so that it is not missed:
-    /// the run is one of the backfill, or waits for one.
+    /// the run is one of the backfill, or waits for one or for another rerun.
     pub(crate) fn waits_for_backfill(&self, job: &Job, record: &Execution) -> bool {
-        let is_active = self.backfill_of(&record.job).is_some_and(|it| !it.active.is_empty());
+        let is_active = self.backfill_of(&record.job).is_some_and(|it| !it.active.is_empty())
+            || (!record.is_rerun()
+                && self.open_of(job).next().is_some_and(|it| self.rerun_time(it).is_some()));
         record.course.step.is_none()
             && (record.backfill().is_some()
                 || (is_active && job.spec.concurrency != Concurrency::Allow))

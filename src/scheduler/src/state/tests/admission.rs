@@ -289,7 +289,7 @@ fn a_new_run_starts_only_if_no_rule_would_hold_it_back_as_a_waiting_one() {
         for job in state.jobs().filter(|job| !job.spec.is_workflow()) {
             let run = turn.new_row(job, turn.next_id(), Trigger::Manual, *now);
             let held = view.rule_hold(job, &run).map(|hold| hold.kind());
-            let (decision, expected) = match view.admit(job) {
+            let (decision, expected) = match view.admit(job, None) {
                 Admission::Start => ("start", None),
                 Admission::Wait(Hold::QueuedBehindOthers) => ("wait", None),
                 Admission::Wait(hold) => ("wait", Some(hold.kind())),

@@ -1,4 +1,4 @@
-//! The verdicts for the scheduled times of one job: [`Account`].
+//! The verdicts for the scheduled times of one job: [`JobPeriod`].
 //!
 //! The whole period begins as unknown. What the state says replaces that, and the records replace
 //! both. So no scheduled time has two verdicts, and none is without one.
@@ -7,44 +7,48 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Options;
-use super::findings::{Finding, Findings};
+use super::findings::{Finding, Findings, Piece};
 use super::lifetimes::{EARLIEST, LATEST, Lifetime, Lifetimes};
 use super::result::Verdict;
-use super::runs::judge;
+use super::runs::{after_reruns, describe};
 use super::timetable::Timetable;
+use crate::history::query::Scan;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Trigger};
 use crate::jobs::job::Job;
+use crate::jobs::run_values::Values;
 use crate::state::State;
 use crate::time::{TICK, Wall};
+use crate::verdict::{Account, Accounts};
 
 /// The executions of a job for the scheduled times of the period, open and ended.
 #[derive(Debug, Default)]
 pub(super) struct Records {
     pub(super) all: BTreeMap<ExecutionId, Arc<Execution>>,
-    /// The limits of the history may have deleted records of runs from before this time.
-    pub(super) complete_from: Option<Wall>,
+    /// What the limits of the history may have deleted.
+    pub(super) scan: Scan,
 }
 
-/// What the account of a first job says about the jobs that run after it.
+/// What the period of a first job says about the jobs that run after it.
 #[derive(Debug)]
 pub(super) struct Workflow {
     /// The findings for times at which the children have no records of their own.
     inherited: Vec<((Wall, Wall), Option<u64>, Finding)>,
     /// The times of the first job's runs by hand, which are no scheduled times.
     by_hand: BTreeSet<Wall>,
-    /// The scheduled times that the first job was late for or has made up for, with its run. The
-    /// runs that follow it are not on time either.
-    delayed: BTreeMap<Wall, (ExecutionId, Verdict)>,
+    /// The scheduled times that the first job was late for or has made up for, with the end of
+    /// its run. The runs that follow it are not on time either.
+    delayed: BTreeMap<Wall, (Option<Wall>, Verdict)>,
 }
 
 /// The scheduled times of one job, and what became of them.
-pub(super) struct Account<'a> {
+pub(super) struct JobPeriod<'a> {
     state: &'a State,
     lifetimes: &'a Lifetimes,
     pub(super) options: &'a Options,
     pub(super) life: &'a Lifetime,
     pub(super) timetable: Timetable<'a>,
+    pub(super) accounts: Accounts,
     pub(super) findings: Findings,
     /// The ranges in which the scheduled times are not known, each with the reason.
     pub(super) gaps: Vec<((Wall, Wall), String)>,
@@ -54,15 +58,19 @@ pub(super) struct Account<'a> {
     following: Vec<(Wall, Wall)>,
 }
 
-impl<'a> Account<'a> {
-    /// Returns the account of a job. `first` is its first job, if it has exactly one.
+impl<'a> JobPeriod<'a> {
+    /// Returns the verdicts of a job. `first` is its first job, if it has exactly one.
     pub(super) fn new(
         (state, lifetimes, options): (&'a State, &'a Lifetimes, &'a Options),
         life: &'a Lifetime,
         first: Option<(&Lifetime, &Workflow)>,
         records: &Records,
     ) -> Self {
-        let mut account = Self {
+        let mut scan = records.scan;
+        scan.complete_from = scan.complete_from.max(life.cleared);
+        let defaults = life.spec.rules().params.with_defaults(Values::new());
+        let mut verdicts = Self {
+            accounts: Accounts::new(&records.all, scan, defaults),
             state,
             lifetimes,
             options,
@@ -73,24 +81,28 @@ impl<'a> Account<'a> {
             unscheduled: Vec::new(),
             following: Vec::new(),
         };
-        account.add_times(first.map(|(first, _)| first), records);
-        account.add_unknown(records.complete_from);
+        verdicts.add_times(first.map(|(first, _)| first), records);
+        verdicts.add_unknown(records.scan.complete_from);
         if let Some(job) = life.job.as_ref().filter(|job| !job.spec.is_child()) {
-            account.add_undecided(job);
+            verdicts.add_undecided(job);
         }
         for version in life.versions.iter().filter(|it| it.spec.disabled && !it.spec.is_child()) {
             let finding = Finding::new(Verdict::Disabled, "the job was disabled");
-            account.findings.set((version.since + TICK, version.until), None, finding);
+            verdicts.findings.set((version.since + TICK, version.until), None, finding);
         }
         let workflow = first.map(|(_, workflow)| workflow);
         for (range, count, finding) in workflow.iter().flat_map(|it| &it.inherited) {
-            for own in &account.following {
+            for own in &verdicts.following {
                 let part = (range.0.max(own.0), range.1.min(own.1));
-                account.findings.set(part, count.filter(|_| part == *range), finding.clone());
+                verdicts.findings.set(part, count.filter(|_| part == *range), finding.clone());
             }
         }
-        account.add_runs(records, workflow);
-        account
+        verdicts.add_regular_runs(workflow);
+        verdicts.add_reruns();
+        if let Some(from) = scan.reruns_from {
+            verdicts.doubt_undone(from);
+        }
+        verdicts
     }
 
     fn period(&self) -> (Wall, Wall) {
@@ -216,36 +228,20 @@ impl<'a> Account<'a> {
         }
     }
 
-    /// Adds the verdicts of the runs that have records.
-    fn add_runs(&mut self, records: &Records, workflow: Option<&Workflow>) {
-        let mut runs: BTreeMap<ExecutionId, Vec<&Execution>> = BTreeMap::new();
-        for record in records.all.values() {
-            runs.entry(record.group).or_default().push(record);
-        }
-        let complete_from = records.complete_from.max(self.life.cleared);
-        let (mut decided, mut repeats) = (BTreeSet::new(), Vec::new());
-        for run in runs.values() {
-            let (first, time) = (run[0], run[0].time());
-            let is_by_hand = workflow.is_some_and(|it| it.by_hand.contains(&time));
-            let is_original = match first.trigger {
-                // After the clock was set back, a missed time is due again.
-                Trigger::Schedule => true,
-                Trigger::Parent if is_by_hand && !self.timetable.has(time) => continue,
-                Trigger::Parent => decided.insert(time),
-                Trigger::Manual if time == first.due => continue,
-                Trigger::Manual => false,
-                // The first attempt was deleted, so the cause of the run is not known.
-                Trigger::Retry if !self.timetable.has(time) => continue,
-                Trigger::Retry => self.findings.at(time).is_none_or(|it| it.count != Some(1)),
-            };
-            let mut finding = judge(run, self.options.late_after, complete_from);
-            if !is_original {
-                repeats.extend(finding.verdict.is_success().then_some((time, finding)));
+    /// Adds the verdicts of the regular runs that have records.
+    fn add_regular_runs(&mut self, workflow: Option<&Workflow>) {
+        for run in self.accounts.runs.iter().filter(|run| run.results.is_regular) {
+            let (first, time) = (&run.records[0], run.records[0].time());
+            // If the first attempt was deleted, the cause of the run is not known.
+            let is_doubtful = first.trigger == Trigger::Retry
+                || workflow.is_some_and(|it| it.by_hand.contains(&time));
+            if is_doubtful && !self.timetable.has(time) {
                 continue;
             }
-            if let Some((run, verdict)) = workflow.and_then(|it| it.delayed.get(&time))
+            let mut finding = describe(run, self.options.late_after);
+            if let Some((end, verdict)) = workflow.and_then(|it| it.delayed.get(&time))
                 && finding.verdict.is_success()
-                && *run < first.group
+                && *end <= Some(first.claimed_at)
             {
                 let what = if *verdict == Verdict::Late { "late" } else { "run again" };
                 (finding.verdict, finding.reason) = (*verdict, format!("its first job was {what}"));
@@ -253,24 +249,49 @@ impl<'a> Account<'a> {
             let (last, count) = first.span.map_or((time, 1), |span| (span.last, span.count));
             self.findings.set((time, last), Some(count), finding);
         }
-        for (time, repeat) in repeats {
-            self.make_up(time, repeat);
+    }
+
+    /// Gives the times that have reruns the verdicts of their accounts.
+    fn add_reruns(&mut self) {
+        for time in self.accounts.rerun_times() {
+            let Some(Piece { count, finding: regular, .. }) = self.findings.at(time) else {
+                continue;
+            };
+            if !regular.verdict.is_success() && (*count == Some(1) || self.timetable.has(time)) {
+                let mut reruns = self.accounts.runs_for(time);
+                reruns.retain(|run| !run.is_regular_for(time));
+                let finding = after_reruns(regular, &self.account(time, regular.verdict), &reruns);
+                self.findings.set((time, time), Some(1), finding);
+            }
         }
     }
 
-    /// Lets a successful run for a scheduled time count, if the scheduled run has no success.
-    fn make_up(&mut self, time: Wall, repeat: Finding) {
-        let Some(piece) = self.findings.at(time) else { return };
-        let Finding { verdict, reason, .. } = &*piece.finding;
-        if !verdict.is_success() && (piece.count == Some(1) || self.timetable.has(time)) {
-            let reason =
-                format!("a later run succeeded; before it: {}: {reason}", verdict.as_str());
-            let finding = Finding { verdict: Verdict::MadeUp, reason, delay: None, ..repeat };
-            self.findings.set((time, time), Some(1), finding);
+    /// Marks the undone times before `from` as unknown, since their reruns may have been deleted.
+    fn doubt_undone(&mut self, from: Wall) {
+        let pieces = self.findings.pieces.range(..from).map(|(first, it)| (*first, it.clone()));
+        for (first, Piece { last, count, finding }) in pieces.collect::<Vec<_>>() {
+            let Finding { verdict, reason, .. } = &*finding;
+            if !verdict.is_success() && !matches!(verdict, Verdict::Pending | Verdict::Unknown) {
+                let lack = "the history may have deleted a rerun: see history-rows-per-job";
+                let reason = format!("{lack}; before it: {}: {reason}", verdict.as_str());
+                let count = if last < from { count } else { None };
+                self.findings.set(
+                    (first, last.min(from - TICK)),
+                    count,
+                    Finding::new(Verdict::Unknown, reason),
+                );
+            }
         }
     }
 
-    /// Returns what follows from this account of a first job for the jobs after it.
+    /// Returns the account of a time. `unrecorded` is what else is known of its regular run.
+    pub(super) fn account(&self, time: Wall, unrecorded: Verdict) -> Account {
+        let mut account = self.accounts.at(time);
+        account.unrecorded = unrecorded;
+        account
+    }
+
+    /// Returns what follows from these verdicts of a first job for the jobs after it.
     pub(super) fn into_workflow(self, records: &Records) -> Workflow {
         let name = &self.life.spec.name;
         let (mut inherited, mut delayed) = (Vec::new(), BTreeMap::new());
@@ -283,7 +304,7 @@ impl<'a> Account<'a> {
                 Verdict::Disabled => (Verdict::Disabled, "was disabled".to_owned()),
                 Verdict::Pending => (Verdict::Pending, "has not ended".to_owned()),
                 Verdict::Late | Verdict::MadeUp => {
-                    delayed.extend(piece.finding.run.map(|run| (*first, (run, *verdict))));
+                    delayed.insert(*first, (piece.finding.finished_at, *verdict));
                     continue;
                 }
                 Verdict::OnTime

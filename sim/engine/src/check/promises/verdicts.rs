@@ -1,0 +1,259 @@
+//! The checker `verdicts`: what users expect of a scheduled time that is run again, in the report,
+//! in the overview and in the job's status. Each method states its rules.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cronclave_core::dispatch::launch::LaunchSpec;
+use cronclave_core::dispatch::report::result::Verdict as TimeVerdict;
+use cronclave_core::dispatch::report::{Options, Reporter};
+use cronclave_core::history::change::Change;
+use cronclave_core::history::query::Page;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::jobs::job::Job;
+use cronclave_core::schedule::Zone;
+use cronclave_core::state::State;
+use cronclave_core::state::command::Command;
+use cronclave_core::state::level::Level;
+use cronclave_core::time::Wall;
+
+use super::ended;
+use super::periods::Periods;
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::violations::{Count, Judge, Verdict};
+
+/// The overview lists a time that is not made up for this long.
+const LISTED_FOR: Duration = Duration::from_secs(7 * 86_400);
+
+#[derive(Debug)]
+pub(crate) struct Verdicts {
+    count: Count,
+    jobs: BTreeMap<JobName, Nights>,
+    periods: Periods,
+}
+
+/// The scheduled times of a job that have a regular run of their own.
+#[derive(Debug, Default)]
+struct Nights {
+    all: BTreeMap<Wall, Night>,
+    /// The last one at which an execution of the regular run did not succeed.
+    last_bad: Option<Wall>,
+    /// The regular run that has set the job's status, unless another run has done so since.
+    tonight: Option<(ExecutionId, Wall)>,
+}
+
+#[derive(Debug)]
+struct Night {
+    /// The first record of the regular run, as it was created.
+    regular: Arc<Execution>,
+    records: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// Whether the regular run has succeeded on a node, and whether a rerun like it has.
+    has_own_success: bool,
+    has_later_success: bool,
+    /// Whether a rerun ended before the regular run did.
+    is_overtaken: bool,
+    is_done: bool,
+}
+
+/// Returns whether a record is one of a run for a chosen time, or of a further round.
+fn is_again(record: &Execution) -> bool {
+    record.course.request.as_ref().is_some_and(|it| it.time.is_some())
+        || record.course.workflow.as_ref().is_some_and(|it| it.round > 1)
+}
+
+/// Returns whether a rerun has the command and the parameters of the regular run.
+fn is_like(rerun: &Execution, regular: &Execution) -> bool {
+    let both = rerun.course.request.as_ref().zip(regular.course.request.as_ref());
+    let agree = both.is_none_or(|(new, old)| {
+        old.params.iter().all(|(name, value)| new.params.get(name).is_none_or(|it| it == value))
+    });
+    rerun.mark().is_some() || (agree && rerun.course.with.is_none())
+}
+
+impl Verdicts {
+    pub(crate) fn new() -> Self {
+        Self { count: Count::new("verdicts"), jobs: BTreeMap::new(), periods: Periods::default() }
+    }
+
+    /// An entry with `command` was applied to the state `before`.
+    pub(crate) fn on_entry(
+        &mut self,
+        judge: &mut Judge,
+        (before, after): (&State, &AppliedEntry<'_>),
+        command: &Command,
+    ) {
+        if before.level() < Level::VERDICTS {
+            return;
+        }
+        self.periods.on_entry((before, after), command);
+        if let Command::Claim(_) = command {
+            after
+                .created()
+                .filter(|it| it.trigger == Trigger::Schedule)
+                .for_each(|it| self.begin(it));
+        } else if let Command::SetClock { .. } = command {
+            self.jobs.clear();
+        }
+        for change in after.changes {
+            match change {
+                Change::Put(record) if record.course.step.is_none() => {
+                    self.note(after.state, record)
+                }
+                Change::Forget(job) | Change::Rename { from: job, .. } => {
+                    drop(self.jobs.remove(job))
+                }
+                Change::Put(_) | Change::Did(_) => {}
+            }
+        }
+        for record in ended(after).filter(|it| it.course.step.is_none()) {
+            let Some(job) = after.state.job(&record.job) else { continue };
+            self.check_tonight(judge, (before, after), job, record);
+            if is_again(record) {
+                self.check_night(judge, after, job, record.time());
+            } else if record.trigger == Trigger::Manual
+                && let Some(time) = self.jobs.get(&record.job).and_then(|it| it.last_bad)
+            {
+                self.check_night(judge, after, job, time);
+            }
+        }
+    }
+
+    pub(crate) fn on_launch(&mut self, judge: &mut Judge, spec: &LaunchSpec) {
+        self.periods.on_launch((judge, &mut self.count), spec);
+    }
+
+    fn begin(&mut self, record: &Arc<Execution>) {
+        if record.span.is_none() && record.id == record.group {
+            let (records, has_own_success, has_later_success, is_overtaken, is_done) =
+                Default::default();
+            let regular = Arc::clone(record);
+            let night = Night {
+                regular,
+                records,
+                has_own_success,
+                has_later_success,
+                is_overtaken,
+                is_done,
+            };
+            self.jobs.entry(record.job.clone()).or_default().all.insert(record.due, night);
+        }
+    }
+
+    fn note(&mut self, state: &State, record: &Arc<Execution>) {
+        let Some(nights) = self.jobs.get_mut(&record.job) else { return };
+        let Some(night) = nights.all.get_mut(&record.time()) else { return };
+        night.records.insert(record.id, Arc::clone(record));
+        let (is_good, regular) = (record.outcome == Outcome::Succeeded, night.regular.id);
+        if is_again(record) || record.group != regular {
+            night.has_later_success |= is_good && is_like(record, &night.regular);
+            let mut open = state.job(&record.job).into_iter().flat_map(|job| state.open_of(job));
+            night.is_overtaken |= open.any(|it| it.group == regular);
+            return;
+        }
+        night.has_own_success |= is_good;
+        if !is_good {
+            nights.last_bad = Some(record.due);
+        }
+        if state.job(&record.job).and_then(|it| it.last_group).is_some_and(|it| it.id == regular) {
+            nights.tonight = Some((regular, record.due));
+        }
+    }
+
+    /// A run for an old time leaves what tonight's run has shown: the status of the job, its
+    /// failures in a row, and its problem.
+    fn check_tonight(
+        &mut self,
+        judge: &mut Judge,
+        (before, after): (&State, &AppliedEntry<'_>),
+        job: &Job,
+        record: &Execution,
+    ) {
+        let tonight = self.jobs.get(&record.job).and_then(|it| it.tonight);
+        let Some((old, (run, time))) = before.job(&record.job).zip(tonight) else { return };
+        let mut own = ended(after).filter(|it| it.job == record.job && it.course.step.is_none());
+        let is_old = |it: &Execution| is_again(it) && it.time() < time;
+        if !is_old(record)
+            || old.last_group.is_none_or(|it| it.id != run)
+            || !own.all(|it| is_old(it))
+        {
+            return;
+        }
+        let shown = |state: &State, job: &Job| {
+            let mut open =
+                state.problems_of(&record.job).iter().filter(|it| it.recovered_at.is_none());
+            (job.status, job.recent.failures, open.any(|it| it.execution == Some(run)))
+        };
+        let (was, is) = (shown(before, old), shown(after.state, job));
+        self.count.check(judge, was == is, || {
+            let (id, job) = (record.id, &record.job);
+            format!("{id} of {job} is for an old time, but changes tonight's {was:?} to {is:?}")
+        });
+    }
+
+    /// A time is done only if its own work has succeeded, and then stays done. A rerun does not
+    /// make it on time. The overview lists it exactly while the report calls it a failure.
+    fn check_night(&mut self, judge: &mut Judge, after: &AppliedEntry<'_>, job: &Job, time: Wall) {
+        use TimeVerdict::{Failed, Late, Lost, MadeUp, Missed, OnTime};
+        let (state, name) = (after.state, &job.spec.name);
+        let Some(night) = self.jobs.get_mut(name).and_then(|it| it.all.get_mut(&time)) else {
+            return;
+        };
+        let Some(verdict) = reported(state, name, time, night) else { return };
+        let arrears = || state.problems_of(name).iter().map(|it| it.arrears);
+        let is_listed = arrears().any(|it| it.has_more || it.since.is_some_and(|it| it <= time));
+        let is_done = matches!(verdict, OnTime | Late | MadeUp);
+        let mut runs =
+            night.records.values().filter(|it| is_again(it) && is_like(it, &night.regular));
+        let has_whole_success = runs.any(|run| {
+            let mut all = night.records.values().chain(state.open_of(job));
+            run.course.request.as_ref().is_none_or(|it| it.nodes.is_empty())
+                && night.records.contains_key(&run.group)
+                && all.all(|it| it.group != run.group || it.outcome == Outcome::Succeeded)
+        });
+        let is_recent = state.last_stamp().saturating_since(time) < LISTED_FOR;
+        let is_settled = !night.is_overtaken && state.open_of(job).all(|it| it.time() != time);
+        let broken = [
+            (matches!(verdict, OnTime | Late) && !night.has_own_success, "its own run failed"),
+            (verdict == MadeUp && !night.has_later_success, "no run like its own has succeeded"),
+            (!is_done && night.is_done, "it was done before"),
+            (!is_done && has_whole_success, "a rerun has succeeded"),
+            (
+                matches!(verdict, Failed | Lost | Missed) && is_recent && !is_listed,
+                "the overview hides it",
+            ),
+            (
+                is_done && is_settled && arrears().any(|it| it.since == Some(time)),
+                "the overview lists it",
+            ),
+        ];
+        night.is_done |= is_done;
+        for (is_so, why) in broken {
+            self.count.check(judge, !is_so, || {
+                format!(
+                    "after entry {}, {time} of {name} is {}, but {why}",
+                    after.index,
+                    verdict.as_str()
+                )
+            });
+        }
+    }
+
+    pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
+        self.count.verdict(judge)
+    }
+}
+
+/// Returns what the report says about a time, from a history that has deleted nothing.
+fn reported(state: &State, job: &JobName, time: Wall, night: &Night) -> Option<TimeVerdict> {
+    let mut options = Options::new(time, time, Zone::UTC, Role::whole(Rank::Viewer));
+    (options.jobs, options.details) = (vec![job.to_string()], Some(TimeVerdict::ALL.to_vec()));
+    let mut reporter = Reporter::new(state, options, state.last_stamp()).ok()?;
+    while let Some((name, _)) = reporter.next_query() {
+        let rows = night.records.values().filter(|it| it.job == name).cloned().collect();
+        reporter.read(Page { rows, ..Page::default() }).ok()?;
+    }
+    Some(reporter.finish().jobs.pop()?.times?.pop()?.verdict)
+}

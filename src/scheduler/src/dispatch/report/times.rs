@@ -1,0 +1,59 @@
+//! The single scheduled times of a report, for those who act on them: [`ScheduledTime`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::ReportError;
+use super::job_period::JobPeriod;
+use crate::id::JobName;
+use crate::jobs::execution::Execution;
+use crate::time::TICK;
+use crate::verdict::Account;
+
+/// One scheduled time of a job that exists.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ScheduledTime {
+    /// The job's name.
+    pub job: JobName,
+    /// The time, its verdict, and the work that is missing.
+    pub account: Account,
+    /// The reason for the verdict, as a report gives it.
+    pub reason: String,
+    /// The records of all its runs, sorted by id, without those of steps.
+    pub records: Vec<Arc<Execution>>,
+}
+
+/// Adds the times of a job whose verdicts the report lists to `times`, oldest first.
+///
+/// # Errors
+/// If `times` would have more than `most`.
+pub(super) fn collect(
+    job: &mut JobPeriod<'_>,
+    times: &mut Vec<ScheduledTime>,
+    most: usize,
+) -> Result<(), ReportError> {
+    let listed = job.options.details.as_deref().unwrap_or_default();
+    for (first, piece) in
+        job.findings.pieces.iter().filter(|it| listed.contains(&it.1.finding.verdict))
+    {
+        let mut next =
+            piece.count.map(|_| *first).or_else(|| job.timetable.first(*first, piece.last));
+        while let Some(time) = next {
+            if times.len() >= most {
+                return Err(ReportError::TooManyLines);
+            }
+            // The last round of a run is its stored record.
+            let records = job.accounts.runs_for(time).into_iter().flat_map(|run| &run.records);
+            let records: BTreeMap<_, _> = records.map(|it| (it.id, Arc::clone(it))).collect();
+            times.push(ScheduledTime {
+                job: job.life.spec.name.clone(),
+                account: job.account(time, piece.finding.verdict),
+                reason: piece.finding.reason.clone(),
+                records: records.into_values().collect(),
+            });
+            next = job.timetable.first(time + TICK, piece.last);
+        }
+    }
+    Ok(())
+}

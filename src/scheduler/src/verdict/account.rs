@@ -1,0 +1,146 @@
+//! All runs for one scheduled time, and the verdict that follows from them: [`Account`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::Verdict;
+use super::run::{NodeResult, RunResults, decisive};
+use crate::id::{ExecutionId, NodeName};
+use crate::jobs::run_values::Values;
+use crate::time::Wall;
+
+/// The regular run of a scheduled time, and all other runs for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Account {
+    /// The scheduled time.
+    pub time: Wall,
+    /// The parameters of the regular run. Only runs with these count.
+    pub params: Values,
+    pub(super) runs: Vec<RunResults>,
+    /// The verdict that stands for the regular run if that has no record.
+    pub(crate) unrecorded: Verdict,
+    /// Whether the history may have deleted reruns for this time.
+    pub(super) may_lack_reruns: bool,
+}
+
+/// A piece of work that no run has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Missing {
+    /// Its node; `None` for the whole run.
+    pub node: Option<NodeName>,
+    /// Whether a run for it was lost, and so may have done it.
+    pub is_lost: bool,
+}
+
+impl Account {
+    /// Returns an account without runs. `params` apply until it has a regular one.
+    pub(super) fn new(time: Wall, params: Values) -> Self {
+        let (runs, unrecorded) = (Vec::new(), Verdict::Unknown);
+        Self { time, params, runs, unrecorded, may_lack_reruns: false }
+    }
+
+    pub(super) fn add(&mut self, run: RunResults) {
+        if run.is_regular {
+            self.params.clone_from(&run.params);
+        }
+        self.runs.push(run);
+    }
+
+    /// Returns the verdict. [`Verdict::OnTime`] stands for any success of the regular run: each
+    /// report chooses which delay it calls late.
+    pub fn verdict(&self) -> Verdict {
+        let regular = self.regular().map_or(self.unrecorded, RunResults::verdict);
+        if regular.is_success() {
+            return regular;
+        }
+        let done = self.done_nodes();
+        if self.whole_runs().any(|run| !run.is_incomplete && undone(run, &done).next().is_none()) {
+            return Verdict::MadeUp;
+        }
+        if self.counted().any(|run| run.verdict() == Verdict::Pending) {
+            return Verdict::Pending;
+        }
+        match self.regular() {
+            _ if self.may_lack_reruns => Verdict::Unknown,
+            Some(run) => decisive(undone(run, &done)).map_or(Verdict::Unknown, |it| it.verdict),
+            None => regular,
+        }
+    }
+
+    /// Returns the work that is left. It is empty exactly if the verdict is a success.
+    pub fn missing(&self) -> Vec<Missing> {
+        if self.verdict().is_success() {
+            return Vec::new();
+        }
+        let done = self.done_nodes();
+        let results = self.counted().flat_map(|run| undone(run, &done));
+        let lost: BTreeSet<_> =
+            results.filter(|it| it.verdict == Verdict::Lost).map(|it| &it.node).collect();
+        // The first run that got nodes says which ones the time has.
+        let placed = self.whole_runs().find(|run| run.nodes.iter().all(|it| it.node.is_some()));
+        let nodes: BTreeSet<_> =
+            placed.into_iter().flat_map(|run| undone(run, &done)).map(|it| &it.node).collect();
+        if nodes.is_empty() {
+            return vec![Missing { node: None, is_lost: !lost.is_empty() }];
+        }
+        // A rerun that was lost on another node may have done the work of any of these.
+        let has_moved = !lost.is_subset(&nodes);
+        let is_lost = |node| has_moved || lost.contains(node);
+        nodes.iter().map(|&node| Missing { node: node.clone(), is_lost: is_lost(node) }).collect()
+    }
+
+    /// Returns the newest run that counts, and that got a node or began its steps.
+    pub fn last_run(&self) -> Option<ExecutionId> {
+        self.counted().filter(|run| run.has_run).map(|run| run.id).max()
+    }
+
+    /// Returns whether a run that counts has begun, and has not succeeded.
+    pub(crate) fn has_failure(&self) -> bool {
+        self.counted().any(|run| run.has_run && run.decisive().is_some())
+    }
+
+    /// Returns why a run does not count for this time; `None` if it does.
+    pub(crate) fn difference(&self, run: &RunResults) -> Option<String> {
+        if run.has_own_settings {
+            return Some("other settings".to_owned());
+        }
+        // A parameter that only one of them has was added to the job since, or removed.
+        let differs = |name, value| self.params.get(name).is_some_and(|own| own != value);
+        let (name, _) = run.params.iter().find(|(name, value)| differs(*name, *value))?;
+        Some(format!("another value of the parameter {name}"))
+    }
+
+    /// After the clock was set back, a missed time is due again. So the last regular run counts.
+    pub(super) fn regular(&self) -> Option<&RunResults> {
+        self.runs.iter().rfind(|run| run.is_regular)
+    }
+
+    fn counted(&self) -> impl Iterator<Item = &RunResults> {
+        let others = self.runs.iter().filter(|it| !it.is_regular && self.difference(it).is_none());
+        self.regular().into_iter().chain(others)
+    }
+
+    fn whole_runs(&self) -> impl Iterator<Item = &RunResults> {
+        self.counted().filter(|run| run.only.is_empty())
+    }
+
+    /// Returns the nodes on which later runs have succeeded, each with such a run.
+    fn done_nodes(&self) -> DoneNodes<'_> {
+        let later = self.counted().filter(|run| !run.is_regular);
+        later.flat_map(|run| run.done_nodes().map(|node| (node, run.id))).collect()
+    }
+}
+
+type DoneNodes<'a> = BTreeMap<&'a NodeName, ExecutionId>;
+
+/// Returns the failures of a run that no other run has made up for.
+fn undone<'a>(
+    run: &'a RunResults,
+    done: &'a DoneNodes<'_>,
+) -> impl Iterator<Item = &'a NodeResult> {
+    let is_done = move |node| done.get(node).is_some_and(|by| *by != run.id);
+    run.failures().filter(move |it| !it.node.as_ref().is_some_and(is_done))
+}

@@ -1,0 +1,135 @@
+//! The accounts of a job's scheduled times, from the execution history: [`Accounts`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::account::Account;
+use super::run::RunResults;
+use crate::history::query::{Page, Scan};
+use crate::id::ExecutionId;
+use crate::jobs::execution::{Execution, Trigger};
+use crate::jobs::run_values::Values;
+use crate::time::Wall;
+
+/// A run, or one round of it, with its records.
+#[derive(Debug)]
+pub(crate) struct RecordedRun {
+    pub(crate) results: RunResults,
+    /// The executions in the order of their ids, at least one.
+    pub(crate) records: Vec<Arc<Execution>>,
+    /// The delay of the start on the node that started last.
+    pub(crate) delay: Option<Duration>,
+}
+
+/// The runs of one job, by the scheduled times that they are for.
+#[derive(Debug)]
+pub struct Accounts {
+    /// Sorted by id and round.
+    pub(crate) runs: Vec<RecordedRun>,
+    by_time: BTreeMap<Wall, Vec<usize>>,
+    /// The records for several times, by the first one, each with the last.
+    ranges: BTreeMap<Wall, (Wall, usize)>,
+    params: Values,
+    scan: Scan,
+}
+
+impl Accounts {
+    /// Reads the pages of [`Select::Scheduled`](crate::history::query::Select::Scheduled), and the
+    /// `open` executions of the job. `params` are for times whose regular run has no record.
+    pub fn of<'a>(
+        pages: &'a [Page],
+        open: impl Iterator<Item = &'a Arc<Execution>>,
+        params: Values,
+    ) -> Self {
+        let scan = pages.iter().fold(Scan::default(), |all, page| all.and(page.scan));
+        let records = pages.iter().flat_map(|page| &page.rows).chain(open);
+        Self::new(&records.map(|it| (it.id, Arc::clone(it))).collect(), scan, params)
+    }
+
+    pub(crate) fn new(
+        records: &BTreeMap<ExecutionId, Arc<Execution>>,
+        scan: Scan,
+        params: Values,
+    ) -> Self {
+        let mut grouped: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for record in records.values().filter(|it| it.course.step.is_none()).flat_map(rounds) {
+            grouped.entry((record.group, record.earlier_rounds().len())).or_default().push(record);
+        }
+        let (runs, by_time, ranges) = Default::default();
+        let mut accounts = Self { runs, by_time, ranges, params, scan };
+        let mut decided = BTreeSet::new();
+        for records in grouped.into_values() {
+            let first = &records[0];
+            if first.is_for_now() {
+                continue;
+            }
+            let is_requested = first.chosen_time().is_some()
+                || first.is_manual()
+                || !first.earlier_rounds().is_empty();
+            let is_regular = !is_requested
+                && (decided.insert(first.time()) || first.trigger == Trigger::Schedule);
+            accounts.add(records, is_regular);
+        }
+        accounts
+    }
+
+    fn add(&mut self, records: Vec<Arc<Execution>>, is_regular: bool) {
+        let (first, at) = (&records[0], self.runs.len());
+        let mut results = RunResults::new(first, is_regular);
+        results.is_incomplete =
+            first.id != first.group || Some(first.claimed_at) < self.scan.complete_from;
+        let mut delays = BTreeMap::new();
+        for record in &records {
+            let delay = delays.entry(results.add(record)).or_insert(None);
+            *delay = delay.or(record.lateness());
+        }
+        match first.span {
+            Some(span) => drop(self.ranges.insert(span.first, (span.last, at))),
+            None => first.times().for_each(|time| self.by_time.entry(time).or_default().push(at)),
+        }
+        self.runs.push(RecordedRun {
+            results,
+            records,
+            delay: delays.into_values().max().flatten(),
+        });
+    }
+
+    /// Returns the account of a scheduled time.
+    pub fn at(&self, time: Wall) -> Account {
+        let mut account = Account::new(time, self.params.clone());
+        account.may_lack_reruns = Some(time) < self.scan.reruns_from;
+        for run in self.runs_for(time) {
+            account.add(RunResults { is_regular: run.is_regular_for(time), ..run.results.clone() });
+        }
+        account
+    }
+
+    /// Returns the runs for a scheduled time, oldest first.
+    pub(crate) fn runs_for(&self, time: Wall) -> Vec<&RecordedRun> {
+        let range = self.ranges.range(..=time).next_back().filter(|(_, (last, _))| *last >= time);
+        let own = self.by_time.get(&time).into_iter().flatten();
+        let all: BTreeSet<&usize> = own.chain(range.map(|(_, (_, at))| at)).collect();
+        all.into_iter().map(|at| &self.runs[*at]).collect()
+    }
+
+    /// Returns the times that have another run than their regular one.
+    pub(crate) fn rerun_times(&self) -> impl Iterator<Item = Wall> {
+        let all = self.by_time.iter();
+        all.filter(|(time, runs)| runs.iter().any(|at| !self.runs[*at].is_regular_for(**time)))
+            .map(|(time, _)| *time)
+    }
+}
+
+impl RecordedRun {
+    /// Returns whether it is the regular run of `time`, which is one of its times.
+    pub(crate) fn is_regular_for(&self, time: Wall) -> bool {
+        let first = &self.records[0];
+        self.results.is_regular && (first.span.is_some() || first.time() == time)
+    }
+}
+
+/// Returns a record, and one for each of its earlier rounds.
+fn rounds(record: &Arc<Execution>) -> impl Iterator<Item = Arc<Execution>> {
+    std::iter::successors(Some(Arc::clone(record)), |it| it.previous_round().map(Arc::new))
+}
