@@ -47,7 +47,7 @@ pub(crate) struct BackfillArgs {
     /// Begin with the newest time
     #[arg(long)]
     newest_first: bool,
-    /// Also run the child jobs after each run
+    /// Also run the child jobs after each run, and wait for them
     #[arg(long)]
     children: bool,
     #[command(flatten)]
@@ -254,6 +254,11 @@ fn described(backfill: &Value) -> String {
         counted(&backfill["total"], "run", "runs"),
         backfill["failed"],
     );
+    let [good, bad] = ["children_succeeded", "children_failed"]
+        .map(|it| backfill[it].as_u64().unwrap_or_default());
+    if good + bad > 0 {
+        all += &format!("runs of child jobs: {good} succeeded, {bad} failed\n");
+    }
     for (field, label, prefix) in [("active", "active", "run-"), ("failed_times", "failed", "")] {
         let entries = list(&backfill[field]).iter().filter_map(Value::as_str);
         let entries: Vec<String> = entries.map(|entry| format!("{prefix}{entry}")).collect();

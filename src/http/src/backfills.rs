@@ -89,11 +89,15 @@ pub(super) struct BackfillView {
     succeeded: u64,
     /// Number of its runs that have not succeeded.
     failed: u64,
+    /// Number of runs of child jobs that have succeeded.
+    children_succeeded: u64,
+    /// Number of runs of child jobs that have not succeeded. Their times count as failed.
+    children_failed: u64,
     /// Number of times that it left out, because another run for them was active.
     left_out: u64,
     /// Number of times for which it still creates a run.
     remaining: usize,
-    /// The ids of its runs that have not ended.
+    /// The ids of its runs that have not ended, and of those of its child jobs.
     active: Vec<String>,
     /// The last time for which it has created a run.
     reached: Option<String>,
@@ -387,9 +391,17 @@ impl BackfillView {
             total: backfill.total,
             succeeded: backfill.succeeded,
             failed: backfill.failed,
+            children_succeeded: backfill.children_succeeded,
+            children_failed: backfill.children_failed,
             left_out: backfill.left_out,
             remaining: backfill.remaining().len(),
-            active: backfill.active.iter().map(ToString::to_string).collect(),
+            active: backfill
+                .active
+                .iter()
+                .copied()
+                .chain(backfill.child_runs())
+                .map(|id| id.to_string())
+                .collect(),
             reached: backfill.reached.map(|time| time.to_string()),
             failed_times: backfill.failed_times.iter().map(ToString::to_string).collect(),
             created_at: backfill.created_at.to_string(),

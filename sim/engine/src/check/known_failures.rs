@@ -35,8 +35,6 @@ pub enum KnownFailure {
     ApprovalCoversOtherCommand,
     /// A lost step stays failed when its success arrives.
     LateSuccessOfStepIsIgnored,
-    /// A backfill does not wait for its children, so `concurrency: forbid` skips them.
-    BackfillDropsChild,
     /// With `may_fail`, one failed item discards the results of the others.
     FailedItemLosesAllResults,
     /// A change that unshares a job and edits its child is refused as if the child had changed.

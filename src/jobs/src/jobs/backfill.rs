@@ -1,6 +1,6 @@
 //! Runs of a job for the scheduled times of a past period: [`Backfill`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cronclave_base::constructor;
@@ -162,7 +162,31 @@ pub struct Backfill {
     pub created_at: Wall,
     /// When the backfill ended.
     pub ended_at: Option<Wall>,
+    /// Its runs that have ended while those of their children have not.
+    #[doc(hidden)]
+    #[serde(default, rename = "followed@2")]
+    pub followed: BTreeMap<ExecutionId, ChildRuns>,
+    /// The number of runs of child jobs that have succeeded.
+    #[serde(default, rename = "children_succeeded@2")]
+    pub children_succeeded: u64,
+    /// The number of runs of child jobs that have not succeeded. Their times count as failed.
+    #[serde(default, rename = "children_failed@2")]
+    pub children_failed: u64,
 }
+
+/// The runs of child jobs for one time of a backfill.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChildRuns {
+    /// The scheduled time.
+    pub time: Wall,
+    /// The runs that have not ended.
+    pub active: BTreeSet<ExecutionId>,
+    /// Whether the backfill's own run has succeeded, and so far all runs after it.
+    pub have_succeeded: bool,
+}
+
+constructor!(ChildRuns { time: Wall, active: BTreeSet<ExecutionId>, have_succeeded: bool });
 
 impl Backfill {
     /// Returns a backfill that has started no run yet.
@@ -185,6 +209,9 @@ impl Backfill {
             last_run: None,
             created_at,
             ended_at: None,
+            followed: BTreeMap::new(),
+            children_succeeded: 0,
+            children_failed: 0,
         }
     }
 
@@ -196,6 +223,52 @@ impl Backfill {
     /// Returns its progress in words.
     pub fn progress(&self) -> String {
         let Self { succeeded, failed, total, .. } = self;
-        format!("{succeeded} of {total} runs succeeded, {failed} failed")
+        let own = format!("{succeeded} of {total} runs succeeded, {failed} failed");
+        match (self.children_succeeded, self.children_failed) {
+            (0, 0) => own,
+            (good, bad) => format!("{own}; runs of child jobs: {good} succeeded, {bad} failed"),
+        }
+    }
+}
+
+/// For the other crates of Cronclave.
+#[doc(hidden)]
+impl Backfill {
+    /// Returns whether it may still create runs, or has some that have not ended.
+    pub fn is_busy(&self) -> bool {
+        !self.status.has_ended() || !self.active.is_empty()
+    }
+
+    /// Returns the number of times whose runs, or those of their children, have not ended.
+    pub fn times_in_progress(&self) -> usize {
+        self.active.len() + self.followed.len()
+    }
+
+    /// Returns the runs of child jobs for which it waits.
+    pub fn child_runs(&self) -> impl Iterator<Item = ExecutionId> {
+        self.followed.values().flat_map(|it| it.active.iter().copied())
+    }
+
+    /// Counts a time whose runs have all ended.
+    pub fn count(&mut self, time: Wall, has_succeeded: bool) {
+        if has_succeeded {
+            (self.succeeded, self.failed_in_row) = (self.succeeded + 1, 0);
+            return;
+        }
+        self.failed += 1;
+        self.failed_in_row = self.failed_in_row.saturating_add(1);
+        if self.failed_times.len() < FAILED_TIMES_MAX {
+            self.failed_times.push(time);
+        }
+    }
+
+    /// Counts the end of a child's run, if the backfill waits for it.
+    pub fn count_child(&mut self, run: ExecutionId, has_succeeded: bool) {
+        if let Some(children) = self.followed.values_mut().find(|it| it.active.contains(&run)) {
+            children.active.remove(&run);
+            children.have_succeeded &= has_succeeded;
+            self.children_succeeded += u64::from(has_succeeded);
+            self.children_failed += u64::from(!has_succeeded);
+        }
     }
 }

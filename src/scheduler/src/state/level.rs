@@ -162,6 +162,11 @@ impl Level {
     #[doc(hidden)]
     pub const VERDICTS: Self = Self(10);
 
+    /// The first level with reruns of many jobs, with work that is marked as done, and at which a
+    /// backfill waits for its children.
+    #[doc(hidden)]
+    pub const RERUNS: Self = Self(10);
+
     /// The first level at which a scheduled run has one deadline, whatever it waits for.
     pub(crate) const ONE_DEADLINE: Self = Self(10);
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::backfill::BackfillStatus;
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::pause_scope::Scope;
@@ -401,14 +402,20 @@ impl Case<'_> {
             );
         } else if record.trigger == Trigger::Parent && record.outcome == Outcome::Skipped {
             let parent = record.course.after.and_then(|it| self.runs.ended.get(&it));
-            let is_dropped = parent.is_some_and(|it| it.backfill().is_some())
+            // A result that arrives after the backfill has counted its run is no part of it.
+            let parent = parent.filter(|it| before.open().any(|open| open.group == it.group));
+            let mut active = before.backfills().filter(|it| !it.status.has_ended());
+            let is_cancelled = |id| {
+                after
+                    .state
+                    .backfills()
+                    .any(|it| it.id == id && it.status == BackfillStatus::Cancelled)
+            };
+            let is_dropped = parent.and_then(|it| it.backfill()).is_some_and(|id| {
+                active.any(|it| it.id == id && it.plan.options.has_children) && !is_cancelled(id)
+            }) && before.level() >= Level::RERUNS
                 && record.reason.starts_with("concurrency");
-            self.never(
-                is_dropped,
-                record,
-                "is skipped in a backfill with children",
-                Some(BackfillDropsChild),
-            );
+            self.never(is_dropped, record, "is skipped in a backfill with children", None);
         }
     }
 

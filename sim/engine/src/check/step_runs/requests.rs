@@ -3,7 +3,7 @@
 //! - A run has the time and the parameters that its client has asked for.
 //! - Requests with the same id give one run.
 //! - A backfill runs each planned time once and no other, no more of them at once than was asked,
-//!   does not stand still, and never moves the scheduled times of its job.
+//!   does not stand still, and never moves the scheduled times of its job. It waits for its children.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -173,7 +173,7 @@ impl Times {
         let job = state.job(&backfill.plan.job)?;
         let is_own = |it: &&Arc<Execution>| it.backfill() == Some(backfill.id);
         self.taken.extend(state.open_of(job).filter(|it| !is_own(it)).map(|it| it.time()));
-        let active: BTreeSet<_> = state.open_of(job).filter(is_own).map(|it| it.run()).collect();
+        let active: BTreeSet<_> = state.open().filter(is_own).map(|it| it.time()).collect();
         let may_move = !matches!(
             command,
             Command::Run(_) | Command::Place(_) | Command::Finished { .. } | Command::Cancel { .. }
@@ -183,8 +183,12 @@ impl Times {
         if !may_move && earlier != Some((job.next, job.cursor)) {
             Some(format!("has moved the next scheduled time from {earlier:?} to {:?}", job.next))
         } else if active.len() > backfill.plan.options.at_once as usize {
-            Some(format!("has the runs {active:?} at once"))
-        } else if backfill.status == BackfillStatus::Running && state.open_of(job).next().is_none()
+            Some(format!("has runs for {active:?} at once"))
+        } else if backfill.status == BackfillStatus::Done && !active.is_empty() {
+            Some(format!("is done while it has runs for {active:?}"))
+        } else if backfill.status == BackfillStatus::Running
+            && active.is_empty()
+            && state.open_of(job).next().is_none()
         {
             Some("stands still".to_owned())
         } else {

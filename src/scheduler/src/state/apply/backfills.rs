@@ -12,8 +12,8 @@ use std::sync::Arc;
 use super::turn::{Cause, Turn};
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::backfill::{
-    ALL_TIMES_MAX, AT_ONCE_MAX, BACKFILLS_MAX, Backfill, BackfillStatus, BackfillTimes,
-    FAILED_TIMES_MAX, FAILURES_IN_ROW_MAX,
+    ALL_TIMES_MAX, AT_ONCE_MAX, BACKFILLS_MAX, Backfill, BackfillStatus, BackfillTimes, ChildRuns,
+    FAILURES_IN_ROW_MAX,
 };
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
@@ -31,8 +31,7 @@ impl State {
         turn: &mut Turn,
         plan: &BackfillTimes,
     ) -> Result<Applied, Reject> {
-        let is_busy = |it: &Arc<Backfill>| !it.status.has_ended() || !it.active.is_empty();
-        if self.backfill_of(&plan.job).is_some_and(is_busy) {
+        if self.backfill_of(&plan.job).is_some_and(|it| it.is_busy()) {
             return Err(Reject::BackfillIsActive);
         }
         self.check_plan(plan)?;
@@ -94,12 +93,16 @@ impl State {
             BackfillChange::Cancel => {
                 end(&mut backfill, BackfillStatus::Cancelled, turn.stamp);
                 backfill.reason = "cancelled by a client".to_owned();
-                cancelled.clone_from(&backfill.active);
+                cancelled.extend(backfill.active.iter().copied().chain(backfill.child_runs()));
+                cancelled.iter().for_each(|run| backfill.count_child(*run, false));
+                self.count_followed_times(&mut backfill);
             }
         }
         self.flows.store_backfill(Arc::new(backfill));
         turn.stirred.insert(job.clone());
-        let rows = self.job(job).into_iter().flat_map(|job| self.open_of(job));
+        // The executions of a run have no lower ids than the run.
+        let rows = cancelled.first().into_iter().flat_map(|first| self.runs.open().range(first..));
+        let rows = rows.map(|(_, row)| row);
         for row in rows.filter(|it| cancelled.contains(&it.group)).cloned().collect::<Vec<_>>() {
             self.cancel_row(turn, &row, "its backfill was cancelled");
         }
@@ -118,15 +121,27 @@ impl State {
             let mut backfill = Backfill::clone(backfill);
             backfill.active.remove(&record.group);
             backfill.last_run = Some(record.id);
-            count(&mut backfill, record.time(), has_succeeded);
+            let waits = backfill.plan.options.has_children && !backfill.status.has_ended();
+            if waits && self.level >= Level::RERUNS {
+                let children = ChildRuns::new(record.time(), BTreeSet::new(), has_succeeded);
+                backfill.followed.insert(record.group, children);
+            } else {
+                backfill.count(record.time(), has_succeeded);
+            }
             self.flows.store_backfill(Arc::new(backfill));
             turn.stirred.insert(record.job.clone());
         }
+        self.end_child_of_backfill(record, has_succeeded);
         !record.course.request.as_ref().is_some_and(|request| request.is_without_children)
     }
 
     /// Creates the next runs of the backfills whose jobs this entry has touched.
     pub(super) fn advance_backfills(&mut self, turn: &mut Turn) {
+        // The children of the runs that have ended are decided first, and this is called again.
+        if self.level >= Level::RERUNS && !turn.ends.is_empty() && !self.flows.children().is_empty()
+        {
+            return;
+        }
         while let Some(name) = turn.stirred.pop_first() {
             let is_on = |it: &&Arc<Backfill>| !it.status.has_ended();
             let (Some(job), Some(backfill)) =
@@ -136,8 +151,9 @@ impl State {
             };
             let (job, mut backfill) = (Arc::clone(job), Backfill::clone(backfill));
             let before = backfill.status;
+            self.count_followed_times(&mut backfill);
             self.open_next(turn, &job, &mut backfill);
-            if backfill.remaining().is_empty() && backfill.active.is_empty() {
+            if backfill.remaining().is_empty() && backfill.times_in_progress() == 0 {
                 end(&mut backfill, BackfillStatus::Done, turn.stamp);
             }
             if backfill.status != before {
@@ -162,7 +178,8 @@ impl State {
                 backfill.reason = format!("{FAILURES_IN_ROW_MAX} runs in a row have failed");
             }
             // Regular runs go first.
-            let is_full = backfill.active.len() >= options.at_once.clamp(1, AT_ONCE_MAX) as usize
+            let is_full = backfill.times_in_progress()
+                >= options.at_once.clamp(1, AT_ONCE_MAX) as usize
                 || (is_alone && self.open_of(job).next().is_some());
             if is_full || backfill.status != BackfillStatus::Running {
                 return;
@@ -181,7 +198,7 @@ impl State {
             request.is_without_children = !options.has_children;
             let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
             match self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause) {
-                Rows { fate: Fate::Ends, .. } => count(backfill, time, false),
+                Rows { fate: Fate::Ends, .. } => backfill.count(time, false),
                 Rows { first, .. } => drop(backfill.active.insert(first)),
             }
         }
@@ -206,18 +223,6 @@ impl State {
         record.outcome = if is_good { Outcome::Succeeded } else { Outcome::Failed };
         let occasion = if is_good { Occasion::Success } else { Occasion::Failure };
         self.notice(turn.stamp, &job.spec, &record, &[occasion]);
-    }
-}
-
-fn count(backfill: &mut Backfill, time: Wall, has_succeeded: bool) {
-    if has_succeeded {
-        (backfill.succeeded, backfill.failed_in_row) = (backfill.succeeded + 1, 0);
-        return;
-    }
-    backfill.failed += 1;
-    backfill.failed_in_row = backfill.failed_in_row.saturating_add(1);
-    if backfill.failed_times.len() < FAILED_TIMES_MAX {
-        backfill.failed_times.push(time);
     }
 }
 

@@ -343,6 +343,8 @@ impl State {
             format!("the job starts at {starts}")
         } else if let Some(expired) = spec.expires_at.filter(|at| *at < turn.stamp) {
             format!("the job has expired at {expired}")
+        } else if let Some(rows) = self.open_child_of_backfill(turn, job, &cause) {
+            return (rows.fate == Fate::Ends).then_some(rows.first);
         } else if let Admission::Skip(hold) = self.admit_run(turn, job, rerun_for) {
             hold.to_string()
         } else {

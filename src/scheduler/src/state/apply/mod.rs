@@ -13,11 +13,13 @@
 //! | `new_runs`, `waiting_runs` | how a run begins and gets its nodes |
 //! | `execution_reports`, `retries` | what follows the end of an execution |
 //! | `run_ends`, `failing_jobs` | what follows the end of a run |
-//! | `child_runs`, [`step_runs`], `backfills` | runs that follow from other runs |
+//! | `child_runs`, [`step_runs`] | runs that follow from other runs |
+//! | `backfills`, `backfill_children` | runs for past times |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
 
 mod audit;
+mod backfill_children;
 mod backfills;
 mod child_runs;
 mod clock;

@@ -86,7 +86,10 @@ impl State {
         turn: &mut Turn,
         id: ExecutionId,
     ) -> Option<Arc<Execution>> {
-        self.take_open(id).inspect(|record| self.stir(turn, &record.job))
+        self.take_open(id).inspect(|record| {
+            self.stir(turn, &record.job);
+            turn.stirred.extend(self.backfill_awaiting(record).map(|it| it.plan.job.clone()));
+        })
     }
 
     pub(in crate::state) fn take_open(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {

@@ -151,9 +151,57 @@ fn backfill_of_a_workflow_leaves_out_a_time_that_is_active_and_can_run_children(
     cluster.backfill("2026-12-01", "2026-12-04", options).unwrap();
     cluster.ask(&json!({ "for": "2026-12-03" }));
     cluster.succeed("a");
+    assert_eq!(
+        (&*cluster.active(), cluster.variable("child", "DATE")),
+        ("a a child", "2026-12-01")
+    );
+    cluster.succeed("child");
     let dates = cluster.running.iter().map(|(it, _)| &it.run.variables["CRONCLAVE_DATE"][8..]);
-    assert_eq!(dates.collect::<BTreeSet<_>>(), ["01", "02", "03", "04"].into());
-    assert_eq!((cluster.variable("child", "DATE"), cluster.progress().left_out), ("2026-12-01", 1));
+    assert_eq!(dates.collect::<BTreeSet<_>>(), ["02", "03", "04"].into());
+    assert_eq!(cluster.progress().left_out, 1);
+}
+
+/// Returns a cluster in which a backfill of three days has begun, with a child and a grandchild.
+fn with_children(policy: &str, at_once: u32) -> Cluster {
+    let (mut cluster, tags) = (Cluster::new(daily("allow")), json!({ "dc": "1:1" }));
+    cluster
+        .put(json!({ "name": "child", "parents": ["job"], "concurrency": policy, "tags": tags }));
+    cluster.put(json!({ "name": "last", "parents": ["child"], "tags": tags }));
+    let options = changed!(BackfillOptions::default(), at_once = at_once, has_children = true);
+    cluster.backfill("2026-12-01", "2026-12-03", options).unwrap();
+    cluster
+}
+
+#[test]
+fn backfill_waits_for_its_children_and_counts_them() {
+    for policy in ["forbid", "queue", "replace"] {
+        let mut cluster = with_children(policy, 3);
+        cluster.succeed("job job job");
+        cluster.pass(MINUTE * 120);
+        cluster.succeed("child child child last last");
+        assert_eq!(cluster.progress().status, BackfillStatus::Running);
+        cluster.fail("last");
+        let end = "2 of 3 runs succeeded, 1 failed; runs of child jobs: 5 succeeded, 1 failed";
+        let notices = cluster.notices();
+        assert!(
+            matches!(&notices[..], [(Occasion::Failure, it)] if it.ends_with(end)),
+            "{notices:?}"
+        );
+    }
+}
+
+#[test]
+fn backfill_continues_when_a_child_is_deleted_and_its_cancel_ends_children() {
+    let mut cluster = with_children("forbid", 1);
+    cluster.succeed("job child");
+    cluster.apply(Command::DeleteJob { name: job_name("last") });
+    if cluster.active() == "last" {
+        cluster.succeed("last");
+    }
+    cluster.succeed("job");
+    assert_eq!(cluster.variable("child", "DATE"), "2026-12-02");
+    cluster.change(BackfillChange::Cancel).unwrap();
+    assert_eq!((&*cluster.active(), cluster.progress().failed), ("", 2));
 }
 
 #[test]
