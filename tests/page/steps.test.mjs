@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 
 import { button, confirm, inspect, launch, tidy, user, visit } from "./browser.mjs";
-import { Cluster } from "./cluster.mjs";
+import { Cluster, until } from "./cluster.mjs";
 
 const HOSTILE = "<img src=x onerror=alert(1)>\"'&";
 let cluster, browser, context;
@@ -111,4 +111,40 @@ test("a backfill is planned on a calendar, paused, resumed and cancelled", async
   await confirm(page, "Cancel backfill");
   await shows(page, "#progress", "Last backfill");
   await inspectBoth(await open("jobs/nightly"), "steps-job");
+});
+
+test("a bad night is rerun from its group of problems, and the rest is marked as done", async () => {
+  const due = new Date(Date.now() + 5_000);
+  const night = { schedule: `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} * * *`, timezone: "UTC" };
+  const check = `test -e ${cluster.file("repaired")} || { echo 'error: no database'; exit 3; }`;
+  await Promise.all([
+    ...["orders", "rates", "stock"].map((name) => cluster.job(name, check, night)),
+    save({ name: "payroll", ...night, steps: [step("pay", "exit 4", { results: ["receipt"] }), step("book", "true", { parents: ["pay"] })] }),
+  ]);
+  await cluster.job("bill", "true", { parents: ["orders", "rates"] });
+  const page = await open("");
+  const rerun = page.locator(".problem", { hasText: "3 jobs" }).getByRole("link", { name: "Rerun" });
+  await rerun.waitFor({ timeout: 30_000 });
+  await until("the night to end", async () => (await cluster.call("s1", "GET", "v1/report")).counts.pending === 0);
+  await inspect(page, "rerun-overview");
+  await rerun.click();
+  await shows(page, "#runs", "after orders, rates");
+  await inspectBoth(page, "rerun-plan");
+  await button(page.locator("#runs tr", { hasText: "stock" }), "Mark as done").click();
+  await page.getByLabel("Note").fill(HOSTILE);
+  await confirm(page, "Mark as done");
+  writeFileSync(cluster.file("repaired"), "");
+  await button(page, "Start 3 runs").click();
+  await shows(page, "#total", "3 of 3 runs succeeded");
+  await inspectBoth(page, "rerun-progress");
+
+  const [{ id }] = await cluster.call("s1", "GET", "v1/jobs/payroll/runs");
+  await page.goto(cluster.url("s1", `jobs/payroll/runs/${id}`));
+  await button(page, "Mark as done").click();
+  await page.getByLabel("Note").fill(HOSTILE);
+  await page.getByLabel("Result receipt").fill("R7");
+  await inspect(page, "mark-done");
+  await confirm(page, "Mark as done");
+  await shows(page, "#steps [data-key=book]", "succeeded");
+  await shows(page, "#steps [data-key=pay]", HOSTILE);
 });

@@ -36,6 +36,7 @@ mod recovery;
 mod refusals;
 mod released;
 mod report;
+mod reruns;
 mod restarts;
 mod runs;
 mod service;

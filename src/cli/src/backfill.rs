@@ -16,7 +16,7 @@ use crate::terminal::{Goal, Progress};
 use crate::{complain, confirm, say};
 
 /// Time limit for a plan, for which the server reads the history.
-const TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Maximum number of scheduled times that are printed.
 const LISTED_MAX: usize = 40;
@@ -149,7 +149,7 @@ fn list_all(asking: &ClusterClient, job: Option<&str>) -> Result<(), ExitError> 
     Ok(())
 }
 
-fn fetch_plan(
+pub(super) fn fetch_plan(
     asking: &ClusterClient,
     path: &[&str],
     body: Option<&Value>,
@@ -178,7 +178,7 @@ impl Starting {
         let id = text(&backfill, "id");
         if !self.detach {
             complain(&format!("backfill {id} has started, and continues if this command ends\n"));
-            backfill = follow(asking, backfill)?;
+            backfill = follow(asking, "backfill", backfill, Duration::MAX)?;
         }
         asking.show(&backfill, || described(&backfill));
         match self.detach || (backfill["status"] == "done" && backfill["failed"] == 0) {
@@ -188,7 +188,7 @@ impl Starting {
     }
 }
 
-fn is_wanted(plan: &Value) -> Result<bool, ExitError> {
+pub(super) fn is_wanted(plan: &Value) -> Result<bool, ExitError> {
     let runs = counted(&plan["total"], "run", "runs");
     let answer = confirm::answer(&format!("Start {runs}? [y/N] "))?.ok_or_else(|| {
         let text = "nothing was started: standard input is not a terminal; to confirm, add --yes";
@@ -197,22 +197,27 @@ fn is_wanted(plan: &Value) -> Result<bool, ExitError> {
     Ok(matches!(answer.as_str(), "y" | "yes"))
 }
 
-/// Draws the progress of a backfill, and returns it when it no longer runs.
-fn follow(asking: &ClusterClient, mut backfill: Value) -> Result<Value, ExitError> {
-    let count = |backfill: &Value, field: &str| backfill[field].as_u64().unwrap_or_default();
-    let progress = Progress::start("backfill", Goal::Runs(count(&backfill, "total")));
-    let (id, mut answered) = (text(&backfill, "id"), Instant::now());
-    while backfill["status"] == "running" {
-        let ended = ["succeeded", "failed", "left_out"].map(|field| count(&backfill, field));
+/// Draws the progress of a backfill or a rerun. Returns it when it no longer runs, or after `wait`.
+pub(super) fn follow(
+    asking: &ClusterClient,
+    kind: &'static str,
+    mut it: Value,
+    wait: Duration,
+) -> Result<Value, ExitError> {
+    let count = |it: &Value, field: &str| it[field].as_u64().unwrap_or_default();
+    let progress = Progress::start(kind, Goal::Runs(count(&it, "total")));
+    let (id, begun, mut answered) = (text(&it, "id"), Instant::now(), Instant::now());
+    while it["status"] == "running" && answered.duration_since(begun) <= wait.max(POLL) {
+        let ended = ["succeeded", "failed", "left_out"].map(|field| count(&it, field));
         progress.done.store(ended.iter().sum(), Ordering::Relaxed);
         thread::sleep(POLL);
-        match asking.get(&["v1", "backfills", &id], &[]) {
-            Ok(newer) => (backfill, answered) = (newer, Instant::now()),
-            Err(_) if answered.elapsed() < OUTAGE_MAX => {}
+        match asking.get(&["v1", &format!("{kind}s"), &id], &[]) {
+            Ok(newer) => (it, answered) = (newer, Instant::now()),
+            Err(_) if answered.elapsed() < OUTAGE_MAX && begun.elapsed() < wait => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(backfill)
+    Ok(it)
 }
 
 fn plan_text(plan: &Value) -> String {
@@ -276,7 +281,7 @@ fn described(backfill: &Value) -> String {
 }
 
 /// Returns a time in UTC without the fraction of its second.
-fn in_seconds(value: &Value, field: &str) -> String {
+pub(super) fn in_seconds(value: &Value, field: &str) -> String {
     let time = text(value, field);
     time.split_once('.').map_or_else(|| time.clone(), |(start, _)| format!("{start}Z"))
 }

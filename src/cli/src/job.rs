@@ -59,6 +59,17 @@ pub(crate) enum JobCommand {
     Run(RunArgs),
     /// Run a job for each scheduled time of a past period, and show first which times these are
     Backfill(backfill::BackfillArgs),
+    /// Mark a scheduled time as done without a run; the child jobs that it has blocked follow
+    MarkDone {
+        /// The name of the job
+        job: String,
+        /// The scheduled time, or its day, in the job's time zone
+        #[arg(long = "for", value_name = "TIME")]
+        time: String,
+        /// Why it counts as done, for the report and the audit log
+        #[arg(long)]
+        note: String,
+    },
     /// Disable a job if it is enabled, else enable it
     Toggle {
         /// The name of the job
@@ -185,6 +196,12 @@ pub(crate) fn run(
         JobCommand::Test(args) => apply::trial::run(args, asking),
         JobCommand::Edit { job } => edit::run(asking, job),
         JobCommand::Run(args) => start(asking, args),
+        JobCommand::MarkDone { job, time, note } => {
+            let body = json!({ "for": time, "note": note });
+            let done = asking.change(&Method::POST, &["v1", "jobs", job, "done"], Some(&body))?;
+            asking.show(&done, || format!("{} of {job} is marked as done\n", text(&done, "time")));
+            Ok(())
+        }
         JobCommand::Backfill(args) => backfill::create(args, asking),
         JobCommand::Toggle { job } => {
             let path = ["v1", "jobs", job, "toggle"];

@@ -30,6 +30,7 @@
 //! | `acknowledge` | `acknowledge`: the note for a problem |
 //! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
+//! | `rerun` | `rerun`: runs the work that is missing in a period |
 //! | `backfill` | `job backfill`, `backfill`: runs for the scheduled times of a past period |
 //! | `backup` | `backup`, `restore` |
 //! | `cluster` | `status`, `pause`, `resume`, `schedule` |
@@ -121,6 +122,7 @@ mod print_config;
 mod raft;
 mod rehearse;
 mod report;
+mod rerun;
 mod rules;
 mod run_list;
 mod run_params;
@@ -189,6 +191,13 @@ enum Command {
     Run {
         #[command(subcommand)]
         command: runs::RunCommand,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// Run what has failed or was missed in a period, and show the plan first
+    Rerun {
+        #[command(flatten)]
+        args: rerun::RerunArgs,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -401,6 +410,7 @@ fn carry_out(
         Command::Demo(args) => demo::run(&args),
         Command::Job { command, asking } => job::run(&command, &asking, code),
         Command::Run { command, asking } => runs::run(&command, &asking),
+        Command::Rerun { args, asking } => rerun::run(&args, &asking),
         Command::Backfill { command, asking } => backfill::run(&command, &asking),
         Command::Files(command) => apply::run(&command).map(|it| *code = it),
         Command::Backup { args, asking } => backup::backup(&args, &asking),

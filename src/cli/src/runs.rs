@@ -40,6 +40,23 @@ pub(crate) enum RunCommand {
     Approve(Decision),
     /// Reject a step that waits for a decision, so that it fails
     Reject(Decision),
+    /// Mark a failed step as done, and run the steps that it has blocked
+    MarkDone(MarkArgs),
+}
+
+/// The arguments of `cronclave run mark-done`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct MarkArgs {
+    #[command(flatten)]
+    run: RunId,
+    /// The name of the step
+    step: String,
+    /// Why it counts as done, for the report and the audit log
+    #[arg(long)]
+    note: String,
+    /// A result that the step declares
+    #[arg(long, value_name = "NAME=VALUE")]
+    result: Vec<String>,
 }
 
 /// A run on the command line.
@@ -97,6 +114,7 @@ pub(crate) fn run(command: &RunCommand, asking: &ClusterClient) -> Result<(), Ex
             Ok(())
         }
         RunCommand::Repeat(args) => repeat(args, asking),
+        RunCommand::MarkDone(args) => mark_done(args, asking),
         RunCommand::Approve(decision) => decide(decision, true, asking),
         RunCommand::Reject(decision) => decide(decision, false, asking),
     }
@@ -127,6 +145,18 @@ fn decide(decision: &Decision, approved: bool, asking: &ClusterClient) -> Result
     let run = run.post(asking, &["steps", step, "approval"], &body)?;
     let verdict = if approved { "approved" } else { "rejected" };
     asking.show(&run, || format!("step {step} of {} is {verdict}\n", title(&run)));
+    Ok(())
+}
+
+fn mark_done(args: &MarkArgs, asking: &ClusterClient) -> Result<(), ExitError> {
+    let MarkArgs { run, step, note, result } = args;
+    let wrong = |it| ExitError::Usage(format!("--result {it:?} is not valid: write NAME=VALUE"));
+    let results = result.iter().map(|it| it.split_once('=').ok_or_else(|| wrong(it)));
+    let body = json!({ "note": note, "results": results.collect::<Result<Value, _>>()? });
+    let next = run.post(asking, &["steps", step, "done"], &body)?;
+    let steps = Vec::from_iter(list(&next["steps"]).iter().filter_map(Value::as_str)).join(", ");
+    let steps = if steps.is_empty() { steps } else { format!("runs now: {steps}\n") };
+    asking.show(&next, || format!("step {step} of {} is marked as done\n{steps}", title(&next)));
     Ok(())
 }
 

@@ -77,6 +77,9 @@ pub(super) struct BackfillBody {
 pub(super) struct BackfillView {
     /// The id of the backfill.
     id: String,
+    /// The rerun of which it is a part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rerun: Option<String>,
     #[serde(flatten)]
     options: OptionsView,
     /// `running`, `paused`, `done` or `cancelled`.
@@ -240,6 +243,9 @@ pub(super) async fn resume(path: OnePath, asked: ApiCall) -> Result<Response, Ap
         if backfill.status.has_ended() {
             return Err(rejected(&name, Reject::BackfillHasEnded));
         }
+        if backfill.rerun.is_some() {
+            return Err(rejected(&name, Reject::PartOfRerun));
+        }
         let job = find(&view.state, &name)?;
         let plan = plan(&asked, &view, job, options, Some(Arc::clone(backfill))).await?;
         if asked.params.flag("dry_run") {
@@ -382,9 +388,10 @@ impl OptionsView {
 }
 
 impl BackfillView {
-    fn new(backfill: &Backfill) -> Self {
+    pub(super) fn new(backfill: &Backfill) -> Self {
         Self {
             id: backfill.id.to_string(),
+            rerun: backfill.rerun_id().map(|id| id.to_string()),
             options: OptionsView::new(&backfill.plan),
             status: backfill.status.as_str(),
             reason: backfill.reason.clone(),

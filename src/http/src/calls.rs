@@ -13,6 +13,7 @@ use cronclave_core::jobs::access::Rank;
 use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
 use cronclave_core::schedule::ZoneRulesJson;
 use cronclave_formats::cluster_file::ClusterFile;
+use cronclave_scheduler::dispatch::reruns::result::RerunPlan;
 use serde_json::Value;
 
 use super::acknowledgements::{self, AcknowledgeBody, Acknowledged};
@@ -22,9 +23,10 @@ use super::openapi::{Call, Param, Shape};
 use super::routing::{Answering, on};
 use super::run_list::{self, SearchView};
 use super::{
-    Api, audit, backfills, backup, cluster, debug_vars, events, executions, health, hooks,
-    job_list, jobs, metrics, notifications, openapi, output, plan, problems, report, restore,
-    rules, run_calls, run_options, run_view, runs, schedules, secrets, teams, tokens, zone_rules,
+    Api, audit, backfills, backup, cluster, debug_vars, done_marks, events, executions, health,
+    hooks, job_list, jobs, metrics, notifications, openapi, output, plan, problems, report, reruns,
+    restore, rules, run_calls, run_options, run_view, runs, schedules, secrets, teams, tokens,
+    zone_rules,
 };
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
@@ -148,6 +150,7 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_runs());
     calls.extend(of_whole_runs());
     calls.extend(of_backfills());
+    calls.extend(of_reruns());
     calls.extend(of_rules());
     calls.extend(of_access());
     calls.extend(of_teams());
@@ -389,6 +392,7 @@ fn of_runs() -> Vec<Call> {
             "again",
             "Id of an execution whose settings, parameters and time the run gets.",
         ),
+        Param::flag("failed_nodes", "With `again`: only on the nodes where that run has failed."),
         Param::header(
             run_options::IDEMPOTENCY_KEY,
             "The same key returns the first run for a day.",
@@ -519,6 +523,37 @@ fn of_backfills() -> Vec<Call> {
         )
         .by(Rank::Operator)
         .gives::<Backfill>(),
+    ]
+}
+
+fn of_reruns() -> Vec<Call> {
+    const DRY: Param = Param::flag("dry_run", "Change nothing, and return the plan.");
+    const STEP_DONE: &str = "/v1/jobs/{job}/runs/{run}/steps/{step}/done";
+    vec![
+        post("/v1/reruns", reruns::create, "Run the work that is missing in a period")
+            .by(Rank::Operator)
+            .asks(&[DRY])
+            .takes::<reruns::RerunBody>()
+            .gives::<RerunPlan>()
+            .gives_with::<RerunPlan>(201),
+        get("/v1/reruns", reruns::list, "List the last reruns")
+            .asks(&[STALE])
+            .gives::<Vec<reruns::RerunView>>(),
+        get("/v1/reruns/{rerun}", reruns::one, "Get a rerun with its progress")
+            .asks(&[STALE])
+            .gives::<reruns::RerunView>(),
+        post("/v1/reruns/{rerun}/cancel", reruns::cancel, "Cancel a rerun and its runs")
+            .by(Rank::Operator)
+            .gives::<reruns::RerunView>(),
+        post("/v1/jobs/{job}/done", done_marks::time, "Mark a scheduled time as done")
+            .by(Rank::Operator)
+            .takes::<done_marks::TimeDoneBody>()
+            .gives::<done_marks::MarkedTime>(),
+        post(STEP_DONE, done_marks::step, "Mark a failed step as done")
+            .by(Rank::Operator)
+            .asks(&[DRY])
+            .takes::<done_marks::StepDoneBody>()
+            .gives::<run_calls::RepeatView>(),
     ]
 }
 

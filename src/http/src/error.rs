@@ -253,6 +253,7 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         | Reject::JobIsPaused
         | Reject::BackfillIsActive
         | Reject::BackfillHasEnded
+        | Reject::PartOfRerun
         | Reject::BadTeam
         | Reject::QuotaOfJobs(_)
         | Reject::TooManyBackfills

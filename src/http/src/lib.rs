@@ -41,6 +41,7 @@ mod cluster;
 mod computing;
 mod connect;
 mod debug_vars;
+mod done_marks;
 mod error;
 mod events;
 mod executions;
@@ -69,6 +70,7 @@ mod problems;
 mod public_url;
 mod query;
 mod report;
+mod reruns;
 mod restore;
 mod restricted_calls;
 mod role_views;
@@ -409,6 +411,13 @@ impl ApiCall {
     /// Whether the caller is unknown although this server requires authentication.
     fn is_unauthenticated(&self) -> bool {
         self.api.config.auth.asks() && self.caller.from.is_none()
+    }
+
+    /// Returns the call as it would be without its team filter.
+    fn unfiltered(&self) -> Self {
+        let (caller, admitted) = (self.admitted.clone(), self.admitted.clone());
+        let (api, params, seen) = (self.api.clone(), self.params.clone(), AtomicU64::new(0));
+        Self { api, params, seen, caller, admitted, team: None, parent: None, ..*self }
     }
 
     /// Returns the deadline for a call whose body has just arrived.

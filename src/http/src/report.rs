@@ -6,6 +6,8 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use cronclave_core::dispatch::report::result::{Report, Verdict};
 use cronclave_core::dispatch::report::{Options, ReportError, Reporter};
+use cronclave_core::history::query::{Page, Select};
+use cronclave_core::id::JobName;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_core::state::State;
 use cronclave_core::values;
@@ -40,11 +42,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let options = options(&asked, &view.state)?;
     let has_details = options.details.is_some();
     let reporter = Reporter::new(&view.state, options, asked.begun).map_err(refusal)?;
-    let reporter = timeout(REPORT_TIMEOUT, read(&asked, reporter)).await.map_err(|_| {
-        let secs = REPORT_TIMEOUT.as_secs();
-        let text = format!("the report takes over {secs} s: choose a shorter period or fewer jobs");
-        ApiError::BadRequest(text)
-    })??;
+    let reporter = read(&asked, reporter, Reporter::next_query, Reporter::read).await?;
     let work = spawn_blocking(move || match reporter.finish() {
         report if is_csv => asked.as_read(csv(&report, has_details)),
         report => asked.answer_read(&report),
@@ -52,20 +50,32 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     Ok(work.await.expect("a report is only ever read"))
 }
 
-/// Passes the pages of the history to `reporter` until it has all that it needs.
-async fn read(asked: &ApiCall, mut reporter: Reporter) -> Result<Reporter, ApiError> {
-    // The semaphore is never closed, so this cannot fail.
-    let _place = asked.api.reports.acquire().await;
-    while let Some((job, select)) = reporter.next_query() {
-        // The history of this server is at least as new as the state that it has returned.
-        let request = Request::Executions { job, select, consistency: Consistency::Stale };
-        let reply = asked.ask(ApiCall::deadline(), request).await?;
-        let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
-        // This can take long, so it does not run on a thread that handles the node's messages.
-        let work = spawn_blocking(move || reporter.read(*page).map(|()| reporter));
-        reporter = work.await.expect("a report is only ever read").map_err(refusal)?;
-    }
-    Ok(reporter)
+/// Passes pages of the history to `reader` until it has all that it needs.
+pub(super) async fn read<R: Send + 'static>(
+    asked: &ApiCall,
+    mut reader: R,
+    next_query: fn(&R) -> Option<(JobName, Select)>,
+    take: fn(&mut R, Page) -> Result<(), ReportError>,
+) -> Result<R, ApiError> {
+    let all = async move {
+        // The semaphore is never closed, so this cannot fail.
+        let _place = asked.api.reports.acquire().await;
+        while let Some((job, select)) = next_query(&reader) {
+            // The history of this server is at least as new as the state that it has returned.
+            let request = Request::Executions { job, select, consistency: Consistency::Stale };
+            let reply = asked.ask(ApiCall::deadline(), request).await?;
+            let Reply::Executions(page) = reply else { return Err(mismatch(&reply)) };
+            // This can take long, so it does not run on a thread that handles the node's messages.
+            let work = spawn_blocking(move || take(&mut reader, *page).map(|()| reader));
+            reader = work.await.expect("a report is only ever read").map_err(refusal)?;
+        }
+        Ok(reader)
+    };
+    timeout(REPORT_TIMEOUT, all).await.map_err(|_| {
+        let secs = REPORT_TIMEOUT.as_secs();
+        let text = format!("the report takes over {secs} s: choose a shorter period or fewer jobs");
+        ApiError::BadRequest(text)
+    })?
 }
 
 fn options(asked: &ApiCall, state: &State) -> Result<Options, ApiError> {
@@ -102,7 +112,7 @@ fn csv(report: &Report, has_details: bool) -> Response {
     response
 }
 
-fn refusal(error: ReportError) -> ApiError {
+pub(super) fn refusal(error: ReportError) -> ApiError {
     match matches!(error, ReportError::NoJob(_)) {
         true => ApiError::NotFound(error.to_string()),
         false => ApiError::BadRequest(error.to_string()),

@@ -189,24 +189,35 @@ pub(super) async fn repeat(
 ) -> Result<Response, ApiError> {
     let (name, id) = job_and_run(path)?;
     let (from, version) = read::<RepeatBody>(&asked, body).await?.checked()?;
+    begin_round(&asked, (&name, &id), &from, version).await
+}
+
+/// Begins the next round of the run `id`, or with `?dry_run` only returns it.
+pub(super) async fn begin_round(
+    asked: &ApiCall,
+    (name, id): (&JobName, &str),
+    from: &RepeatFrom,
+    version: Option<Version>,
+) -> Result<Response, ApiError> {
     let dry_run = asked.params.flag("dry_run");
     for _ in 0..ATTEMPTS_MAX {
         // The state is read first, so that it is not newer than the record.
         let view = asked.view(ApiCall::deadline()).await?;
-        let steps = &find(&view.state, &name)?.spec.rules().steps;
-        let record = run_records::record(&asked, &name, &id).await?;
-        if let (RepeatFrom::Step(step), Some(run)) = (&from, &record.course.workflow) {
+        let steps = &find(&view.state, name)?.spec.rules().steps;
+        let record = run_records::record(asked, name, id).await?;
+        if let (RepeatFrom::Step(step), Some(run)) = (from, &record.course.workflow) {
             run.definition
                 .find(step)
                 .or_else(|_| steps.find(step))
                 .map_err(ApiError::BadRequest)?;
         }
-        let repeat = repeats::plan(&view.state, &record, &from, version).map_err(|error| {
-            match error == RepeatError::Changed {
-                true => ApiError::Changed(error.to_string()),
-                false => ApiError::Conflict(error.to_string()),
-            }
-        })?;
+        let repeat =
+            repeats::plan(&view.state, &record, from, version).map_err(|error| {
+                match error == RepeatError::Changed {
+                    true => ApiError::Changed(error.to_string()),
+                    false => ApiError::Conflict(error.to_string()),
+                }
+            })?;
         let answer = RepeatView::new(&record, &repeat.round, dry_run);
         let write = Write::Run(Box::new(RunCommand::Repeat(repeat)));
         let reject = match dry_run {
@@ -216,7 +227,7 @@ pub(super) async fn repeat(
         match reject {
             None => return Ok(asked.answer(StatusCode::OK, &answer)),
             Some(Reject::Changed | Reject::StaleRevision(_)) => {}
-            Some(reject) => return Err(rejected(&name, reject)),
+            Some(reject) => return Err(rejected(name, reject)),
         }
     }
     Err(ApiError::Conflict("the job or its runs have changed meanwhile: try again".to_owned()))

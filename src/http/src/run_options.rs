@@ -1,6 +1,6 @@
 //! What a client gives to a run by hand: settings, parameters, a time and the id of the request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -8,8 +8,9 @@ use axum::http::HeaderMap;
 use cronclave_core::collections::string_map::StringMap;
 use cronclave_core::dispatch::run_times::meant_by;
 use cronclave_core::executors::{Executor, Quoted};
+use cronclave_core::id::NodeName;
 use cronclave_core::jobs::access::Rank;
-use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::run_values::{Datum, Values};
 use cronclave_core::node::request::RunOptions;
@@ -119,6 +120,15 @@ impl Given {
         }
         if let Some(earlier) = earlier {
             keep_values(&mut options, &earlier, (state, job), asked);
+            if asked.params.flag("failed_nodes") {
+                let run = run_records::load(asked, &job.spec.name, &earlier.id.to_string()).await?;
+                options.nodes = failed_nodes(&run)?;
+                if !options.nodes.is_empty() && state.level() < Level::RERUNS {
+                    let text =
+                        "failed_nodes needs version 0.6.0 on all servers: finish the upgrade";
+                    return Err(ApiError::Conflict(text.to_owned()));
+                }
+            }
         }
         let warning = if options.time.is_empty() { left_undone(state, job) } else { None };
         Ok((checked(options, job).await?, warning))
@@ -167,6 +177,29 @@ fn names_values(body: &[u8]) -> bool {
     ["\"params\"", "\"for\"", "params:", "for:"].iter().any(|field| text.contains(field))
 }
 
+/// Returns the nodes on which a run has not succeeded. It is empty if the whole run is to do.
+fn failed_nodes(run: &run_records::Run) -> Result<Vec<NodeName>, ApiError> {
+    let all =
+        || std::iter::once(&run.record).chain(&run.others).filter(|it| it.course.step.is_none());
+    let is_good = |it: &Execution| it.outcome == Outcome::Succeeded || it.is_spare();
+    if run.record.required_nodes().is_empty()
+        && !all().any(|it| is_good(it) || it.outcome.is_open())
+    {
+        return Ok(Vec::new());
+    }
+    let retries = all().filter(|it| it.is_retry() && (it.node.is_some() || it.outcome.is_open()));
+    let retried: BTreeSet<_> = retries.filter_map(|it| it.course.after).collect();
+    let failed =
+        all().filter(|it| !is_good(it) && !it.outcome.is_open() && !retried.contains(&it.id));
+    let failed = failed.filter(|it| it.outcome != Outcome::Skipped);
+    match Vec::from_iter(failed.filter_map(|it| Some(it.node.as_ref()?.name.clone()))) {
+        nodes if nodes.is_empty() => {
+            Err(ApiError::Conflict(format!("run {} has failed on no node", run.record.run())))
+        }
+        nodes => Ok(nodes),
+    }
+}
+
 /// Adds the parameters and the time of an `earlier` run, as far as `options` has none of its own.
 fn keep_values(
     options: &mut RunOptions,
@@ -185,7 +218,7 @@ fn keep_values(
     let time = earlier.time().to_string();
     let is_chosen = earlier.course.request.as_ref().is_some_and(|it| it.time.is_some());
     let is_kept = || {
-        !job.spec.is_child()
+        (!job.spec.is_child() || state.level() >= Level::RERUNS)
             && (is_chosen || meant_by(state, job, &time, asked.begun) == Ok(earlier.time()))
     };
     if options.time.is_empty() && is_kept() {

@@ -36,6 +36,7 @@ request_kinds! {
     TEAMS: SetTeam = "set-team";
     FLEET: Drain = "drain";
     ACKNOWLEDGEMENTS: Acknowledge = "acknowledge";
+    RERUNS: RerunMissing = "rerun-missing", MarkDone = "mark-done";
 }
 
 /// The fields that jobs have in Dkron, and forms of their schedules and commands.

@@ -198,6 +198,10 @@ pub struct RunOptions {
     /// The revision of the job that [`RunOptions::check`] has used, and the resulting parameters.
     #[serde(default, rename = "checked@2")]
     pub(super) checked: Option<(Revision, Values)>,
+    /// The only nodes that the run is for; empty for all that its job has.
+    #[doc(hidden)]
+    #[serde(default, rename = "nodes@2")]
+    pub nodes: Vec<NodeName>,
 }
 
 impl RunOptions {

@@ -171,6 +171,8 @@ fn action(record: &AuditEntry, items: Option<&(Item, Item)>) -> (&'static str, &
         Act::Approval => ("decided an approval of", "job"),
         Act::Repeat => ("repeated a run of", "job"),
         Act::Backfill => ("started or changed a backfill of", "job"),
+        Act::Rerun => ("started or cancelled a rerun of", "job"),
+        Act::MarkDone => ("marked work as done in", "job"),
         Act::Acknowledge => ("acknowledged", "problem"),
         Act::Node => ("changed", "node"),
         Act::TimezoneRules if record.job.is_some() => ("moved a run of", "job"),

@@ -1,12 +1,15 @@
-//! How far a backfill has come, as several pages show it: [`Progress`].
+//! How far a backfill or a rerun has come, as several pages show it: [`Progress`].
 
-use cronclave_core::jobs::backfill::{Backfill, BackfillStatus};
+use cronclave_core::jobs::backfill::Backfill;
+use cronclave_core::state::State;
 
 use super::formatting::link;
+use crate::reruns::{self, RerunView};
 
 pub(super) struct Progress {
     pub(super) id: String,
     pub(super) job: String,
+    pub(super) is_rerun: bool,
     /// The URL of its page.
     pub(super) link: String,
     pub(super) status: &'static str,
@@ -20,19 +23,61 @@ pub(super) struct Progress {
     pub(super) reason: String,
 }
 
+fn class(status: &'static str, is_good: bool) -> &'static str {
+    match status {
+        "done" if is_good => "succeeded",
+        "done" => "failed",
+        other => other,
+    }
+}
+
 impl Progress {
+    /// Returns up to `most` of the reruns and backfills that have not ended.
+    pub(super) fn all_active(state: &State, most: usize) -> Vec<Self> {
+        let reruns = reruns::all(state, |it| !it.status.has_ended());
+        let backfills = state.backfills().filter(|it| !it.status.has_ended() && it.rerun.is_none());
+        let backfills = backfills.filter(|it| state.job(&it.plan.job).is_some());
+        reruns
+            .iter()
+            .map(Self::of_rerun)
+            .chain(backfills.map(|it| Self::new(it)))
+            .take(most)
+            .collect()
+    }
+
+    /// Returns the progress of all parts of a rerun together.
+    pub(super) fn of_rerun(rerun: &RerunView) -> Self {
+        let RerunView { ref id, status, total, succeeded, failed, left_out, .. } = *rerun;
+        Self {
+            id: id.clone(),
+            job: format!("Rerun {id}"),
+            is_rerun: true,
+            link: format!("reruns/{id}"),
+            status,
+            class: class(status, succeeded == total),
+            has_ended: status != "running",
+            done: succeeded + failed + left_out,
+            total,
+            text: format!("{succeeded} of {total} runs succeeded, {failed} failed"),
+            reason: if left_out > 0 { format!("{left_out} left out") } else { String::new() },
+        }
+    }
+
     pub(super) fn new(backfill: &Backfill) -> Self {
         let status = backfill.status.as_str();
         Self {
             id: backfill.id.to_string(),
             job: backfill.plan.job.to_string(),
-            link: format!("{}/backfill", link(&backfill.plan.job)),
-            status,
-            class: match (backfill.status == BackfillStatus::Done, backfill.failed) {
-                (true, 0) => "succeeded",
-                (true, _) => "failed",
-                (false, _) => status,
+            is_rerun: backfill.rerun.is_some(),
+            link: match backfill.rerun_id() {
+                Some(id) => format!("reruns/{id}"),
+                None => format!("{}/backfill", link(&backfill.plan.job)),
             },
+            status,
+            class: class(
+                status,
+                backfill.failed == 0 && (backfill.rerun.is_none() || backfill.left_out == 0),
+            ),
             has_ended: backfill.status.has_ended(),
             done: backfill.succeeded + backfill.failed + backfill.left_out,
             total: backfill.total,

@@ -1,15 +1,20 @@
 //! A problem of a job, as the overview and the page of the job show it.
 
+use std::time::Duration;
+
 use cronclave_core::jobs::recent::Acknowledgement;
 use cronclave_core::node::job_problems::Kind;
 use cronclave_core::state::State;
 use cronclave_scheduler::verdict::Arrears;
 
-use super::formatting::{Moment, link};
+use super::formatting::{Moment, address, link};
 use crate::problem_groups::{Group, Member, line};
 
 /// Maximum number of jobs that the row of a group names.
 const NAMES_MAX: usize = 8;
+
+/// How long before the start of a problem its first scheduled time is looked for.
+const LONG_RUN: Duration = Duration::from_secs(3_600);
 
 pub(super) struct Trouble {
     pub(super) job: String,
@@ -52,6 +57,18 @@ impl Trouble {
     /// Returns the first scheduled time that may not be made up.
     pub(super) fn undone_since(&self) -> Option<Moment> {
         self.arrears.since.map(Moment)
+    }
+
+    /// Returns the URL of the plan for the scheduled times that are not made up, if there are any.
+    pub(super) fn rerun_link(&self) -> Option<String> {
+        // The state knows only the last of them. The history has those since the problem began.
+        let known = self.arrears.since?;
+        let since = if self.arrears.has_more { known.min(self.since.0 - LONG_RUN) } else { known };
+        let (key, problem) = if self.job_count > 1 { ("alike", self.problem) } else { ("job", "") };
+        Some(address(
+            "rerun",
+            &[("since", &since.to_string()), (key, &self.job), ("problem", problem)],
+        ))
     }
 
     /// Returns one row for all problems of a group.

@@ -39,6 +39,7 @@ mod overview;
 mod period;
 mod placement;
 mod repeat;
+mod rerun;
 mod run;
 mod run_form;
 mod scheduled;
@@ -115,6 +116,8 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .route("/jobs/{job}/runs/{execution}", get(run::show))
         .route("/jobs/{job}/runs/{execution}/repeat", get(repeat::show))
         .route("/jobs/{job}/backfill", get(backfill::show))
+        .route("/rerun", get(rerun::plan))
+        .route("/reruns/{rerun}", get(rerun::progress))
         .route("/new", get(edit::new))
         .route("/history", get(explorer::show))
         .route("/timeline", get(timeline::show))

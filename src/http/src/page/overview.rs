@@ -145,8 +145,6 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let mut problems = look.problems.cluster.clone();
     let has_note = |it: &Problem| state.acknowledgement(None, it.name, look.now).is_some();
     let headline = problem_groups::of_cluster(&mut problems, has_note);
-    let backfills = state.backfills().filter(|it| !it.status.has_ended());
-    let backfills = backfills.filter(|it| state.job(&it.plan.job).is_some());
     let (recovered, troubles): (_, Vec<_>) = all.partition(|it| it.recovered.is_some());
     let (undone, recovered) = recovered.into_iter().partition(|it| it.arrears.count > 0);
     let (known, troubles) = troubles.into_iter().partition(|it| it.note.is_some());
@@ -175,7 +173,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
         left_out: groups.len().saturating_sub(shown),
         is_long,
         approvals: Approvals::among(&look, state.open()),
-        backfills: backfills.take(RUNNING_MAX).map(|it| Progress::new(it)).collect(),
+        backfills: Progress::all_active(state, RUNNING_MAX),
         voters,
         missing: look.status.observed.silent.iter().map(ToString::to_string).collect(),
         spare: voters.spare(),

@@ -25,6 +25,7 @@ const FILES: &[(&str, &str)] = files![
     "job-form.js",
     "jobs.js",
     "manual.css",
+    "mark-done.js",
     "matches.js",
     "morph.js",
     "page.css",

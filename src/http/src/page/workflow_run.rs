@@ -58,6 +58,8 @@ struct StepRow {
     /// The URL of its output, or of its details if it has not exactly one.
     link: String,
     details_link: String,
+    /// The names of the results that it declares, if it can be marked as done.
+    markable: Option<String>,
     mark: Mark,
     /// How many of its elements have succeeded, such as "2 of 3"; empty without elements.
     elements: String,
@@ -140,11 +142,14 @@ impl<'a> Round<'a> {
         let span = progress.began_at.filter(|_| !progress.parts.is_empty());
         let mut results = assignments(&self.run.results_of(at), VALUE_LEN);
         results.truncate(RESULTS_MAX);
+        let has_failed = progress.status == StepStatus::Failed && step.approval().is_none();
         Some(StepRow {
             at,
             name: step.name.clone(),
             link: output.map_or_else(|| details_link.clone(), |id| run_link(job, id)),
             details_link,
+            markable: (has_failed && !self.record.outcome.is_open())
+                .then(|| Vec::from_iter(step.results.keys().cloned()).join(",")),
             mark: Mark::of(step, progress.status).with(all),
             elements: match progress.parts.len() as u64 {
                 count if count == 0 || step.for_each.is_none() => String::new(),

@@ -24,7 +24,7 @@ const press = async (button) => {
   if (ask && !(await asked(ask, action, keep, details))) return;
   if (calendar && !(await isReviewed(`Delete the calendar ${calendar}?`, "Delete", { delete: { calendars: [calendar] } }))) return;
   const answer = await request(method, path, why ? { ...JSON.parse(body), reason: why.value.trim() } : body);
-  if (then) go(then); else report(done, path, answer);
+  if (then) go(then.replace("{id}", answer.value?.id)); else report(done, path, answer);
 };
 
 const send = async (form) => {
@@ -97,6 +97,7 @@ document.addEventListener("click", ({ target }) => {
   const { call, keys, close, pause, undo } = button?.dataset ?? {};
   if (call) once(button, press);
   if (button?.dataset.drain) once(button, async () => (await import("./drain.js")).drain(button.dataset.drain));
+  if (button?.dataset.mark) once(button, async () => (await import("./mark-done.js")).markDone(button.dataset));
   if (button?.dataset.problem) once(button, acknowledge);
   if (undo) once(button, async () => (await import("./plan.js")).undo(undo));
   if (button?.dataset.restore) once(button, restore);

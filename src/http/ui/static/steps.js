@@ -14,5 +14,5 @@ if (first) {
   if (box.bottom > frame.bottom) graph.scrollTop = box.top - frame.top - frame.height / 2;
 }
 
-// The button of a backfill starts the plan that is shown, so it goes once the form says something else.
+// The button of a backfill or a rerun starts the plan that is shown, so it goes once the form says something else.
 document.getElementById("period")?.addEventListener("input", () => document.getElementById("plan").classList.add("outdated"));

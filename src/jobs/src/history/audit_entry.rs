@@ -152,6 +152,10 @@ pub enum Act {
     Node,
     /// Acknowledged a problem, or took that back.
     Acknowledge,
+    /// Began or cancelled a rerun.
+    Rerun,
+    /// Marked a step or a scheduled time as done.
+    MarkDone,
 }
 
 impl Act {
@@ -179,6 +183,8 @@ impl Act {
             Self::Backfill => "backfill",
             Self::Node => "node",
             Self::Acknowledge => "acknowledge",
+            Self::Rerun => "rerun",
+            Self::MarkDone => "mark_done",
         }
     }
 }

@@ -7,6 +7,7 @@ use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName, Revision};
+use crate::jobs::rerun::{PlannedRun, RerunPart};
 use crate::jobs::run_values::Values;
 use crate::time::Wall;
 
@@ -172,6 +173,10 @@ pub struct Backfill {
     /// The number of runs of child jobs that have not succeeded. Their times count as failed.
     #[serde(default, rename = "children_failed@2")]
     pub children_failed: u64,
+    /// Its planned runs, if it is a part of a rerun.
+    #[doc(hidden)]
+    #[serde(default, rename = "rerun@2")]
+    pub rerun: Option<RerunPart>,
 }
 
 /// The runs of child jobs for one time of a backfill.
@@ -212,6 +217,7 @@ impl Backfill {
             followed: BTreeMap::new(),
             children_succeeded: 0,
             children_failed: 0,
+            rerun: None,
         }
     }
 
@@ -247,6 +253,49 @@ impl Backfill {
     /// Returns the runs of child jobs for which it waits.
     pub fn child_runs(&self) -> impl Iterator<Item = ExecutionId> {
         self.followed.values().flat_map(|it| it.active.iter().copied())
+    }
+
+    /// Returns the rerun of which it is a part.
+    pub fn rerun_id(&self) -> Option<ExecutionId> {
+        self.rerun.as_ref().map(|part| part.id)
+    }
+
+    /// Returns the word and the id by which users know it.
+    pub fn name(&self) -> (&'static str, ExecutionId) {
+        self.rerun_id().map_or(("backfill", self.id), |id| ("rerun", id))
+    }
+
+    /// Returns the run that its rerun has planned for a time, until that has ended or is left out.
+    pub fn planned_run(&self, time: Wall) -> Option<&Arc<PlannedRun>> {
+        self.rerun.as_ref()?.runs.get(&time)
+    }
+
+    /// Removes the planned run for a time.
+    pub fn take_planned_run(&mut self, time: Wall) -> Option<Arc<PlannedRun>> {
+        Arc::make_mut(&mut self.rerun.as_mut()?.runs).remove(&time)
+    }
+
+    /// Keeps it from creating runs. A backfill pauses, and a part of a rerun leaves out the rest.
+    pub fn stop(&mut self, reason: String) {
+        self.reason = reason;
+        let Some(part) = &mut self.rerun else {
+            self.status = BackfillStatus::Paused;
+            return;
+        };
+        Arc::make_mut(&mut part.runs).retain(|time, _| Some(*time) <= self.reached);
+        self.left_out += self.remaining().len() as u64;
+        self.position = self.plan.times.len();
+    }
+
+    /// Ends it, and drops its times.
+    pub fn end(&mut self, status: BackfillStatus, now: Wall) {
+        let remaining = self.remaining().len() as u64;
+        match &mut self.rerun {
+            Some(part) => (part.runs, self.left_out) = (Arc::default(), self.left_out + remaining),
+            None => self.reason.clear(),
+        }
+        (self.status, self.ended_at) = (status, Some(now));
+        (self.plan.times, self.position) = (Arc::default(), 0);
     }
 
     /// Counts a time whose runs have all ended.

@@ -310,9 +310,10 @@ impl Execution {
         self.course.recovery.as_ref()?.node.as_ref()
     }
 
-    /// Returns the nodes on which a step with `same_node_as` has to run; empty for all others.
+    /// Returns the nodes of a step with `same_node_as`, or of a rerun for some; else none.
     pub fn required_nodes(&self) -> &[NodeName] {
-        self.course.step.as_ref().map_or(&[], |step| &step.nodes)
+        let of_run = self.course.request.as_ref().map_or(&[][..], |request| &request.nodes);
+        self.course.step.as_ref().map_or(of_run, |step| &step.nodes)
     }
 }
 

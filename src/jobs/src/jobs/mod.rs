@@ -7,6 +7,7 @@
 //! | [`run_details`], [`run_values`] | the time, parameters and results of a run |
 //! | [`exact_numbers`] | keeps all digits of the numbers in results |
 //! | [`workflow_run`], [`backfill`] | the progress of a run with steps; runs for a past period |
+//! | [`rerun`] | the planned runs of a rerun |
 //! | [`workflow_walk`] | tries the rules for steps with invented outcomes |
 //! | [`lineage`] | what the run of a child job inherits from its parents |
 //! | [`exit_status`] | the line with the exit code in a failed command's stored output |
@@ -44,6 +45,7 @@ pub mod options;
 mod outcome;
 pub mod pause_scope;
 pub mod recent;
+pub mod rerun;
 pub mod run_details;
 mod run_purpose;
 pub mod run_status;

@@ -39,6 +39,10 @@ pub struct RunRequest {
     #[doc(hidden)]
     #[serde(default, rename = "is_by_present_schedule@2")]
     pub is_by_present_schedule: bool,
+    /// The rerun that has planned the run, and has decided which children follow it.
+    #[doc(hidden)]
+    #[serde(default, rename = "rerun@2")]
+    pub rerun: Option<ExecutionId>,
 }
 
 /// The decision of a person that a scheduled time is done.

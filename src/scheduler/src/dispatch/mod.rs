@@ -5,7 +5,8 @@
 //! [`agent`] runs each execution at most once and reports its result. [`explain`] and [`forecast`]
 //! show to users what the leader did and will do, and [`plan`] what it would do after a change.
 //! [`run_times`] finds the time that a run is for; [`repeats`] and [`backfills`] prepare commands.
-//! [`report`] accounts for the scheduled times of a period. None of them does I/O or uses Raft.
+//! [`report`] accounts for the scheduled times of a period, and [`reruns`] plans those that are
+//! missing. None of them does I/O or uses Raft.
 
 pub mod agent;
 pub mod backfills;
@@ -20,6 +21,7 @@ pub mod output;
 pub mod plan;
 pub mod repeats;
 pub mod report;
+pub mod reruns;
 mod run_context;
 pub mod run_times;
 pub mod timing;

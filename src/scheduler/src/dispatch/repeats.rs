@@ -80,5 +80,6 @@ pub fn plan(
     let mut record = Execution { output: Arc::from(""), ..record.clone() };
     record.course.workflow = None;
     let read_at = state.applied().unwrap_or_default();
-    Ok(Repeat { record: Arc::new(record), round, revision: job.revision, read_at })
+    let mark = if let RepeatFrom::Done(it) = from { Some(Box::new(it.clone())) } else { None };
+    Ok(Repeat { record: Arc::new(record), round, revision: job.revision, read_at, mark })
 }

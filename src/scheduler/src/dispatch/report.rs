@@ -27,7 +27,7 @@ mod tests;
 mod times;
 mod timetable;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,18 +75,21 @@ pub struct Options {
     pub late_after: Option<Duration>,
     /// The verdicts whose scheduled times are listed; `None` for counts alone.
     pub details: Option<Vec<Verdict>>,
+    /// Only the jobs with exactly these names, which may be many.
+    pub(super) names: Option<BTreeSet<JobName>>,
 }
 
 impl Options {
     /// Returns the options for the counts of all jobs that `role` covers.
     pub fn new(from: Wall, to: Wall, zone: Zone, role: Role) -> Self {
         let (jobs, labels) = (Vec::new(), Vec::new());
-        Self { from, to, zone, role, jobs, labels, late_after: None, details: None }
+        Self { from, to, zone, role, jobs, labels, late_after: None, details: None, names: None }
     }
 
     fn selects(&self, spec: &JobSpec) -> bool {
         let is_named = |pattern: &String| matches(pattern, spec.name.as_str());
         self.role.covers(spec)
+            && self.names.as_ref().is_none_or(|names| names.contains(&spec.name))
             && (self.jobs.is_empty() || self.jobs.iter().any(is_named))
             && self.labels.iter().all(|label| spec.has_label(label))
     }
@@ -299,8 +302,8 @@ impl Reporter {
 
     /// Returns the times that it has [kept](Self::with_accounts), job by job.
     #[doc(hidden)]
-    pub fn into_accounts(self) -> Vec<ScheduledTime> {
-        self.times.unwrap_or_default()
+    pub fn take_accounts(&mut self) -> Vec<ScheduledTime> {
+        self.times.take().unwrap_or_default()
     }
 
     /// Returns the report.

@@ -11,6 +11,7 @@ use crate::jobs::job::Job;
 use crate::jobs::run_details::RunTimes;
 use crate::schedule::Zone;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 use crate::values;
 
@@ -141,6 +142,9 @@ pub fn period(text: &str, zone: &Zone, now: Wall) -> Result<(Wall, Wall), String
 pub fn meant_by(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall, String> {
     if job.spec.is_child() {
         let firsts = state.firsts_of(&job.spec.name);
+        if state.level() >= Level::RERUNS {
+            return meant_for_child(state, job, text, now);
+        }
         let first = firsts.first().map_or("", |name| name.as_str());
         return Err(format!("the job gets its time from its parents: run {first} for that time"));
     }
@@ -169,5 +173,28 @@ pub fn meant_by(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall,
                 ))
             }
         },
+    }
+}
+
+/// As [`meant_by`] for a child job, which has the scheduled times of its root jobs.
+fn meant_for_child(state: &State, job: &Job, text: &str, now: Wall) -> Result<Wall, String> {
+    let (roots, team) = (state.firsts_of(&job.spec.name), |job: &Job| {
+        state.teams().owner_of(job.spec.name.as_str())
+    });
+    let is_known = |root: &&Job| !root.spec.is_child() && team(root) == team(job);
+    let roots = roots.iter().map(|it| state.job(it).map(|it| &**it).filter(is_known));
+    let Some(roots) = roots.collect::<Option<Vec<&Job>>>() else {
+        // The schedule of another team is hidden, so the time is taken as it is.
+        let (from, to) = period(text, &time_zone_of(state, &job.spec), now)?;
+        let why = "the job has no schedule: name the exact time, as the report shows it";
+        return if from == to { Ok(from) } else { Err(why.to_owned()) };
+    };
+    let found = Vec::from_iter(roots.into_iter().map(|root| meant_by(state, root, text, now)));
+    match found.iter().flatten().min().zip(found.iter().flatten().max()) {
+        Some((first, last)) if first == last => Ok(*first),
+        Some((first, last)) => Err(format!(
+            "its parents have several times: name the one in the report, such as {first} or {last}"
+        )),
+        None => Err(found.into_iter().find_map(Result::err).unwrap_or_default()),
     }
 }

@@ -14,6 +14,7 @@ use super::run_command::RunCommand;
 use crate::history::audit_entry::Act;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::access::AccessChange;
+use crate::jobs::backfill::BackfillTimes;
 use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::notifications::{Notify, Occasion};
 use crate::jobs::pause_scope::Scope;
@@ -58,6 +59,8 @@ pub(super) enum AuditedAs<'a> {
     Cancelled(ExecutionId, &'a str),
     /// One entry about new time zone rules, and one for each job whose runs they move.
     ZoneRules(&'a ZoneUpdate, &'a MovedRuns),
+    /// One entry for each of these jobs, with its details.
+    EachJob(Act, Vec<(&'a JobName, String)>),
     /// This entry: what was done, the job if there is one, and details.
     Entry(Act, Option<&'a JobName>, String),
 }
@@ -84,7 +87,7 @@ impl Command {
             // This command ends the earlier level. It is proposed once all servers can read it.
             | Self::Raise { .. } => Level::FIRST,
             Self::PutJob { spec, .. } => Level::of_job(spec),
-            Self::Run(_) => Level::STEPS,
+            Self::Run(command) => command.level(),
             Self::Nodes(_) | Self::Node(..) => Level::FLEET,
             Self::Acknowledge(_) => Level::ACKNOWLEDGEMENTS,
             Self::Pass => Level::PASSES,
@@ -179,7 +182,7 @@ impl Command {
             Self::Cancel { execution, reason } => {
                 Changes { audit: AuditedAs::Cancelled(*execution, reason), ..none }
             }
-            Self::Run(command) => entry(act_of(command), Some(command.job()), command.to_string()),
+            Self::Run(command) => Changes { audit: audited_run(command), ..none },
             Self::Node(name, change) => entry(Act::Node, None, format!("{name}: {change}")),
             Self::Acknowledge(it) => {
                 let job = it.jobs.first().filter(|_| it.jobs.len() == 1);
@@ -222,12 +225,24 @@ impl Command {
     }
 }
 
-fn act_of(command: &RunCommand) -> Act {
-    match command {
+/// A rerun has an entry for each job, which says nothing about the jobs of other teams.
+fn audited_run(command: &RunCommand) -> AuditedAs<'_> {
+    let act = match command {
         RunCommand::Approve { .. } => Act::Approval,
-        RunCommand::Repeat(_) => Act::Repeat,
+        RunCommand::Repeat(repeat) if repeat.mark.is_none() => Act::Repeat,
+        RunCommand::Repeat(_) | RunCommand::MarkDone(_) => Act::MarkDone,
         RunCommand::Backfill(_) | RunCommand::ChangeBackfill(..) => Act::Backfill,
-    }
+        RunCommand::CancelRerun(..) => Act::Rerun,
+        RunCommand::Rerun(rerun) => {
+            let note = |BackfillTimes { options, times, .. }: &BackfillTimes| match times.len() {
+                1 => format!("rerun {}", options.from),
+                count => format!("rerun {count} times from {} to {}", options.from, options.to),
+            };
+            let notes = rerun.parts.iter().map(|(plan, _)| (&plan.job, note(plan)));
+            return AuditedAs::EachJob(Act::Rerun, notes.collect());
+        }
+    };
+    AuditedAs::EachJob(act, command.jobs().iter().map(|job| (job, command.to_string())).collect())
 }
 
 /// Returns the level that the jobs in `edits` need, but not less than `least`.

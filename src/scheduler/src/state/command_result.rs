@@ -206,7 +206,7 @@ pub enum Reject {
     #[error("the job is paused")]
     JobIsPaused,
     /// A backfill of the job has not ended.
-    #[error("the job has a backfill that has not ended: wait for it, or cancel it")]
+    #[error("the job has a backfill or a rerun that has not ended: wait for it, or cancel it")]
     BackfillIsActive,
     /// The backfill has ended.
     #[error("the backfill has ended")]
@@ -226,4 +226,7 @@ pub enum Reject {
     /// The cluster knows no node of this name.
     #[error("node not found")]
     NodeNotFound,
+    /// The backfill belongs to a rerun.
+    #[error("the backfill is a part of a rerun, which cannot pause: cancel it, and rerun later")]
+    PartOfRerun,
 }

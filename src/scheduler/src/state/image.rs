@@ -114,6 +114,8 @@ struct Image {
     pass: Pass,
     #[serde(default, rename = "accounts@2")]
     accounts: Vec<(JobName, Arc<RecentAccounts>)>,
+    #[serde(default, rename = "amended@2")]
+    amended: Vec<(JobName, LogIndex)>,
 }
 
 impl Image {
@@ -152,6 +154,7 @@ impl Image {
             backfills: state.backfills().cloned().collect(),
             request_ids: writes.request_ids().clone(),
             repeat_ended: *flows.repeat_ended(),
+            amended: entries(flows.amended()),
             deliveries: entries(writes.deliveries()),
             spent: entries(&capacity.accounts().spent),
             known_nodes: state.known_nodes().cloned().collect(),
@@ -195,6 +198,7 @@ impl Image {
         state.flows.update_firsts(&children, &state.catalog);
         let reruns = (self.backfills, self.repeat_ended);
         state.flows.restore(self.joins, self.met, self.newest_runs, reruns);
+        self.amended.iter().for_each(|(job, index)| state.flows.amend(job, *index));
         state.runs.restore_groups(self.groups);
         state.alerts.restore_accounts(self.accounts);
         // The queue of a step depends on its run, which has a lower id.

@@ -1,16 +1,20 @@
 //! Commands of clients about runs that exist or are planned: [`RunCommand`].
 
 use std::fmt;
-use std::sync::Arc;
+use std::slice;
+use std::sync::{Arc, LazyLock};
 
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ExecutionId, JobName, LogIndex, Revision};
 use crate::jobs::backfill::BackfillTimes;
 use crate::jobs::execution::Execution;
-use crate::jobs::workflow_run::WorkflowRun;
+use crate::jobs::rerun::PlannedRuns;
+use crate::jobs::run_details::RunRequest;
+use crate::jobs::workflow_run::{DoneMark, WorkflowRun};
+use crate::state::level::Level;
 
-/// An approval, a repeat, or a change of a backfill. The functions in
+/// An approval, a repeat, a rerun, a mark, or a change of a backfill. The functions in
 /// [`dispatch`](crate::dispatch) prepare those that need the history or a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -32,6 +36,49 @@ pub enum RunCommand {
     Backfill(BackfillTimes),
     /// Changes the backfill with this id.
     ChangeBackfill(JobName, ExecutionId, BackfillChange),
+    /// Runs the missing work of many jobs.
+    Rerun(Rerun),
+    /// Cancels the parts that these jobs have in the rerun with this id.
+    CancelRerun(ExecutionId, Vec<JobName>),
+    /// Marks a scheduled time as done.
+    MarkDone(MarkDone),
+}
+
+/// The missing work of many jobs, as a backfill for each of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Rerun {
+    /// The jobs, parents first.
+    pub jobs: Vec<JobName>,
+    /// The times of each of these jobs, and the run for each time.
+    pub parts: Vec<(BackfillTimes, Arc<PlannedRuns>)>,
+    /// The most runs at the same time.
+    pub at_once: u32,
+    /// The last log entry that was applied before the history was read.
+    pub read_at: LogIndex,
+}
+
+impl Rerun {
+    /// Returns the number of its runs.
+    pub fn total(&self) -> usize {
+        self.parts.iter().map(|(_, runs)| runs.len()).sum()
+    }
+}
+
+/// The decision of a person that the work of a scheduled time is done.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MarkDone {
+    /// The job.
+    pub job: JobName,
+    /// The revision that the job had when the mark was prepared.
+    pub revision: Revision,
+    /// The scheduled time, its parameters, and the mark.
+    pub request: Arc<RunRequest>,
+    /// The children that do not follow it.
+    pub decided: Vec<JobName>,
+    /// The last log entry that was applied before the history was read.
+    pub read_at: LogIndex,
 }
 
 /// Another round of the run of a workflow.
@@ -46,6 +93,9 @@ pub struct Repeat {
     pub(crate) revision: Revision,
     /// The last log entry that was applied before the record was read.
     pub(crate) read_at: LogIndex,
+    /// The step that the round marks as done.
+    #[serde(default, rename = "mark@2")]
+    pub(crate) mark: Option<Box<DoneMark>>,
 }
 
 /// A change of a backfill that has not ended.
@@ -61,12 +111,32 @@ pub enum BackfillChange {
 }
 
 impl RunCommand {
-    /// Returns the job that the command is about.
+    /// Returns the job that the command is about. For a rerun it is the first one.
     pub fn job(&self) -> &JobName {
+        static NONE: LazyLock<JobName> = LazyLock::new(JobName::least);
+        self.jobs().first().unwrap_or_else(|| &NONE)
+    }
+
+    /// Returns all jobs that the command is about.
+    pub fn jobs(&self) -> &[JobName] {
         match self {
-            Self::Approve { job, .. } | Self::ChangeBackfill(job, ..) => job,
-            Self::Repeat(repeat) => &repeat.record.job,
-            Self::Backfill(plan) => &plan.job,
+            Self::Approve { job, .. } | Self::ChangeBackfill(job, ..) => slice::from_ref(job),
+            Self::Repeat(repeat) => slice::from_ref(&repeat.record.job),
+            Self::Backfill(plan) => slice::from_ref(&plan.job),
+            Self::MarkDone(mark) => slice::from_ref(&mark.job),
+            Self::Rerun(Rerun { jobs, .. }) | Self::CancelRerun(_, jobs) => jobs,
+        }
+    }
+
+    /// Returns the level that a cluster needs for the command.
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Repeat(repeat) if repeat.mark.is_some() => Level::RERUNS,
+            Self::Rerun(_) | Self::CancelRerun(..) | Self::MarkDone(_) => Level::RERUNS,
+            Self::Approve { .. }
+            | Self::Repeat(_)
+            | Self::Backfill(_)
+            | Self::ChangeBackfill(..) => Level::STEPS,
         }
     }
 }
@@ -79,11 +149,20 @@ impl fmt::Display for RunCommand {
                 let colon = if reason.is_empty() { "" } else { ": " };
                 write!(f, "{verdict} {execution}{colon}{reason}")
             }
+            Self::Repeat(Repeat { record, mark: Some(mark), .. }) => {
+                write!(f, "mark step {} of {} as done: {}", mark.step, record.id, mark.note)
+            }
             Self::Repeat(Repeat { record, round, .. }) => {
                 write!(f, "repeat {} as round {}", record.id, round.round)
             }
             Self::Backfill(BackfillTimes { options, times, .. }) => {
                 write!(f, "backfill {} runs from {} to {}", times.len(), options.from, options.to)
+            }
+            Self::Rerun(it) => write!(f, "rerun {} runs of {} jobs", it.total(), it.jobs.len()),
+            Self::CancelRerun(id, _) => write!(f, "cancel rerun {id}"),
+            Self::MarkDone(MarkDone { request, .. }) => {
+                let note = request.mark.as_ref().map_or("", |mark| &mark.note);
+                write!(f, "mark {} as done: {note}", request.time.unwrap_or_default())
             }
             Self::ChangeBackfill(_, id, BackfillChange::Pause) => write!(f, "pause backfill {id}"),
             Self::ChangeBackfill(_, id, BackfillChange::Resume(..)) => {

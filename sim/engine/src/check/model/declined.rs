@@ -69,10 +69,9 @@ impl Model {
         open.extend(actual.records.values().filter(is_beyond).map(|it| it.job.clone()));
         let backfills = before.backfills().filter(|it| !it.status.has_ended());
         open.extend(backfills.map(|it| it.plan.job.clone()));
-        if let Command::Run(command) = command
-            && before.backfill_of(command.job()) != after.backfill_of(command.job())
-        {
-            open.push(command.job().clone());
+        if let Command::Run(command) = command {
+            let is_changed = |job: &&JobName| before.backfill_of(job) != after.backfill_of(job);
+            open.extend(command.jobs().iter().filter(is_changed).cloned());
         }
         let renames = before.edits_of(command).filter_map(|(edit, _)| edit.renames());
         for (from, to) in renames.filter(|_| actual.refusal().is_none()) {

@@ -78,7 +78,7 @@ impl Fact {
                 note.as_ref().is_some_and(|it| is_over(it.1))
                     || job.as_ref().is_some_and(|job| renames || is_gone(job) || has_run(job))
             }
-            Self::Stopped(job, _) => matches!(by, Command::Run(it) if it.job() == job),
+            Self::Stopped(job, _) => matches!(by, Command::Run(it) if it.jobs().contains(job)),
         }
     }
 }

@@ -249,6 +249,7 @@ fn is_allowed(
         return Some(*shown == Credential::NoToken && access.tokens.is_empty());
     };
     let rank = promise.job.map_or(Some(role.rank), |job| role.rank_for(&job.spec));
+    let rank = promise.jobs.iter().map(|job| role.rank_for(&job.spec)).fold(rank, Ord::min);
     let is_enough = (role.rank == Rank::Admin && !role.is_narrow())
         || (promise.rank == Rank::Editor && !role.is_narrow())
         || (promise.rank == Rank::Operator && promise.job.is_some());

@@ -91,7 +91,7 @@ impl Runs {
             }
             Command::Cancel { execution, .. } => case.on_cancel(*execution),
             Command::Claim(claims) => claims.iter().for_each(|claim| case.on_new_runs(&claim.job)),
-            Command::Run(command) => case.on_new_runs(command.job()),
+            Command::Run(command) => command.jobs().iter().for_each(|job| case.on_new_runs(job)),
             Command::Place(all) => {
                 let placed = all.iter().filter_map(|it| after.state.open_execution(it.execution));
                 placed.for_each(|it| case.on_slots(it));

@@ -30,6 +30,7 @@ use cronclave_core::state::command_result::{Applied, Fate, Reject};
 use cronclave_core::state::limits::OPEN_PER_JOB_MAX;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
+use cronclave_scheduler::state::run_command::{MarkDone, Rerun};
 
 use super::facts::Fact;
 use crate::check::applied_entry::AppliedEntry;
@@ -49,6 +50,8 @@ pub(super) struct Promise<'a> {
     /// The rank that its client needs, and the job for which it does.
     pub(super) rank: Rank,
     pub(super) job: Option<&'a Job>,
+    /// All such jobs, if there are several.
+    pub(super) jobs: Vec<&'a Job>,
     /// The refusals that have a cause, each with whether the write has to be refused for it.
     pub(super) refusals: Vec<(Reject, bool)>,
     /// Whether it may be refused as invalid.
@@ -60,9 +63,9 @@ pub(super) struct Promise<'a> {
 
 impl<'a> Promise<'a> {
     pub(super) fn of(write: &'a Write, state: &'a State, now: Wall) -> Self {
-        let (rank, (job, refusals, may_be_invalid, effects, facts)) =
+        let (rank, (job, jobs, refusals, may_be_invalid, effects, facts)) =
             (Rank::Admin, Default::default());
-        let mut it = Self { state, now, rank, job, refusals, may_be_invalid, effects, facts };
+        let mut it = Self { state, now, rank, job, jobs, refusals, may_be_invalid, effects, facts };
         let mut options = RunOptions::default();
         match write {
             // `linearizability`: reads show the job. `run ledger`: it runs at its times.
@@ -270,30 +273,94 @@ impl<'a> Promise<'a> {
                 self.may_refuse(Reject::BackfillIsActive, open().any(|it| it.backfill().is_some()));
                 self.backfill(plan);
             }
-            RunCommand::ChangeBackfill(_, id, change) => {
-                let last = last.filter(|it| it.id == *id);
-                self.refuse(Reject::RuleNotFound, last.is_none());
-                self.refuse(Reject::BackfillHasEnded, last.is_some_and(|it| it.status.has_ended()));
-                match change {
-                    BackfillChange::Pause => {}
-                    BackfillChange::Cancel => self.then("its runs are cancelled", |after, _| {
-                        let mut own = after.state.open().filter(|it| it.backfill() == Some(*id));
-                        own.all(|it| it.course.step.is_some() || it.course.cancelled.is_some())
-                    }),
-                    BackfillChange::Resume(position, plan) => {
-                        let has_run =
-                            last.and_then(|it| it.reached).map(|it| plan.times.contains(&it));
-                        let has_moved = last.is_some_and(|it| it.position != *position);
-                        self.refuse(Reject::Changed, has_moved || has_run == Some(true));
-                        self.may_refuse(Reject::Changed, has_run.is_some());
-                        return self.backfill(plan);
-                    }
-                    _ => unreachable!("{change:?} has no promise"),
-                }
-                self.facts.push(Fact::Stopped(name.clone(), *id));
-            }
+            RunCommand::ChangeBackfill(_, id, change) => self.change_backfill(name, id, change),
+            RunCommand::MarkDone(mark) => self.mark_done(mark),
+            RunCommand::Rerun(rerun) => self.rerun(rerun),
+            RunCommand::CancelRerun(id, jobs) => self.cancel_rerun(*id, jobs),
             _ => unreachable!("{command:?} has no promise"),
         }
+    }
+
+    fn change_backfill(&mut self, name: &JobName, id: &'a ExecutionId, change: &'a BackfillChange) {
+        let last = self.state.backfill_of(name).filter(|it| it.id == *id);
+        self.refuse(Reject::RuleNotFound, last.is_none());
+        self.refuse(Reject::BackfillHasEnded, last.is_some_and(|it| it.status.has_ended()));
+        let is_part = last.is_some_and(|it| it.rerun_id().is_some());
+        self.refuse(Reject::PartOfRerun, is_part && *change != BackfillChange::Cancel);
+        match change {
+            BackfillChange::Pause => {}
+            BackfillChange::Cancel => self.then("its runs are cancelled", |after, _| {
+                let mut own = after.state.open().filter(|it| it.backfill() == Some(*id));
+                own.all(|it| it.course.step.is_some() || it.course.cancelled.is_some())
+            }),
+            BackfillChange::Resume(position, plan) => {
+                let has_run = last.and_then(|it| it.reached).map(|it| plan.times.contains(&it));
+                let has_moved = last.is_some_and(|it| it.position != *position);
+                self.refuse(Reject::Changed, has_moved || has_run == Some(true));
+                self.may_refuse(Reject::Changed, has_run.is_some());
+                return self.backfill(plan);
+            }
+            _ => unreachable!("{change:?} has no promise"),
+        }
+        self.facts.push(Fact::Stopped(name.clone(), *id));
+    }
+
+    /// `verdicts`: the time counts as made up.
+    fn mark_done(&mut self, mark: &'a MarkDone) {
+        let (state, job, name) = (self.state, self.job, &mark.job);
+        let open = || job.into_iter().flat_map(|job| state.open_of(job));
+        self.refuse(STALE, job.is_some_and(|job| job.revision != mark.revision));
+        self.refuse(Reject::RunIsActive, open().any(|it| Some(it.time()) == mark.request.time));
+        self.may_refuse(Reject::RunIsActive, state.open().any(|it| it.job == *name));
+        self.may_refuse(Reject::Changed, state.applied() > Some(mark.read_at));
+        self.then("the history has the mark", |after, _| {
+            after.created().any(|it| {
+                it.outcome == Outcome::Succeeded
+                    && it.node.is_none()
+                    && it.course.request.as_ref() == Some(&mark.request)
+            })
+        });
+    }
+
+    /// `steps`: only missing work runs, parents first, and not too much at once.
+    fn rerun(&mut self, rerun: &'a Rerun) {
+        let state = self.state;
+        self.may_refuse(Reject::Changed, state.applied() > Some(rerun.read_at));
+        for (plan, _) in &rerun.parts {
+            let job = self.on_job(Rank::Operator, &plan.job);
+            self.refuse(STALE, job.is_some_and(|job| job.revision != plan.revision));
+            let last = state.backfill_of(&plan.job);
+            self.refuse(
+                Reject::BackfillIsActive,
+                last.is_some_and(|it| !it.status.has_ended() || !it.active.is_empty()),
+            );
+            self.then("each job has its part", move |after, _| {
+                after.state.backfill_of(&plan.job).is_some_and(|it| {
+                    it.id.claim == after.index && it.total == plan.times.len() as u64
+                })
+            });
+        }
+        self.on_jobs(&rerun.jobs);
+    }
+
+    fn cancel_rerun(&mut self, id: ExecutionId, jobs: &'a [JobName]) {
+        let is_active = move |state: &State| {
+            let mut parts = jobs.iter().filter_map(|job| state.backfill_of(job));
+            parts.any(|it| it.rerun_id() == Some(id) && !it.status.has_ended())
+        };
+        // A job that was deleted does not keep the others from being cancelled.
+        self.refusals.clear();
+        self.on_jobs(jobs);
+        self.refuse(Reject::BackfillHasEnded, !is_active(self.state));
+        self.then("it has ended, and its runs are cancelled", move |after, _| {
+            let own = jobs
+                .iter()
+                .filter_map(|job| after.state.job(job))
+                .flat_map(|job| after.state.open_of(job));
+            let mut own =
+                own.filter(|it| it.course.request.as_ref().is_some_and(|it| it.rerun == Some(id)));
+            !is_active(after.state) && own.all(|it| it.course.cancelled.is_some())
+        });
     }
 
     /// `fleet`: a drained node gets no new runs, and a drain ends in time.
@@ -496,6 +563,13 @@ impl<'a> Promise<'a> {
         (self.rank, self.job) = (rank, self.state.job(name).map(Arc::as_ref));
         self.refuse(Reject::JobNotFound, self.job.is_none());
         self.job
+    }
+
+    fn on_jobs(&mut self, names: &[JobName]) {
+        self.jobs = names.iter().filter_map(|it| self.state.job(it)).map(Arc::as_ref).collect();
+        let are_there = self.jobs.len() == names.len();
+        (self.rank, self.job) =
+            (Rank::Operator, if are_there { self.jobs.first().copied() } else { None });
     }
 
     fn change_job(

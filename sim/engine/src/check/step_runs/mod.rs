@@ -14,6 +14,7 @@
 mod order;
 mod processes;
 mod requests;
+mod reruns;
 mod rounds;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,7 @@ pub(crate) struct StepRuns {
     cancelled: BTreeSet<ExecutionId>,
     processes: Processes,
     requests: Requests,
+    reruns: reruns::Reruns,
 }
 
 /// What is known of a run.
@@ -71,6 +73,7 @@ impl StepRuns {
             cancelled: BTreeSet::new(),
             processes: Processes::default(),
             requests: Requests::default(),
+            reruns: reruns::Reruns::default(),
         }
     }
 
@@ -106,6 +109,7 @@ impl StepRuns {
             });
         }
         self.check_requests(judge, (actual, applied), entry);
+        self.check_reruns(judge, (actual, applied), &entry.command);
     }
 
     /// Notes which executions a command cancels, and whether it is the second time for a run.
@@ -115,6 +119,15 @@ impl StepRuns {
                 && let RunCommand::ChangeBackfill(_, id, BackfillChange::Cancel) = **run
             {
                 return record.backfill() == Some(id) && record.course.step.is_none();
+            }
+            if let Command::Run(run) = command
+                && let RunCommand::CancelRerun(id, jobs) = &**run
+            {
+                let is_active =
+                    before.backfill_of(&record.job).is_some_and(|it| !it.status.has_ended());
+                return is_active
+                    && jobs.contains(&record.job)
+                    && record.course.request.as_ref().is_some_and(|it| it.rerun == Some(*id));
             }
             matches!(command, Command::Cancel { execution, .. } if *execution == record.id)
         };

@@ -3,7 +3,8 @@
 //! - A run has the time and the parameters that its client has asked for.
 //! - Requests with the same id give one run.
 //! - A backfill runs each planned time once and no other, no more of them at once than was asked,
-//!   does not stand still, and never moves the scheduled times of its job. It waits for its children.
+//!   does not stand still, and never moves the scheduled times of its job.
+//!   It waits for its children.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,6 +100,9 @@ impl StepRuns {
             actual.records.values().filter(|it| it.id.claim == applied.index).filter(is_first)
         {
             let wrong = match record.backfill() {
+                Some(_) if record.course.request.as_ref().is_some_and(|it| it.rerun.is_some()) => {
+                    None
+                }
                 Some(backfill) => self.requests.on_backfill_run(backfill, record),
                 None => self.requests.on_run_by_hand(record, &entry.command),
             };

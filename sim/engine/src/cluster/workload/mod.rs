@@ -13,6 +13,7 @@
 mod changes;
 mod jobs;
 mod pauses;
+mod reruns;
 mod runs;
 mod settings;
 mod steps;
@@ -34,6 +35,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::dispatch::reruns::Planner;
 
 pub(super) use self::pauses::Pauses;
 pub(super) use self::settings::{CALENDAR, LABELS, TODAY};
@@ -72,6 +74,8 @@ enum Purpose {
     Rerun,
     Backfill(BackfillOptions),
     ResumeBackfill,
+    /// A rerun of missing work, or with a job the mark for one of its times.
+    Plan(Box<Planner>, Option<JobName>),
     Undo(Box<Past>),
 }
 
@@ -131,6 +135,7 @@ impl Sim {
             Purpose::Rerun => client.rerun(page),
             Purpose::Backfill(options) => client.begin_backfill(&job, options, page),
             Purpose::ResumeBackfill => client.resume_backfill(&job, page),
+            Purpose::Plan(planner, marked) => client.continue_plan(planner, marked, page),
             Purpose::Undo(mut past) => {
                 past.read(page.deeds.clone()).ok()?;
                 client.undo(*past)
@@ -314,6 +319,8 @@ impl Client<'_> {
             Kind::Owners => return self.apply_as_owner(),
             Kind::Rerun => return self.read_for_rerun(),
             Kind::Backfill => return self.backfill(name),
+            Kind::RerunMissing => return self.rerun_missing(&name),
+            Kind::MarkDone => return self.mark_time(),
             Kind::ListAs => return Some(self.list_as(name)),
         };
         Some(self.signed(write))

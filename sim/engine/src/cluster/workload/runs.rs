@@ -136,6 +136,7 @@ impl Client<'_> {
             self.pick(&[RepeatFrom::Failures, RepeatFrom::Failures, RepeatFrom::Start, step]);
         let (run, version) =
             (page.rows.first()?, self.one_of([Version::Current, Version::Original]));
+        let from = run.course.workflow.as_ref().and_then(|it| self.mark_step(it)).unwrap_or(from);
         let plan = |from| repeats::plan(self.state, run, from, version).ok();
         let repeat = plan(&from).or_else(|| plan(&RepeatFrom::Start))?;
         Some(self.run_command("rerun", RunCommand::Repeat(repeat)))
@@ -190,7 +191,7 @@ impl Client<'_> {
         Some(self.run_command("backfill", RunCommand::ChangeBackfill(name.clone(), it.id, change)))
     }
 
-    fn run_command(&mut self, feature: &'static str, command: RunCommand) -> Request {
+    pub(super) fn run_command(&mut self, feature: &'static str, command: RunCommand) -> Request {
         self.used.push(feature);
         self.signed(Write::Run(Box::new(command)))
     }

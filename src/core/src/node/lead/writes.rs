@@ -319,7 +319,9 @@ impl Lead {
         if let Plan::Run(targets) = &mut claim.plan {
             let targets = std::mem::take(targets);
             let RunOptions { is_forced, settings, params, time, id, is_hook, .. } = options;
-            let has_more = is_hook || !(params.is_empty() && time.is_empty() && id.is_empty());
+            let is_partial = request.as_ref().is_some_and(|it| !it.nodes.is_empty());
+            let has_more =
+                is_hook || is_partial || !(params.is_empty() && time.is_empty() && id.is_empty());
             let is_asked = matches!(write, Write::RunAs(..)) && (has_more || settings.is_none());
             claim.plan = match (request.filter(|_| is_asked), settings) {
                 (Some(request), settings) => {
@@ -362,8 +364,14 @@ fn request_of(
     let time = Some(options.time.trim()).filter(|text| !text.is_empty());
     let time = time.map(|text| run_times::meant_by(state, job, text, now)).transpose()?;
     let params = options.params_for(job)?;
+    if options.is_forced && !options.nodes.is_empty() {
+        return Err("a run on the failed nodes cannot be forced".to_owned());
+    }
     let mut request = RunRequest::default();
     (request.time, request.params) = (time, params);
+    if state.level() >= Level::RERUNS {
+        request.nodes.clone_from(&options.nodes);
+    }
     Ok(request)
 }
 

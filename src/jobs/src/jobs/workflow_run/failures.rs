@@ -68,6 +68,13 @@ pub struct FailedOutput {
 
 /// Queries.
 impl WorkflowRun {
+    /// Returns the nodes on which the steps have failed that make the run fail.
+    #[doc(hidden)]
+    pub fn failed_nodes(&self) -> impl Iterator<Item = &NodeName> {
+        let parts = self.failures().flat_map(|(_, it)| &it.parts);
+        parts.flat_map(|part| &part.failures).filter_map(|it| it.node.as_ref())
+    }
+
     /// Returns the failed steps with a lost execution, which may have had its effect.
     #[doc(hidden)]
     pub fn lost_steps(&self) -> impl Iterator<Item = &Step> {

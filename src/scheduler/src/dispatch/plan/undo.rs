@@ -259,6 +259,8 @@ fn changes_setting(entry: &AuditEntry) -> bool {
         | Act::Approval
         | Act::Repeat
         | Act::Backfill
+        | Act::Rerun
+        | Act::MarkDone
         | Act::Node
         | Act::Acknowledge
         | Act::TimezoneRules => false,

@@ -56,8 +56,10 @@ fn of_change(state: &State, job: &JobName) -> impl Iterator<Item = String> {
     };
     let backfill = state.backfill_of(job).filter(|it| it.status == BackfillStatus::Running);
     let backfill = backfill.filter(|it| !it.remaining().is_empty());
-    runs.into_iter()
-        .chain(backfill.map(|it| format!("its backfill {} pauses until it is resumed", it.id)))
+    runs.into_iter().chain(backfill.map(|it| match it.rerun_id() {
+        Some(id) => format!("the rerun {id} leaves out its remaining runs"),
+        None => format!("its backfill {} pauses until it is resumed", it.id),
+    }))
 }
 
 fn has_run(state: &State, job: &JobName) -> bool {

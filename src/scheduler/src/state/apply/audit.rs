@@ -96,6 +96,9 @@ impl State {
                 let text = format!("{version} from {}: {moved}", update.source);
                 note(Act::TimezoneRules, None, text, None);
             }
+            (AuditedAs::EachJob(act, notes), _) => {
+                notes.into_iter().for_each(|(job, text)| note(act, Some(job), text, None));
+            }
             (AuditedAs::Entry(act, job, text), _) => note(act, job, text, None),
         }
     }

@@ -18,6 +18,7 @@ use crate::jobs::backfill::{
 use crate::jobs::execution::{Execution, Outcome, Trigger};
 use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::notifications::Occasion;
+use crate::jobs::rerun::RerunPart;
 use crate::jobs::run_details::RunRequest;
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -26,32 +27,50 @@ use crate::state::run_command::BackfillChange;
 use crate::time::Wall;
 
 impl State {
-    pub(super) fn begin_backfill(
+    /// Begins a backfill for each plan, or none. The result has the id of the first.
+    pub(super) fn begin_backfills(
         &mut self,
         turn: &mut Turn,
-        plan: &BackfillTimes,
+        plans: Vec<(&BackfillTimes, Option<RerunPart>)>,
     ) -> Result<Applied, Reject> {
-        if self.backfill_of(&plan.job).is_some_and(|it| it.is_busy()) {
-            return Err(Reject::BackfillIsActive);
+        for (plan, _) in &plans {
+            if self.backfill_of(&plan.job).is_some_and(|it| it.is_busy()) {
+                return Err(Reject::BackfillIsActive);
+            }
+            self.check_revision(plan)?;
         }
-        self.check_plan(plan)?;
-        let id = turn.draw_id();
-        let backfill = Backfill::new(id, plan, turn.stamp);
-        self.flows.store_backfill(Arc::new(backfill));
-        turn.stirred.insert(plan.job.clone());
-        Ok(Applied::Claimed(vec![Ok(Rows { first: id, count: 0, fate: Fate::Starts })]))
+        let times = plans.iter().map(|(plan, part)| weight(plan, part.as_ref())).sum();
+        self.check_room((plans.len(), times), None)?;
+        let first = turn.next_id();
+        for (plan, part) in plans {
+            let mut backfill = Backfill::new(turn.draw_id(), plan, turn.stamp);
+            backfill.rerun = part;
+            self.flows.store_backfill(Arc::new(backfill));
+            turn.stirred.insert(plan.job.clone());
+        }
+        Ok(Applied::Claimed(vec![Ok(Rows { first, count: 0, fate: Fate::Starts })]))
     }
 
-    /// Checks that a plan is for the present definition of its job, and that there is room for it.
-    fn check_plan(&self, plan: &BackfillTimes) -> Result<(), Reject> {
+    /// Checks that a plan is for the present definition of its job.
+    fn check_revision(&self, plan: &BackfillTimes) -> Result<(), Reject> {
         let job = self.job(&plan.job).ok_or(Reject::JobNotFound)?;
-        if job.revision != plan.revision {
-            return Err(Reject::StaleRevision(job.revision));
+        if job.revision == plan.revision {
+            Ok(())
+        } else {
+            Err(Reject::StaleRevision(job.revision))
         }
+    }
+
+    /// Checks that there is room for this number of backfills and times, in place of `replaced`.
+    fn check_room(
+        &self,
+        (count, times): (usize, usize),
+        replaced: Option<ExecutionId>,
+    ) -> Result<(), Reject> {
         let others =
-            || self.backfills().filter(|it| !it.status.has_ended() && it.plan.job != plan.job);
-        let times: usize = others().map(|it| it.plan.times.len()).sum();
-        match others().count() >= BACKFILLS_MAX || times + plan.times.len() > ALL_TIMES_MAX {
+            || self.backfills().filter(|it| !it.status.has_ended() && Some(it.id) != replaced);
+        let held: usize = others().map(|it| weight(&it.plan, it.rerun.as_ref())).sum();
+        match others().count() + count > BACKFILLS_MAX || held + times > ALL_TIMES_MAX {
             true => Err(Reject::TooManyBackfills),
             false => Ok(()),
         }
@@ -70,6 +89,9 @@ impl State {
         }
         let mut cancelled = BTreeSet::new();
         match change {
+            BackfillChange::Pause | BackfillChange::Resume(..) if backfill.rerun.is_some() => {
+                return Err(Reject::PartOfRerun);
+            }
             BackfillChange::Pause => {
                 (backfill.status, backfill.reason) =
                     (BackfillStatus::Paused, "paused by a client".into());
@@ -84,14 +106,16 @@ impl State {
                 if *position != backfill.position || repeats || plan.job != *job {
                     return Err(Reject::Changed);
                 }
-                self.check_plan(plan)?;
+                self.check_revision(plan)?;
+                self.check_room((1, plan.times.len()), Some(id))?;
                 let done = backfill.total.saturating_sub(backfill.remaining().len() as u64);
                 backfill.total = done + plan.times.len() as u64;
                 (backfill.plan, backfill.position, backfill.failed_in_row) = (plan.clone(), 0, 0);
                 (backfill.status, backfill.reason) = (BackfillStatus::Running, String::new());
             }
             BackfillChange::Cancel => {
-                end(&mut backfill, BackfillStatus::Cancelled, turn.stamp);
+                turn.reruns.extend(backfill.rerun_id());
+                backfill.end(BackfillStatus::Cancelled, turn.stamp);
                 backfill.reason = "cancelled by a client".to_owned();
                 cancelled.extend(backfill.active.iter().copied().chain(backfill.child_runs()));
                 cancelled.iter().for_each(|run| backfill.count_child(*run, false));
@@ -101,7 +125,7 @@ impl State {
         self.flows.store_backfill(Arc::new(backfill));
         turn.stirred.insert(job.clone());
         // The executions of a run have no lower ids than the run.
-        let rows = cancelled.first().into_iter().flat_map(|first| self.runs.open().range(first..));
+        let rows = cancelled.first().into_iter().flat_map(|first| self.runs.open().range(*first..));
         let rows = rows.map(|(_, row)| row);
         for row in rows.filter(|it| cancelled.contains(&it.group)).cloned().collect::<Vec<_>>() {
             self.cancel_row(turn, &row, "its backfill was cancelled");
@@ -128,11 +152,22 @@ impl State {
             } else {
                 backfill.count(record.time(), has_succeeded);
             }
+            let (rerun, planned) = (backfill.rerun_id(), backfill.take_planned_run(record.time()));
             self.flows.store_backfill(Arc::new(backfill));
             turn.stirred.insert(record.job.clone());
+            turn.reruns.extend(rerun);
+            if let Some((rerun, planned)) = rerun.zip(planned) {
+                return has_succeeded
+                    && !planned.is_partial
+                    && self.follow_planned(turn, rerun, &planned, record);
+            }
         }
         self.end_child_of_backfill(record, has_succeeded);
-        !record.course.request.as_ref().is_some_and(|request| request.is_without_children)
+        !record
+            .course
+            .request
+            .as_ref()
+            .is_some_and(|it| it.is_without_children || it.rerun.is_some())
     }
 
     /// Creates the next runs of the backfills whose jobs this entry has touched.
@@ -142,66 +177,113 @@ impl State {
         {
             return;
         }
-        while let Some(name) = turn.stirred.pop_first() {
-            let is_on = |it: &&Arc<Backfill>| !it.status.has_ended();
-            let (Some(job), Some(backfill)) =
-                (self.job(&name), self.backfill_of(&name).filter(is_on))
-            else {
-                continue;
-            };
-            let (job, mut backfill) = (Arc::clone(job), Backfill::clone(backfill));
-            let before = backfill.status;
-            self.count_followed_times(&mut backfill);
-            self.open_next(turn, &job, &mut backfill);
-            if backfill.remaining().is_empty() && backfill.times_in_progress() == 0 {
-                end(&mut backfill, BackfillStatus::Done, turn.stamp);
+        loop {
+            self.note_amendments(turn);
+            if let Some(name) = turn.stirred.pop_first() {
+                let active = self.backfill_of(&name).filter(|it| !it.status.has_ended());
+                let rerun = active.and_then(|it| it.rerun_id());
+                turn.reruns.extend(rerun);
+                // The parts of a rerun share its room, which `advance_rerun` gives out.
+                let mut room = if rerun.is_some() { 0 } else { usize::MAX };
+                self.advance_backfill(turn, &name, &mut room);
+            } else if let Some(rerun) = turn.reruns.pop_first() {
+                self.advance_rerun(turn, rerun);
+            } else {
+                return;
             }
-            if backfill.status != before {
-                self.notice_backfill(turn, &job, &backfill);
-            }
-            self.flows.store_backfill(Arc::new(backfill));
         }
     }
 
-    /// Creates runs until the backfill has as many as it may, or pauses it.
-    fn open_next(&mut self, turn: &mut Turn, job: &Job, backfill: &mut Backfill) {
-        let options = backfill.plan.options.clone();
+    /// Lets the backfill of a job create up to `room` runs, and ends it if it is done.
+    pub(super) fn advance_backfill(&mut self, turn: &mut Turn, name: &JobName, room: &mut usize) {
+        let is_on = |it: &&Arc<Backfill>| !it.status.has_ended();
+        let (Some(job), Some(backfill)) = (self.job(name), self.backfill_of(name).filter(is_on))
+        else {
+            return;
+        };
+        let (job, mut backfill) = (Arc::clone(job), Backfill::clone(backfill));
+        let before = backfill.status;
+        self.count_followed_times(&mut backfill);
+        self.open_next(turn, &job, &mut backfill, room);
+        if backfill.remaining().is_empty() && backfill.times_in_progress() == 0 {
+            backfill.end(BackfillStatus::Done, turn.stamp);
+        }
+        // Runs that a rerun has left out are neither a success nor a new failure.
+        let is_news = backfill.rerun.is_none() || backfill.failed > 0 || backfill.left_out == 0;
+        if backfill.status != before && is_news {
+            self.notice_backfill(turn, &job, &backfill);
+        }
+        self.flows.store_backfill(Arc::new(backfill));
+    }
+
+    /// Creates runs until the backfill has as many as it may, or stops it.
+    fn open_next(&mut self, turn: &mut Turn, job: &Job, backfill: &mut Backfill, room: &mut usize) {
+        let at_once = backfill.plan.options.at_once.clamp(1, AT_ONCE_MAX) as usize;
         let is_alone = job.spec.concurrency != Concurrency::Allow;
         while let (BackfillStatus::Running, Some(&time)) =
             (backfill.status, backfill.remaining().first())
         {
-            if job.revision != backfill.plan.revision {
-                (backfill.status, backfill.reason) =
-                    (BackfillStatus::Paused, "the job was changed".into());
-            } else if backfill.failed_in_row >= FAILURES_IN_ROW_MAX {
-                backfill.status = BackfillStatus::Paused;
-                backfill.reason = format!("{FAILURES_IN_ROW_MAX} runs in a row have failed");
+            if let Some(reason) = self.reason_to_stop(job, backfill) {
+                return backfill.stop(reason);
             }
             // Regular runs go first.
-            let is_full = backfill.times_in_progress()
-                >= options.at_once.clamp(1, AT_ONCE_MAX) as usize
+            let is_full = *room == 0
+                || backfill.times_in_progress() >= at_once
                 || (is_alone && self.open_of(job).next().is_some());
-            if is_full || backfill.status != BackfillStatus::Running {
+            if is_full || backfill.rerun.as_ref().is_some_and(|it| self.awaits_parent(it, time)) {
                 return;
             }
             backfill.position += 1;
             backfill.reached = Some(time);
-            if self.open_of(job).any(|other| other.time() == time) {
-                backfill.left_out += 1;
-                continue;
+            match self.open_for(turn, job, backfill, time) {
+                None => backfill.left_out += 1,
+                Some(Rows { fate: Fate::Ends, .. }) => backfill.count(time, false),
+                Some(Rows { first, .. }) => {
+                    backfill.active.insert(first);
+                    *room -= 1;
+                    continue;
+                }
             }
-            let mut request = RunRequest::default();
-            request.time = Some(time);
-            request.params = options.params.clone();
-            request.backfill = Some(backfill.id);
-            request.is_by_present_schedule = self.level >= Level::VERDICTS;
-            request.is_without_children = !options.has_children;
-            let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
-            match self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause) {
-                Rows { fate: Fate::Ends, .. } => backfill.count(time, false),
-                Rows { first, .. } => drop(backfill.active.insert(first)),
-            }
+            backfill.take_planned_run(time);
         }
+    }
+
+    fn reason_to_stop(&self, job: &Job, backfill: &Backfill) -> Option<String> {
+        if job.revision != backfill.plan.revision {
+            Some("the job was changed".to_owned())
+        } else if backfill.failed_in_row >= FAILURES_IN_ROW_MAX {
+            Some(format!("{FAILURES_IN_ROW_MAX} runs in a row have failed"))
+        } else if backfill.rerun.is_some() && self.pauses().of(&job.spec).is_some() {
+            // Its run would wait, and take the room of the other jobs.
+            Some("the job was paused".to_owned())
+        } else {
+            None
+        }
+    }
+
+    /// Creates the run of a backfill for one time. `None` if that time is left out.
+    fn open_for(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        backfill: &mut Backfill,
+        time: Wall,
+    ) -> Option<Rows> {
+        if self.is_at_work(job, time) {
+            return None;
+        }
+        if backfill.rerun.is_some() {
+            return self.open_planned(turn, job, backfill, time);
+        }
+        let options = &backfill.plan.options;
+        let mut request = RunRequest::default();
+        request.time = Some(time);
+        request.params = options.params.clone();
+        request.backfill = Some(backfill.id);
+        request.is_by_present_schedule = self.level >= Level::VERDICTS;
+        request.is_without_children = !options.has_children;
+        let cause = Cause { request: Some(Arc::new(request)), ..Cause::default() };
+        Some(self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause))
     }
 
     /// Adds the one notification of a backfill that has ended or paused itself.
@@ -214,7 +296,8 @@ impl State {
         } else {
             format!("is paused, since {}", backfill.reason)
         };
-        record.reason = format!("backfill {} {state}: {}", backfill.id, backfill.progress());
+        let (kind, id) = backfill.name();
+        record.reason = format!("{kind} {id} {state}: {}", backfill.progress());
         // Its alert is resolved when the last failed time is made up, or the job succeeds.
         let failed = backfill.failed_times.iter().max().copied();
         Arc::make_mut(record.course.request.get_or_insert_default()).time =
@@ -226,8 +309,7 @@ impl State {
     }
 }
 
-fn end(backfill: &mut Backfill, status: BackfillStatus, now: Wall) {
-    (backfill.status, backfill.ended_at) = (status, Some(now));
-    (backfill.plan.times, backfill.position) = (Arc::default(), 0);
-    backfill.reason.clear();
+/// Returns the memory that a backfill takes, as a number of scheduled times.
+fn weight(plan: &BackfillTimes, part: Option<&RerunPart>) -> usize {
+    plan.times.len() + part.map_or(0, |part| part.len / size_of::<Wall>())
 }

@@ -35,10 +35,10 @@ impl State {
         if self.level < Level::JOINS {
             return self.follow_unmatched(turn, &row.job, group);
         }
+        note_results(turn, row, group);
         if !self.end_for_backfill(turn, row, group.status() == JobStatus::Success) {
             return;
         }
-        note_results(turn, row, group);
         let ending = match group.status() {
             JobStatus::Success => Ending::Succeeded,
             JobStatus::PartiallyFailed => Ending::PartiallyFailed,
@@ -159,7 +159,9 @@ impl State {
     }
 
     fn pass_on(&self, turn: &mut Turn, end: &End) {
-        turn.ends.extend(self.children_of(&end.job).map(|child| (child.clone(), end.clone())));
+        let only = turn.followers.remove(&end.run);
+        let children = only.unwrap_or_else(|| self.children_of(&end.job).cloned().collect());
+        turn.ends.extend(children.into_iter().map(|child| (child, end.clone())));
     }
 
     pub(super) fn run_on(&self, job: &JobName) -> RunOn {

@@ -123,7 +123,7 @@ impl State {
         if let Command::Claim(claims) = command {
             claims.iter().for_each(|claim| self.update_times(&claim.job));
         } else if let Command::Run(command) = command {
-            self.update_times(command.job());
+            command.jobs().iter().for_each(|job| self.update_times(job));
         } else if let Command::PutJob { spec, .. } = command {
             self.update_times(&spec.name);
         } else if let Command::ToggleJob { name, .. } = command {

@@ -86,6 +86,7 @@ impl State {
         } else if result.outcome == Outcome::Lost {
             self.find_again(id, Outcome::Lost);
         } else if let Some(record) = self.remove_lost(id) {
+            self.note_amendment(turn, &record);
             self.correct(turn, record, result);
         }
         Ok(Applied::Finished { retry })

@@ -14,7 +14,7 @@
 //! | `execution_reports`, `retries` | what follows the end of an execution |
 //! | `run_ends`, `failing_jobs` | what follows the end of a run |
 //! | `child_runs`, [`step_runs`] | runs that follow from other runs |
-//! | `backfills`, `backfill_children` | runs for past times |
+//! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
 
@@ -24,6 +24,7 @@ mod backfills;
 mod child_runs;
 mod clock;
 mod cluster_rules;
+mod done_marks;
 mod ended_pauses;
 mod execution_reports;
 mod failing_jobs;
@@ -34,6 +35,7 @@ mod notifications;
 mod old_levels;
 mod problem_updates;
 mod renames;
+mod reruns;
 mod retries;
 mod run_ends;
 pub mod step_runs;
@@ -180,7 +182,10 @@ impl State {
                 self.approve(turn, (job, *execution), *is_approved, reason)
             }
             RunCommand::Repeat(repeat) => self.repeat_run(turn, repeat),
-            RunCommand::Backfill(plan) => self.begin_backfill(turn, plan),
+            RunCommand::Backfill(plan) => self.begin_backfills(turn, vec![(plan, None)]),
+            RunCommand::Rerun(rerun) => self.begin_rerun(turn, rerun),
+            RunCommand::CancelRerun(id, jobs) => self.cancel_rerun(turn, *id, jobs),
+            RunCommand::MarkDone(mark) => self.mark_done(turn, mark),
             RunCommand::ChangeBackfill(job, id, change) => {
                 self.change_backfill(turn, (job, *id), change)
             }

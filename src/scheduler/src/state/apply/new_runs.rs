@@ -24,7 +24,6 @@ use crate::state::claim::{Asked, Claim, Plan};
 use crate::state::command_result::{Applied, Fate, REASON_LEN_MAX, Reject, Rows};
 use crate::state::level::Level;
 use crate::state::writes::request_ids::{DELIVERY_REMEMBERED_FOR, REMEMBERED_FOR};
-use crate::time::Wall;
 
 /// Claims: decisions about scheduled times, and manual runs.
 impl State {
@@ -93,7 +92,7 @@ impl State {
     ) -> Result<Rows, Reject> {
         let plan = if is_forced { Plan::Force } else { Plan::Run };
         let claim = Claim { plan: plan(targets.to_vec()), ..claim.clone() };
-        let rows = self.claim_plain(turn, &claim, request.and_then(|request| request.time))?;
+        let rows = self.claim_plain(turn, &claim, request.map(Arc::as_ref))?;
         for id in rows.ids() {
             self.runs.edit(id, |Execution { course, .. }| {
                 course.with = settings.cloned();
@@ -108,8 +107,11 @@ impl State {
         &mut self,
         turn: &mut Turn,
         claim: &Claim,
-        rerun_for: Option<Wall>,
+        request: Option<&RunRequest>,
     ) -> Result<Rows, Reject> {
+        let rerun_for = request.and_then(|it| it.time);
+        // The leader places a run for certain nodes like one that has waited.
+        let has_nodes = request.is_some_and(|it| !it.nodes.is_empty());
         let job = self.job(&claim.job).cloned().ok_or(Reject::JobNotFound)?;
         if job.revision != claim.revision {
             return Err(Reject::StaleRevision(job.revision));
@@ -127,7 +129,7 @@ impl State {
                 let waits = admission != Admission::Start && !targets.is_empty();
                 let rows = if let Admission::Skip(hold) = admission {
                     not_run(turn, &job, claim, Outcome::Skipped, &hold.to_string())
-                } else if waits || job.spec.is_workflow() {
+                } else if waits || has_nodes || job.spec.is_workflow() {
                     // The leader begins a workflow, with the times that it has calculated.
                     self.open_waiting(turn, &job, claim.trigger, claim.due, Cause::default())
                 } else {

@@ -18,11 +18,11 @@ use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
 use crate::jobs::job::Job;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::options::Expect;
-use crate::jobs::run_details::{RunRequest, RunTimes, StepExecution};
+use crate::jobs::run_details::{Mark, RunRequest, RunTimes, StepExecution};
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::jobs::run_values;
 use crate::jobs::run_values::{Precision, Values};
-use crate::jobs::workflow_run::{Event, StepStatus, WorkflowRun};
+use crate::jobs::workflow_run::{DoneMark, Event, StepStatus, WorkflowRun};
 use crate::state::State;
 use crate::state::admission::Admission;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -116,7 +116,7 @@ impl State {
         turn: &mut Turn,
         repeat: &Repeat,
     ) -> Result<Applied, Reject> {
-        let Repeat { record, round, revision, read_at } = repeat;
+        let Repeat { record, round, revision, read_at, .. } = repeat;
         let id = record.id;
         turn.check_claimed(id)?;
         let job = self.job_of(record).filter(|_| record.course.step.is_none());
@@ -144,6 +144,9 @@ impl State {
         next.course.lineage.clone_from(&record.course.lineage);
         let mut request = record.course.request.as_deref().cloned().unwrap_or_default();
         (request.params, request.backfill) = (round.params.clone(), None);
+        let mark =
+            |it: &DoneMark| Mark::new(it.by.clone(), format!("step {}: {}", it.step, it.note));
+        (request.rerun, request.mark) = (None, round.marks().last().map(mark));
         if self.level >= Level::VERDICTS {
             request.earlier_rounds.push(record.as_earlier_round(&round.params));
         }

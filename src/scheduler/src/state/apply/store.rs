@@ -42,6 +42,7 @@ impl State {
         if !self.catalog.parents_of(name).is_empty() {
             turn.rewired.insert(name.clone());
         }
+        turn.reruns.extend(self.backfill_of(name).and_then(|it| it.rerun_id()));
         self.take_job(name)
     }
 

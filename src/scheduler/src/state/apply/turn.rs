@@ -45,6 +45,12 @@ pub(crate) struct Turn {
     pub(super) rewired: BTreeSet<JobName>,
     /// The jobs whose backfills have to look whether they can go on.
     pub(super) stirred: BTreeSet<JobName>,
+    /// The reruns that have to look whether they can go on.
+    pub(super) reruns: BTreeSet<ExecutionId>,
+    /// The only children that follow each mark, and each ended run of a rerun.
+    pub(super) followers: BTreeMap<ExecutionId, Vec<JobName>>,
+    /// The number of `changes` that were searched for new results of past times.
+    pub(super) changes_noted: usize,
     /// The results of the runs that have ended, for their child jobs.
     pub(super) results: BTreeMap<ExecutionId, Arc<Values>>,
     /// The number of `changes` that the accounts of scheduled times have got, and their jobs.

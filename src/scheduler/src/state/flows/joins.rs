@@ -429,6 +429,13 @@ impl Join {
         }
     }
 
+    /// Drops the ends of these parents for these times, after which a rerun has started the child.
+    pub(crate) fn use_up(&mut self, parents: &[(JobName, Wall)]) {
+        let is_used =
+            |end: &End| parents.iter().any(|it| (&it.0, it.1) == (&end.job, end.lineage.time));
+        self.ends.retain(|held| !is_used(&held.end));
+    }
+
     /// Returns whether an end of `parent` for the run `origins` waits for related parents.
     pub(super) fn has_open(&self, parent: &JobName, origins: &Origins) -> bool {
         self.open().any(|held| held.end.job == *parent && is_same_run(&held.key, origins))

@@ -34,6 +34,8 @@ pub(crate) struct Flows {
     backfills: OrdMap<JobName, Arc<Backfill>>,
     /// The last entry that has ended a repeat of a run.
     repeat_ended: LogIndex,
+    /// The last entry that has given a past time of each job another result.
+    amended: OrdMap<JobName, LogIndex>,
     // The rest is derived from the jobs.
     children: OrdMap<JobName, OrdSet<JobName>>,
     firsts: OrdMap<JobName, Arc<[JobName]>>,
@@ -46,6 +48,7 @@ impl Flows {
         newest_runs: OrdMap<JobName, (ExecutionId, Wall)>,
         backfills: OrdMap<JobName, Arc<Backfill>>,
         repeat_ended: LogIndex,
+        amended: OrdMap<JobName, LogIndex>,
         children: OrdMap<JobName, OrdSet<JobName>>,
         firsts: OrdMap<JobName, Arc<[JobName]>>,
     }
@@ -97,6 +100,7 @@ impl Flows {
         self.joins.remove(&spec.name);
         self.newest_runs.remove(&spec.name);
         self.backfills.remove(&spec.name);
+        self.amended.remove(&spec.name);
     }
 
     /// Renames a job in what it and the jobs after it remember of their workflows.
@@ -117,6 +121,11 @@ impl Flows {
         }
         if let Some(run) = self.newest_runs.remove(rename.from) {
             self.newest_runs.insert(rename.to.clone(), run);
+        }
+        let parts = self.backfills.values().filter(|it| it.rerun.is_some() && it.is_busy());
+        for mut backfill in parts.cloned().collect::<Vec<_>>() {
+            Arc::make_mut(&mut backfill).rerun.iter_mut().for_each(|part| part.rename(rename));
+            self.store_backfill(backfill);
         }
         if let Some(mut backfill) = self.backfills.remove(rename.from) {
             Arc::make_mut(&mut backfill).plan.job = rename.to.clone();
@@ -188,6 +197,16 @@ impl Flows {
         }
     }
 
+    /// Notes that the entry at `index` has given a past time of a job another result.
+    pub(crate) fn amend(&mut self, job: &JobName, index: LogIndex) {
+        self.amended.insert(job.clone(), index);
+    }
+
+    /// Returns whether a past time of a job has got another result after the entry at `index`.
+    pub(crate) fn is_amended(&self, job: &JobName, index: LogIndex) -> bool {
+        self.amended.get(job).is_some_and(|last| *last > index)
+    }
+
     /// Saves a backfill in place of the last one of its job.
     pub(crate) fn store_backfill(&mut self, backfill: Arc<Backfill>) {
         self.backfills.insert(backfill.plan.job.clone(), backfill);
@@ -200,6 +219,7 @@ impl Flows {
             met: only(&self.met, shows),
             newest_runs: only(&self.newest_runs, shows),
             backfills: only(&self.backfills, shows),
+            amended: OrdMap::new(),
             children: own.children.clone(),
             ..self.clone()
         }
@@ -213,6 +233,7 @@ impl Flows {
             newest_runs: under(&self.newest_runs, prefixes),
             backfills: under(&self.backfills, prefixes),
             repeat_ended: self.repeat_ended,
+            amended: OrdMap::new(),
             children: own.children.clone(),
             firsts: under(&self.firsts, prefixes),
         }

@@ -140,7 +140,10 @@ impl<'a> Action<'a> {
         if let RunCommand::Approve { job, execution, .. } = command {
             return Self::Approve(job, *execution);
         }
-        Self::OnJob(Rank::Operator, command.job())
+        match command.jobs() {
+            [job] => Self::OnJob(Rank::Operator, job),
+            jobs => Self::OnJobs(jobs),
+        }
     }
 
     #[doc(hidden)]

@@ -88,6 +88,27 @@ impl State {
         self.flows.backfills().get(job)
     }
 
+    /// Returns whether a job has an execution for a scheduled time that has not ended.
+    pub(crate) fn is_at_work(&self, job: &Job, time: Wall) -> bool {
+        self.open_of(job).any(|it| it.times().any(|own| own == time))
+    }
+
+    /// Returns these jobs and all jobs after them, parents first.
+    pub(crate) fn with_descendants<'a>(
+        &'a self,
+        jobs: impl Iterator<Item = &'a JobName>,
+    ) -> Vec<JobName> {
+        self.flows.parents_first(jobs)
+    }
+
+    /// Returns the parts of a rerun, parents first. A job keeps its part until its next backfill.
+    #[doc(hidden)]
+    pub fn rerun_parts(&self, id: ExecutionId) -> Vec<&Arc<Backfill>> {
+        let mut parts: Vec<_> = self.backfills().filter(|it| it.rerun_id() == Some(id)).collect();
+        parts.sort_unstable_by_key(|it| it.id);
+        parts
+    }
+
     /// Returns whether a backfill is the reason for which a run waits, so that it is not missed:
     /// the run is one of the backfill, or waits for one or for another rerun.
     pub(crate) fn waits_for_backfill(&self, job: &Job, record: &Execution) -> bool {

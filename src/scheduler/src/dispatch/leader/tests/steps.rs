@@ -2,6 +2,7 @@
 
 mod backfills;
 mod repeats;
+mod reruns;
 mod runs;
 
 use cronclave_history::memory_backend::MemoryBackend;

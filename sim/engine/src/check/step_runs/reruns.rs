@@ -1,0 +1,163 @@
+//! Reruns of the work that is missing in a period.
+//!
+//! - A rerun does no work that has succeeded or was marked as done, whatever raced with its plan.
+//! - A run for some nodes runs only there, and each run has the parameters of the regular one.
+//! - For each time, parents run before their children.
+//! - A rerun has no more runs at once than was asked, does not stand still, and counts each run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cronclave_core::history::change::Change;
+use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
+use cronclave_core::state::State;
+use cronclave_core::state::command::Command;
+use cronclave_core::state::run_command::RunCommand;
+use cronclave_core::time::Wall;
+
+use super::StepRuns;
+use crate::check::applied_entry::AppliedEntry;
+use crate::check::model::actual::Actual;
+use crate::check::violations::Judge;
+
+#[derive(Debug, Default)]
+pub(super) struct Reruns {
+    /// The ended executions of each job and time, without those of steps.
+    ended: BTreeMap<JobName, BTreeMap<Wall, Vec<Arc<Execution>>>>,
+    /// The reruns that have not ended, each with the most runs at once.
+    active: BTreeMap<ExecutionId, u32>,
+}
+
+fn rerun_of(record: &Execution) -> Option<ExecutionId> {
+    record.course.request.as_ref()?.rerun
+}
+
+/// Returns whether two runs have the same value for each parameter that both have.
+fn have_same_params(one: &Execution, other: &Execution) -> bool {
+    let (Some(one), Some(other)) = (&one.course.request, &other.course.request) else {
+        return true;
+    };
+    one.params.iter().all(|(name, value)| other.params.get(name).is_none_or(|it| it == value))
+}
+
+impl StepRuns {
+    pub(super) fn check_reruns(
+        &mut self,
+        judge: &mut Judge,
+        (actual, applied): (&Actual, &AppliedEntry<'_>),
+        command: &Command,
+    ) {
+        let state = applied.state;
+        applied.changes.iter().for_each(|change| self.reruns.on_change(change));
+        if let Command::Run(command) = command
+            && let RunCommand::Rerun(rerun) = &**command
+            && let Some(id) = state.backfill_of(command.job()).and_then(|it| it.rerun_id())
+            && id.claim == applied.index
+        {
+            self.reruns.active.insert(id, rerun.at_once);
+        }
+        for record in
+            actual.records.values().filter(|it| it.outcome.is_open() && rerun_of(it).is_some())
+        {
+            let nodes = record.course.request.as_ref().map_or(&[][..], |it| &it.nodes);
+            let wrong = match &record.node {
+                Some(node) if !nodes.is_empty() && !nodes.contains(&node.name) => {
+                    Some(format!("runs on {}, but is for {nodes:?}", node.name))
+                }
+                _ if record.id != record.group
+                    || actual.before.open_execution(record.id).is_some() =>
+                {
+                    None
+                }
+                _ => self.reruns.wrong_start(state, record),
+            };
+            self.report(judge, record, wrong);
+        }
+        self.reruns.active.retain(|id, at_once| {
+            let wrong = wrong_progress(state, *id, *at_once);
+            self.count.check(judge, wrong.is_none(), || {
+                format!("rerun {id} {} after entry {}", wrong.unwrap_or_default(), applied.index)
+            });
+            state.rerun_parts(*id).iter().any(|it| !it.status.has_ended())
+        });
+    }
+}
+
+impl Reruns {
+    fn on_change(&mut self, change: &Change) {
+        match change {
+            Change::Put(it) if it.course.step.is_none() => {
+                self.ended
+                    .entry(it.job.clone())
+                    .or_default()
+                    .entry(it.time())
+                    .or_default()
+                    .push(Arc::clone(it));
+            }
+            Change::Forget(job) => drop(self.ended.remove(job)),
+            Change::Rename { from, to } => {
+                let moved = self.ended.remove(from);
+                self.ended.extend(moved.map(|it| (to.clone(), it)));
+            }
+            Change::Put(_) | Change::Did(_) => {}
+        }
+    }
+
+    fn ended(&self, job: &JobName, time: Wall) -> &[Arc<Execution>] {
+        self.ended.get(job).and_then(|it| it.get(&time)).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns what is wrong with a new run of a rerun.
+    fn wrong_start(&self, state: &State, run: &Execution) -> Option<String> {
+        let (spec, time) = (&state.job(&run.job)?.spec, run.time());
+        let (earlier, nodes) = (self.ended(&run.job, time), &run.course.request.as_ref()?.nodes);
+        let has_done_it = |it: &&Arc<Execution>| {
+            // The steps that a job has got since are other work than that of one of its nodes.
+            let is_same_work = it.node.as_ref().is_none_or(|node| {
+                !spec.is_workflow() && (nodes.is_empty() || nodes.contains(&node.name))
+            });
+            it.outcome == Outcome::Succeeded
+                && it.course.with.is_none()
+                && have_same_params(it, run)
+                && is_same_work
+        };
+        if let Some(done) = earlier.iter().find(has_done_it) {
+            return Some(format!("repeats the work that {} has done for {time}", done.id));
+        }
+        let regular = earlier
+            .iter()
+            .rfind(|it| it.trigger == Trigger::Schedule && it.earlier_rounds().is_empty());
+        if let Some(regular) = regular.filter(|it| !have_same_params(it, run)) {
+            return Some(format!("has other parameters than {}", regular.id));
+        }
+        let parents = spec.rules().parents.iter().filter_map(|it| state.job(it));
+        let children = state.children_of(&run.job).filter_map(|it| state.job(it));
+        let children = children.flat_map(|it| {
+            state
+                .open_of(it)
+                .chain(self.ended(&it.spec.name, time))
+                .filter(|run| run.revision == it.revision)
+        });
+        let mut others = parents.flat_map(|it| state.open_of(it)).chain(children);
+        let other = others.find(|it| rerun_of(it) == rerun_of(run) && it.time() == time)?;
+        Some(format!("and {} of {} do not run parent first", other.id, other.job))
+    }
+}
+
+fn wrong_progress(state: &State, id: ExecutionId, at_once: u32) -> Option<String> {
+    let parts = state.rerun_parts(id);
+    let open =
+        || parts.iter().filter_map(|it| state.job(&it.plan.job)).flat_map(|it| state.open_of(it));
+    let runs: BTreeSet<_> =
+        open().filter(|it| rerun_of(it) == Some(id)).map(|it| it.group).collect();
+    if runs.len() > at_once as usize {
+        return Some(format!("has the runs {runs:?} at once"));
+    }
+    if open().next().is_none() && parts.iter().any(|it| !it.status.has_ended()) {
+        return Some("stands still".to_owned());
+    }
+    let mut ended = parts.iter().filter(|it| it.status.has_ended() && it.active.is_empty());
+    let wrong = ended.find(|it| it.succeeded + it.failed + it.left_out != it.total)?;
+    Some(format!("has not counted each run of {} once", wrong.plan.job))
+}

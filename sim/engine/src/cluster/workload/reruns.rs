@@ -1,0 +1,95 @@
+//! Requests about missing work: reruns of a period, their cancels, and marks.
+
+use std::time::Duration;
+
+use cronclave_core::history::query::Page;
+use cronclave_core::id::JobName;
+use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::run_values::Datum;
+use cronclave_core::jobs::workflow_run::{RepeatFrom, StepStatus, WorkflowRun};
+use cronclave_core::node::request::Request;
+use cronclave_core::state::level::Level;
+use cronclave_core::state::run_command::RunCommand;
+use cronclave_scheduler::dispatch::reruns::marks::Decision;
+use cronclave_scheduler::dispatch::reruns::{Planner, Selection};
+use serde_json::json;
+
+use super::{Client, Purpose};
+
+impl Client<'_> {
+    /// Begins to plan a rerun, or sometimes cancels one.
+    pub(super) fn rerun_missing(&mut self, name: &JobName) -> Option<Request> {
+        let (state, now) = (self.state, self.state.last_stamp());
+        let active =
+            state.backfills().filter(|it| !it.status.has_ended()).find_map(|it| it.rerun_id());
+        if let Some(id) = active
+            && self.happens(15)
+        {
+            let jobs = state.rerun_parts(id).iter().map(|it| it.plan.job.clone()).collect();
+            return Some(self.run_command("rerun-missing", RunCommand::CancelRerun(id, jobs)));
+        }
+        let mut it = Selection::new(now - Duration::from_secs(self.number(5..=40).into()), now);
+        it.jobs.extend(self.happens(40).then(|| name.to_string()));
+        if self.happens(15) {
+            it.nodes.extend(self.one_of(state.known_nodes().map(|it| it.profile.name.clone())));
+        }
+        it.team = self.team.map(|team| format!("t{team}"));
+        (it.includes_lost, it.includes_skipped, it.at_once) =
+            (self.happens(30), self.happens(30), self.number(1..=3));
+        self.begin_plan(it, None)
+    }
+
+    /// Begins to prepare the mark for a time at which a job has had a problem.
+    pub(super) fn mark_time(&mut self) -> Option<Request> {
+        let job = self.one_of(self.state.jobs_with_problems())?;
+        let time = self.one_of(self.state.problems_of(job))?.arrears.since?;
+        self.begin_plan(Selection::for_mark(job, (time, time)), Some(job.clone()))
+    }
+
+    /// Returns the mark for a failed step of a run, if this client makes one.
+    pub(super) fn mark_step(&mut self, run: &WorkflowRun) -> Option<RepeatFrom> {
+        if self.features.get("mark-done") == 0
+            || self.state.level() < Level::RERUNS
+            || self.happens(60)
+        {
+            return None;
+        }
+        let (step, _) =
+            self.one_of(run.iter().filter(|(_, it)| it.status == StepStatus::Failed))?;
+        let results = step.results.keys().map(|name| (name.clone(), Datum::from(&json!("1"))));
+        Some(decision()?.about_step(step.name.clone(), results.collect()))
+    }
+
+    fn begin_plan(&mut self, selection: Selection, marked: Option<JobName>) -> Option<Request> {
+        let planner =
+            Planner::new(self.state, selection, Role::whole(Rank::Admin), self.state.last_stamp())
+                .ok()?;
+        let (job, select) = planner.next_query()?;
+        Some(self.read_for(Purpose::Plan(Box::new(planner), marked), job, select))
+    }
+
+    /// Asks for the next page of the history, or sends the command after the last one.
+    pub(super) fn continue_plan(
+        &mut self,
+        mut planner: Box<Planner>,
+        marked: Option<JobName>,
+        page: &Page,
+    ) -> Option<Request> {
+        planner.read(page.clone()).ok()?;
+        if let Some((job, select)) = planner.next_query() {
+            return Some(self.read_for(Purpose::Plan(planner, marked), job, select));
+        }
+        if let Some(job) = marked {
+            return Some(self.run_command(
+                "mark-done",
+                RunCommand::MarkDone(planner.mark(&job, decision()?).ok()?),
+            ));
+        }
+        let plan = planner.finish();
+        (plan.total > 0).then(|| self.run_command("rerun-missing", RunCommand::Rerun(plan.command)))
+    }
+}
+
+fn decision() -> Option<Decision> {
+    Decision::new("ada".to_owned(), "done elsewhere")
+}

@@ -1,0 +1,119 @@
+//! Calls that mark a scheduled time or a failed step as done.
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::extract::Path;
+use axum::extract::rejection::PathRejection;
+use axum::http::StatusCode;
+use axum::response::Response;
+use cronclave_core::dispatch::repeats::Version;
+use cronclave_core::dispatch::run_times::period;
+use cronclave_core::dispatch::timing::time_zone_of;
+use cronclave_core::id::JobName;
+use cronclave_core::node::request::Write;
+use cronclave_core::state::command_result::Reject;
+use cronclave_core::state::run_command::RunCommand;
+use cronclave_scheduler::dispatch::reruns::Selection;
+use cronclave_scheduler::dispatch::reruns::marks::{Decision, NOTE_LEN_MAX};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::computing::compute;
+use super::error::{ApiError, rejected};
+use super::job_in_path::{find, named};
+use super::run_calls::{ATTEMPTS_MAX, begin_round, read, refusal};
+use super::{ApiCall, reruns};
+
+/// A scheduled time whose work is done.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TimeDoneBody {
+    /// The scheduled time, or its day, in the job's time zone.
+    #[serde(rename = "for")]
+    time: String,
+    /// Why it counts as done: one line of at most 500 bytes.
+    note: String,
+}
+
+/// A failed step whose work is done.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StepDoneBody {
+    /// Why it counts as done: one line of at most 500 bytes.
+    note: String,
+    /// The results that the step declares.
+    #[serde(default)]
+    results: BTreeMap<String, Value>,
+}
+
+/// A scheduled time that was marked as done.
+#[derive(JsonSchema, Serialize)]
+pub(super) struct MarkedTime {
+    /// The name of the job.
+    job: String,
+    /// The scheduled time.
+    time: String,
+}
+
+/// `POST /v1/jobs/:job/done`: marks a scheduled time as done.
+pub(super) async fn time(
+    path: Result<Path<String>, PathRejection>,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let name = named(path)?;
+    let body: TimeDoneBody = read(&asked, body).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let (view, decision) =
+            (asked.view(ApiCall::deadline()).await?, decision(&asked, &body.note)?);
+        let zone = time_zone_of(&view.state, &find(&view.state, &name)?.spec);
+        let period = period(&body.time, &zone, asked.begun);
+        let period = period.map_err(|why| ApiError::BadRequest(format!("for {why}")))?;
+        let planner =
+            reruns::read_history(&asked, &view.state, Selection::for_mark(&name, period)).await?;
+        let job = name.clone();
+        let mark = compute(move || planner.mark(&job, decision)).await;
+        let mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
+        let time = mark.request.time.unwrap_or_default().to_string();
+        let write = Write::Run(Box::new(RunCommand::MarkDone(mark)));
+        match refusal(&asked.write(ApiCall::deadline(), write).await?) {
+            None => {
+                return Ok(
+                    asked.answer(StatusCode::OK, &MarkedTime { job: name.to_string(), time })
+                );
+            }
+            Some(Reject::Changed | Reject::StaleRevision(_)) => {}
+            Some(reject) => return Err(rejected(&name, reject)),
+        }
+    }
+    Err(ApiError::Conflict("the job or its runs have changed meanwhile: try again".to_owned()))
+}
+
+/// `POST /v1/jobs/:job/runs/:run/steps/:step/done`: marks a failed step as done, and runs the steps
+/// that it has blocked, by the present definition of the job.
+pub(super) async fn step(
+    path: Result<Path<(String, String, String)>, PathRejection>,
+    asked: ApiCall,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let Path((job, id, step)) = path.map_err(|error| ApiError::BadRequest(error.body_text()))?;
+    let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
+    let StepDoneBody { note, results } = read(&asked, body).await?;
+    let results = results.iter().map(|(name, value)| (name.clone(), value.into())).collect();
+    let from = decision(&asked, &note)?.about_step(step, results);
+    reruns::check_level(&asked.view(ApiCall::deadline()).await?.state)?;
+    begin_round(&asked, (&name, &id), &from, Some(Version::Current)).await
+}
+
+fn decision(asked: &ApiCall, note: &str) -> Result<Decision, ApiError> {
+    let caller = &asked.caller;
+    let address = caller.from.filter(|_| caller.name.is_empty());
+    let by = address.map_or_else(|| caller.name.clone(), |it| it.to_canonical().to_string());
+    Decision::new(by, note).ok_or_else(|| {
+        ApiError::BadRequest(format!(
+            "the note has to say why the work is done, in one line of at most {NOTE_LEN_MAX} bytes"
+        ))
+    })
+}

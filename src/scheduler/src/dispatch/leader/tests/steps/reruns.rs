@@ -1,0 +1,293 @@
+//! Tests of reruns of missing work, and of marks.
+
+use super::*;
+use crate::dispatch::reruns::marks::Decision;
+use crate::dispatch::reruns::result::RerunPlan;
+use crate::dispatch::reruns::{Planner, Selection};
+use crate::jobs::access::{Rank, Role};
+use crate::jobs::nodes::{NodeNews, NodeProfile};
+use crate::jobs::pause_scope::Scope;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// Returns a job for one node that runs each day at this hour.
+fn daily(name: &str, hour: u32) -> Value {
+    json!({ "name": name, "schedule": format!("0 {hour} * * *"), "tags": { "dc": "1:1" } })
+}
+
+fn child(name: &str, parents: &[&str]) -> Value {
+    json!({ "name": name, "parents": parents, "tags": { "dc": "1:1" } })
+}
+
+/// Returns a cluster with these jobs at 13:00.
+fn night(jobs: &[Value]) -> Cluster {
+    let mut cluster = Cluster::new(jobs[0].clone());
+    let describe = |it: &NodeView| {
+        Arc::new(changed!(NodeProfile::new(it.name.clone(), it.id), tags = it.tags.clone()))
+    };
+    let described = cluster.bench.nodes.iter().map(describe).collect();
+    cluster.apply(Command::Nodes(Box::new(changed!(NodeNews::default(), described = described))));
+    jobs[1..].iter().for_each(|job| cluster.put(job.clone()));
+    cluster.pass(HOUR);
+    cluster
+}
+
+/// Returns the runs of a plan, and then what it leaves out.
+fn shown(plan: &RerunPlan) -> Vec<String> {
+    let runs = plan.runs.iter().map(|it| format!("{}: {}", it.job, it.work));
+    let rest = plan.left_out.iter().flat_map(|(cause, lines)| {
+        lines.times.iter().map(move |it| format!("{cause:?} {}: {}", it.job, it.work))
+    });
+    runs.chain(rest).collect()
+}
+
+impl Cluster {
+    fn planner(&self, selection: Selection) -> Planner {
+        let (role, now) = (Role::whole(Rank::Admin), self.bench.now.wall);
+        let mut planner = Planner::new(&self.bench.state, selection, role, now).unwrap();
+        while let Some((job, select)) = planner.next_query() {
+            planner
+                .read(self.store.page(&Query { job, open: Vec::new(), select }).unwrap())
+                .unwrap();
+        }
+        planner
+    }
+
+    fn missing(&self, select: fn(&mut Selection)) -> RerunPlan {
+        let mut selection = Selection::new(time("2026-12-24T12:30:00Z"), self.bench.now.wall);
+        select(&mut selection);
+        self.planner(selection).finish()
+    }
+
+    fn rerun(&mut self, select: fn(&mut Selection)) -> Vec<String> {
+        let plan = self.missing(select);
+        self.command(RunCommand::Rerun(plan.command.clone())).unwrap();
+        shown(&plan)
+    }
+
+    fn mark_of(&self, job: &str) -> Result<RunCommand, String> {
+        let (job, at) = (job_name(job), time("2026-12-24T13:00:00Z"));
+        let decision = Decision::new("ada".to_owned(), "paid by phone").expect("it has a note");
+        self.planner(Selection::for_mark(&job, (at, at)))
+            .mark(&job, decision)
+            .map(RunCommand::MarkDone)
+    }
+
+    fn end_on(&mut self, node: &str, outcome: Outcome) {
+        let at = self.running.iter().position(|it| it.1 == node).unwrap();
+        let execution = self.running.remove(at).0.execution;
+        self.apply(Command::Finished { execution, result: RunResult::new(outcome, String::new()) });
+    }
+
+    #[track_caller]
+    fn assert_repaired(&self) {
+        assert_eq!((self.active(), shown(&self.missing(|_| ()))), Default::default());
+        assert!(self.bench.state.backfills().all(|it| !it.is_busy()));
+    }
+}
+
+#[test]
+fn children_run_once_after_their_parents_with_their_results() {
+    let (mut always, mut handler) = (child("always", &["job"]), child("handler", &["job"]));
+    (always["run_on"], handler["run_on"]) = (json!("completion"), json!("failure"));
+    let [left, right] = ["left", "right"].map(|name| child(name, &["job"]));
+    let mut cluster =
+        night(&[daily("job", 13), left, right, child("join", &["left", "right"]), always, handler]);
+    cluster.fail("job");
+    cluster.succeed("always handler");
+    cluster.pass(HOUR * 24);
+    cluster.succeed("job always left right join");
+    assert_eq!(cluster.rerun(|it| it.jobs = vec!["job".into()]).len(), 4);
+    assert_eq!(cluster.active(), "job");
+    cluster.give("job", json!({ "rows": "7" }));
+    let inputs = |it: &Cluster, job| {
+        it.bench
+            .state
+            .open_execution(it.order(job).0.execution)
+            .unwrap()
+            .course
+            .request
+            .as_ref()
+            .unwrap()
+            .inputs
+            .clone()
+    };
+    assert_eq!(inputs(&cluster, "left"), values(&json!({ "rows": "7" })));
+    cluster.succeed("left");
+    cluster.fail("right");
+    assert_eq!(cluster.active(), "");
+    assert_eq!(
+        shown(&cluster.missing(|it| it.jobs = vec!["join".into()])),
+        ["Blocked join: whole run"]
+    );
+    assert_eq!(cluster.rerun(|_| ()), ["right: whole run", "join: whole run; after right"]);
+    assert_eq!(inputs(&cluster, "right"), values(&json!({ "rows": "7" })));
+    cluster.succeed("right");
+    assert_eq!(cluster.variable("join", "DATE"), "2026-12-24");
+    cluster.succeed("join");
+    cluster.assert_repaired();
+}
+
+#[test]
+fn only_failed_nodes_run_and_lost_ones_need_the_flag() {
+    let mut cluster = night(&[json!({ "schedule": "0 13 * * *" }), child("child", &["job"])]);
+    for (node, outcome) in [("a", Outcome::Succeeded), ("b", Outcome::Failed), ("c", Outcome::Lost)]
+    {
+        cluster.end_on(node, outcome);
+    }
+    assert_eq!(cluster.missing(|it| it.nodes = vec![NodeName::new("a").unwrap()]).total, 0);
+    assert_eq!(cluster.rerun(|_| ()), ["job: on b", "Lost job: on c", "Blocked child: whole run"]);
+    cluster.end_on("b", Outcome::Succeeded);
+    assert_eq!(cluster.active(), "");
+    assert_eq!(
+        cluster.rerun(|it| it.includes_lost = true),
+        ["job: on c", "child: whole run; after job"]
+    );
+    cluster.end_on("c", Outcome::Succeeded);
+    cluster.succeed("child");
+    cluster.assert_repaired();
+}
+
+#[test]
+fn rerun_has_the_failed_steps_and_the_original_parameters() {
+    let steps = json!([{ "name": "pay" }, { "name": "mail", "parents": ["pay"] }]);
+    let (mut flow, mut plain) = (daily("job", 13), daily("plain", 13));
+    (flow["steps"], plain["params"]) = (steps, json!({ "mode": "old" }));
+    let mut cluster = night(&[flow, plain.clone()]);
+    cluster.succeed("pay");
+    ["mail", "plain"].into_iter().for_each(|it| cluster.fail(it));
+    plain["params"]["mode"] = json!("new");
+    cluster.put(plain);
+    assert_eq!(
+        cluster.rerun(|it| it.at_once = 1),
+        ["job: steps mail", "plain: whole run; the job was changed since"]
+    );
+    assert_eq!(cluster.active(), "mail");
+    cluster.succeed("mail");
+    assert_eq!(cluster.variable("plain", "PARAM_MODE"), "old");
+    cluster.succeed("plain");
+    cluster.assert_repaired();
+}
+
+#[test]
+fn join_of_independent_parents_runs_once_and_waits_for_both_on_the_next_day() {
+    for failing in ["job", "rates", "job rates"] {
+        let mut cluster =
+            night(&[daily("job", 13), daily("rates", 14), child("bill", &["job", "rates"])]);
+        for job in ["job", "rates"] {
+            if failing.contains(job) {
+                cluster.fail(job)
+            } else {
+                cluster.succeed(job)
+            }
+            cluster.pass(HOUR);
+        }
+        cluster.rerun(|_| ());
+        assert_eq!(cluster.active(), failing);
+        cluster.succeed(&format!("{failing} bill"));
+        cluster.assert_repaired();
+        cluster.pass(HOUR * 22);
+        cluster.succeed("job");
+        assert_eq!(cluster.active(), "", "{failing}");
+    }
+}
+
+#[test]
+fn join_whose_other_parent_is_still_to_come_follows_that() {
+    let mut cluster =
+        night(&[daily("job", 13), daily("rates", 14), child("bill", &["job", "rates"])]);
+    cluster.fail("job");
+    assert_eq!(cluster.rerun(|_| ()), ["job: whole run", "Blocked bill: whole run"]);
+    cluster.succeed("job");
+    cluster.pass(HOUR);
+    cluster.succeed("rates bill");
+    cluster.assert_repaired();
+}
+
+#[test]
+fn missed_times_run_oldest_first_with_their_children() {
+    let mut cluster = night(&[daily("job", 14), child("child", &["job"])]);
+    cluster.pass(HOUR * 30);
+    assert_eq!(cluster.rerun(|it| it.at_once = 1).len(), 4);
+    for (job, day) in [("job", 24), ("job", 25), ("child", 24), ("child", 25)] {
+        assert_eq!(cluster.variable(job, "DATE"), format!("2026-12-{day}"));
+        cluster.succeed(job);
+    }
+    cluster.assert_repaired();
+}
+
+#[test]
+fn work_that_is_done_after_the_plan_does_not_run_again() {
+    let mut cluster = night(&[daily("job", 13), daily("first", 13), daily("marked", 13)]);
+    ["job", "first", "marked"].into_iter().for_each(|it| cluster.fail(it));
+    let (rival, mark) =
+        (RunCommand::Rerun(cluster.missing(|_| ()).command), cluster.mark_of("marked").unwrap());
+    cluster.rerun(|it| it.at_once = 1);
+    assert_eq!(cluster.command(rival.clone()), Err(Reject::BackfillIsActive));
+    assert_eq!(cluster.missing(|_| ()).total, 0);
+    cluster.ask(&json!({ "for": "2026-12-24" }));
+    cluster.command(mark.clone()).unwrap();
+    cluster.succeed("job first");
+    cluster.assert_repaired();
+    assert_eq!([rival, mark].map(|it| cluster.command(it)), [Err(Reject::Changed); 2]);
+}
+
+#[test]
+fn rerun_goes_past_jobs_that_are_deleted_changed_or_paused_and_can_be_cancelled() {
+    let names = ["a", "b", "c", "d", "e"];
+    let mut cluster = night(&names.map(|name| daily(name, 13)));
+    names.into_iter().for_each(|it| cluster.fail(it));
+    cluster.rerun(|it| it.at_once = 1);
+    cluster.put(daily("b", 20));
+    let (scope, reason) = (Scope::Job(job_name("c")), String::new());
+    cluster.apply(Command::Rule(ClusterRule::Pause { scope, reason, allows_edits: true }));
+    cluster.apply(Command::DeleteJob { name: job_name("a") });
+    let id = cluster.bench.state.backfill_of(&job_name("d")).unwrap().rerun_id().unwrap();
+    assert!(cluster.active().ends_with('d'), "{}", cluster.active());
+    cluster.command(RunCommand::CancelRerun(id, names.map(job_name).into())).unwrap();
+    let counts = cluster.bench.state.backfills().map(|it| (it.failed, it.left_out));
+    assert_eq!(Vec::from_iter(counts), [(0, 1), (0, 1), (1, 0), (0, 1)]);
+    assert_eq!(
+        shown(&cluster.missing(|_| ()))[1..],
+        ["d: whole run", "e: whole run", "Blocked c: whole run"]
+    );
+}
+
+#[test]
+fn cancelled_run_needs_the_flag() {
+    let mut cluster = night(&[daily("job", 13), child("child", &["job"])]);
+    cluster.cancel(cluster.order("job").0.execution);
+    assert_eq!(
+        shown(&cluster.missing(|_| ())),
+        ["Skipped job: whole run", "Skipped child: whole run"]
+    );
+    cluster.rerun(|it| it.includes_skipped = true);
+    cluster.succeed("job child");
+    cluster.assert_repaired();
+}
+
+#[test]
+fn marked_time_lets_only_its_blocked_children_follow() {
+    let mut always = child("always", &["job"]);
+    always["run_on"] = json!("completion");
+    let mut cluster = night(&[daily("job", 13), child("child", &["job"]), always]);
+    assert!(cluster.mark_of("job").unwrap_err().contains("has not ended"));
+    cluster.fail("job");
+    cluster.succeed("always");
+    cluster.command(cluster.mark_of("job").unwrap()).unwrap();
+    cluster.succeed("child");
+    cluster.assert_repaired();
+    assert!(cluster.mark_of("job").unwrap_err().contains("is done"));
+}
+
+#[test]
+fn child_runs_by_itself_for_an_old_day() {
+    let mut cluster = night(&[daily("root", 13), child("job", &["root"]), child("last", &["job"])]);
+    cluster.succeed("root");
+    cluster.fail("job");
+    cluster.pass(HOUR * 24);
+    cluster.succeed("root job last");
+    cluster.ask(&json!({ "for": "2026-12-24" }));
+    cluster.succeed("job last");
+    cluster.assert_repaired();
+}

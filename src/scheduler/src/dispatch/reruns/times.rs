@@ -1,0 +1,139 @@
+//! What a client has selected, and what was read of the scheduled times of these jobs: [`Times`].
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::dispatch::report::ScheduledTime;
+use crate::dispatch::report::result::Report;
+use crate::id::{JobName, NodeName};
+use crate::jobs::access::{Rank, Role};
+use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::wildcard::matches;
+use crate::state::State;
+use crate::time::{TICK, Wall};
+use crate::verdict::Verdict;
+
+/// The most runs of a rerun at the same time, unless its client sets another number.
+const AT_ONCE: u32 = 10;
+
+/// The missing work that a client wants to run.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Selection {
+    since: Wall,
+    until: Wall,
+    /// Only the jobs that match one of these names or patterns, if there are any.
+    pub jobs: Vec<String>,
+    /// Only the jobs that have all of these labels.
+    pub labels: Vec<String>,
+    /// Only the jobs of this team.
+    pub team: Option<String>,
+    /// Only the work that has failed on one of these nodes, if there are any.
+    pub nodes: Vec<NodeName>,
+    /// Whether lost work runs.
+    pub includes_lost: bool,
+    /// Whether work runs that a rule or a person has prevented.
+    pub includes_skipped: bool,
+    /// The most runs at the same time.
+    pub at_once: u32,
+    /// Whether unknown times are read one by one.
+    pub(super) lists_unknown: bool,
+}
+
+impl Selection {
+    /// Selects what has failed or was missed from `since` to `until`, both included.
+    pub fn new(since: Wall, until: Wall) -> Self {
+        Self { since, until, at_once: AT_ONCE, ..Self::default() }
+    }
+
+    /// Selects the times of a job that can be marked as done.
+    pub fn for_mark(job: &JobName, (since, until): (Wall, Wall)) -> Self {
+        // An interval has times with microseconds, and people write seconds.
+        let all = Self::new(since, until.max(since + (Duration::from_secs(1) - TICK)));
+        Self { jobs: vec![job.to_string()], includes_skipped: true, lists_unknown: true, ..all }
+    }
+
+    pub(super) fn has(&self, state: &State, spec: &JobSpec) -> bool {
+        let name = spec.name.as_str();
+        (self.jobs.is_empty() || self.jobs.iter().any(|pattern| matches(pattern, name)))
+            && self.labels.iter().all(|label| spec.has_label(label))
+            && (self.team.is_none() || self.team.as_deref() == state.teams().owner_of(name))
+    }
+
+    pub(super) fn has_node(&self, node: Option<&NodeName>) -> bool {
+        self.nodes.is_empty() || node.is_some_and(|node| self.nodes.contains(node))
+    }
+}
+
+/// The input of a plan.
+#[derive(Debug)]
+pub(super) struct Times {
+    pub(super) state: State,
+    pub(super) selection: Selection,
+    pub(super) role: Role,
+    pub(super) now: Wall,
+    /// The selected jobs and those after them, parents first.
+    pub(super) jobs: Vec<JobName>,
+    read: BTreeMap<JobName, BTreeMap<Wall, ScheduledTime>>,
+    counts: BTreeMap<String, BTreeMap<Verdict, u64>>,
+}
+
+impl Times {
+    pub(super) fn new(state: &State, selection: Selection, role: Role, now: Wall) -> Self {
+        let state = state.after_pass();
+        let selected =
+            state.jobs().filter(|it| role.covers(&it.spec) && selection.has(&state, &it.spec));
+        let mut jobs = state.with_descendants(selected.map(|job| &job.spec.name));
+        jobs.retain(|job| !state.hides(&role, job));
+        let (now, (read, counts)) = (now.max(state.last_stamp()), Default::default());
+        Self { state, selection, role, now, jobs, read, counts }
+    }
+
+    pub(super) fn add(&mut self, times: Vec<ScheduledTime>) {
+        for time in times {
+            self.read.entry(time.job.clone()).or_default().entry(time.account.time).or_insert(time);
+        }
+    }
+
+    pub(super) fn add_counts(&mut self, report: Report) {
+        self.counts
+            .extend(report.jobs.into_iter().filter(|it| !it.deleted).map(|it| (it.job, it.counts)));
+    }
+
+    pub(super) fn period(&self) -> (Wall, Wall) {
+        (self.selection.since, self.selection.until.min(self.now))
+    }
+
+    pub(super) fn all_jobs(&self) -> impl Iterator<Item = &Arc<Job>> {
+        self.jobs.iter().filter_map(|name| self.state.job(name))
+    }
+
+    /// Returns whether the role can run a job. A viewer gets the plan that an operator would.
+    pub(super) fn may_run(&self, job: &JobName) -> bool {
+        let rank = self.state.job(job).and_then(|job| self.role.rank_for(&job.spec));
+        rank >= Some(self.role.rank.min(Rank::Operator))
+    }
+
+    /// Returns the number of a job's times with a verdict in the period.
+    pub(super) fn count(&self, job: &JobName, verdict: Verdict) -> u64 {
+        self.counts.get(job.as_str()).and_then(|it| it.get(&verdict)).copied().unwrap_or(0)
+    }
+
+    pub(super) fn at(&self, job: &JobName, time: Wall) -> Option<&ScheduledTime> {
+        self.read.get(job)?.get(&time)
+    }
+
+    /// Returns the times of a job in the period that are neither done nor active, oldest first.
+    pub(super) fn missing<'a>(
+        &'a self,
+        job: &JobName,
+    ) -> impl Iterator<Item = &'a ScheduledTime> + use<'a> {
+        let (from, to) = self.period();
+        let all = self.read.get(job).into_iter().flat_map(move |it| it.range(from..=to));
+        all.map(|(_, time)| time).filter(|it| {
+            let verdict = it.account.verdict();
+            !verdict.is_success() && verdict != Verdict::Pending
+        })
+    }
+}

@@ -1,0 +1,40 @@
+//! Scheduled times that a person marks as done.
+//!
+//! A mark is the record of a run for that time which has succeeded on no node. So the report,
+//! problems, alerts and child jobs treat it like a rerun. A marked step is a round of its run.
+
+use std::sync::Arc;
+
+use super::turn::Turn;
+use crate::jobs::execution::{Outcome, Trigger};
+use crate::jobs::job::Job;
+use crate::state::State;
+use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::run_command::MarkDone;
+
+impl State {
+    pub(super) fn mark_done(&mut self, turn: &mut Turn, it: &MarkDone) -> Result<Applied, Reject> {
+        let job = Job::clone(self.job(&it.job).ok_or(Reject::JobNotFound)?);
+        let (time, mark) = it.request.time.zip(it.request.mark.as_ref()).ok_or(Reject::Changed)?;
+        if job.revision != it.revision {
+            return Err(Reject::StaleRevision(job.revision));
+        }
+        if self.is_at_work(&job, time) {
+            return Err(Reject::RunIsActive);
+        }
+        if self.flows.is_amended(&it.job, it.read_at) {
+            return Err(Reject::Changed);
+        }
+        let first = turn.draw_id();
+        let mut record = turn.new_row(&job, first, Trigger::Manual, turn.stamp);
+        let by = if mark.by.is_empty() { String::new() } else { format!(" by {}", mark.by) };
+        (record.outcome, record.reason) =
+            (Outcome::Succeeded, format!("marked as done{by}: {}", mark.note));
+        record.course.request = Some(Arc::clone(&it.request));
+        self.runs.begin_group(first, 1);
+        let ended = self.leave_group(&record);
+        self.limit_followers(turn, &record, &it.decided);
+        self.end_in(turn, job, record, ended);
+        Ok(Applied::Claimed(vec![Ok(Rows { first, count: 1, fate: Fate::Ends })]))
+    }
+}

@@ -1,0 +1,246 @@
+//! Reruns in the replicated state: one backfill for each job, and what ties these parts together.
+//!
+//! The [plan](crate::dispatch::reruns) is read from the history, which `apply` cannot see. So the
+//! state watches for all that outdates it: a plan is rejected if one of its jobs has got another
+//! result for a past time since it was read, and a planned run is dropped if its time gets one.
+//!
+//! **Invariants**
+//! - A child that was skipped starts only after the planned runs of its parents have succeeded.
+//! - A part never pauses. Where a backfill would, it ends, and the next plan has the rest.
+
+use std::sync::Arc;
+
+use super::turn::{Cause, Turn};
+use crate::codec::encode;
+use crate::history::change::Change;
+use crate::id::{ExecutionId, JobName};
+use crate::jobs::backfill::{AT_ONCE_MAX, Backfill};
+use crate::jobs::execution::{Execution, Outcome, Trigger};
+use crate::jobs::job::Job;
+use crate::jobs::lineage::{Lineage, Origins};
+use crate::jobs::options::RunOn;
+use crate::jobs::rerun::{PlannedRun, RerunPart};
+use crate::jobs::run_values::Values;
+use crate::state::State;
+use crate::state::command_result::{Applied, Fate, Reject, Rows};
+use crate::state::level::Level;
+use crate::state::run_command::{BackfillChange, Repeat, Rerun};
+use crate::time::Wall;
+
+/// Commands.
+impl State {
+    /// Begins the backfills of all jobs of a rerun, or none.
+    pub(super) fn begin_rerun(
+        &mut self,
+        turn: &mut Turn,
+        rerun: &Rerun,
+    ) -> Result<Applied, Reject> {
+        // The client's role was checked for `jobs`.
+        let is_whole = rerun.parts.iter().map(|(plan, _)| &plan.job).eq(&rerun.jobs);
+        if !is_whole || rerun.jobs.iter().any(|job| self.flows.is_amended(job, rerun.read_at)) {
+            return Err(Reject::Changed);
+        }
+        let id = turn.next_id();
+        let parts = rerun.parts.iter().map(|(plan, runs)| {
+            let len = encode(runs).len();
+            (plan, Some(RerunPart::new(id, rerun.at_once, len, Arc::clone(runs))))
+        });
+        self.begin_backfills(turn, parts.collect())
+    }
+
+    /// Cancels the parts that these jobs have in a rerun.
+    pub(super) fn cancel_rerun(
+        &mut self,
+        turn: &mut Turn,
+        id: ExecutionId,
+        jobs: &[JobName],
+    ) -> Result<Applied, Reject> {
+        let mut result = Err(Reject::BackfillHasEnded);
+        for job in jobs {
+            if let Some(part) = self.part_of(job, id).map(|it| it.id) {
+                result =
+                    self.change_backfill(turn, (job, part), &BackfillChange::Cancel).or(result);
+            }
+        }
+        result
+    }
+
+    fn part_of(&self, job: &JobName, rerun: ExecutionId) -> Option<&Arc<Backfill>> {
+        self.backfill_of(job).filter(|it| it.rerun_id() == Some(rerun))
+    }
+}
+
+/// Starts of runs.
+impl State {
+    /// Lets the parts of a rerun create their next runs, parents first.
+    pub(super) fn advance_rerun(&mut self, turn: &mut Turn, id: ExecutionId) {
+        let parts: Vec<_> = self.rerun_parts(id).into_iter().cloned().collect();
+        let Some(at_once) = parts.iter().find_map(|it| Some(it.rerun.as_ref()?.at_once)) else {
+            return;
+        };
+        let active: usize = parts.iter().map(|it| it.active.len()).sum();
+        let mut room = (at_once.clamp(1, AT_ONCE_MAX) as usize).saturating_sub(active);
+        for part in parts {
+            if room == 0 {
+                return;
+            }
+            self.advance_backfill(turn, &part.plan.job, &mut room);
+        }
+    }
+
+    /// Returns whether the run of a part for `time` waits for a run of a parent in the same rerun.
+    pub(super) fn awaits_parent(&self, part: &RerunPart, time: Wall) -> bool {
+        let is_coming = |(parent, time): &(JobName, Wall)| {
+            self.part_of(parent, part.id).is_some_and(|it| it.planned_run(*time).is_some())
+        };
+        part.runs.get(&time).is_some_and(|run| run.awaits().any(is_coming))
+    }
+
+    /// Creates the planned run for `time`. `None` if it is left out.
+    pub(super) fn open_planned(
+        &mut self,
+        turn: &mut Turn,
+        job: &Job,
+        backfill: &mut Backfill,
+        time: Wall,
+    ) -> Option<Rows> {
+        let planned = Arc::clone(backfill.planned_run(time)?);
+        if planned.needs_parents
+            && let Some(parent) = planned.awaited.first()
+        {
+            backfill.reason = format!("its parent {parent} has not succeeded in the rerun");
+            return None;
+        }
+        let rows = match planned.round.clone() {
+            Some((record, round)) => {
+                let first = record.id;
+                let repeat = Repeat {
+                    record,
+                    round,
+                    revision: job.revision,
+                    read_at: turn.index,
+                    mark: None,
+                };
+                self.repeat_run(turn, &repeat)
+                    .map_err(|it| backfill.reason = it.to_string())
+                    .ok()?;
+                Rows { first, count: 1, fate: Fate::Waits }
+            }
+            None => {
+                let request = Some(Arc::new(planned.request.clone()));
+                let cause =
+                    Cause { after: None, lineage: self.use_parents(job, &planned), request };
+                self.open_waiting(turn, job, Trigger::Manual, turn.stamp, cause)
+            }
+        };
+        self.runs.edit(rows.first, |record| {
+            let request = Arc::make_mut(record.course.request.get_or_insert_default());
+            (request.backfill, request.rerun) = (Some(backfill.id), backfill.rerun_id());
+        });
+        Some(rows)
+    }
+
+    /// Returns the lineage of a child's run. The runs of its parents count for no further one.
+    fn use_parents(&mut self, job: &Job, planned: &PlannedRun) -> Option<Arc<Lineage>> {
+        let time = planned.request.time.filter(|_| job.spec.is_child())?;
+        self.flows.edit_join(&job.spec.name, |join| join.use_up(&planned.parents));
+        let mut lineage = Lineage::new(time, Origins::new());
+        lineage.also_for.clone_from(&planned.also_for);
+        Some(Arc::new(lineage))
+    }
+}
+
+/// Ends of runs.
+impl State {
+    /// Notes that a planned run has succeeded with `record`. Returns whether children follow it.
+    pub(super) fn follow_planned(
+        &mut self,
+        turn: &mut Turn,
+        rerun: ExecutionId,
+        planned: &PlannedRun,
+        record: &Execution,
+    ) -> bool {
+        let results = turn.results.get(&record.group).map(|it| &**it);
+        let children: Vec<JobName> = self.children_of(&record.job).cloned().collect();
+        for child in &children {
+            self.release(child, rerun, record, results);
+        }
+        self.limit_followers(turn, record, &planned.decided)
+    }
+
+    /// Lets only those children follow a run that need a success, and about which no plan has
+    /// decided. Returns whether there are any.
+    pub(super) fn limit_followers(
+        &self,
+        turn: &mut Turn,
+        record: &Execution,
+        decided: &[JobName],
+    ) -> bool {
+        let follows = |it: &&JobName| !decided.contains(it) && self.run_on(it) == RunOn::Success;
+        let followers: Vec<JobName> =
+            self.children_of(&record.job).filter(follows).cloned().collect();
+        let has_followers = !followers.is_empty();
+        turn.followers.insert(record.group, followers);
+        has_followers
+    }
+
+    /// Ends the wait of a child's planned run for `parent`, and gives it the results.
+    fn release(
+        &mut self,
+        child: &JobName,
+        rerun: ExecutionId,
+        parent: &Execution,
+        results: Option<&Values>,
+    ) -> Option<()> {
+        let mut backfill = Backfill::clone(self.part_of(child, rerun)?);
+        let runs = Arc::make_mut(&mut backfill.rerun.as_mut()?.runs);
+        let ended = (parent.job.clone(), parent.time());
+        let run = runs.values_mut().find(|run| run.awaits().any(|it| *it == ended))?;
+        let run = Arc::make_mut(run);
+        run.awaited.retain(|job| *job != parent.job);
+        if let (Some(results), [_]) = (results, &run.parents[..]) {
+            run.request.inputs.clone_from(results);
+        }
+        self.flows.store_backfill(Arc::new(backfill));
+        Some(())
+    }
+
+    /// Notes the runs for past times that this entry has ended so far.
+    pub(super) fn note_amendments(&mut self, turn: &mut Turn) {
+        let from = std::mem::replace(&mut turn.changes_noted, turn.changes.len());
+        for at in from..turn.changes.len() {
+            if let Change::Put(record) = &turn.changes[at]
+                && record.course.step.is_none()
+                && record.outcome != Outcome::Skipped
+                && (record.is_rerun() || self.has_planned_run(record))
+            {
+                let record = Arc::clone(record);
+                self.note_amendment(turn, &record);
+            }
+        }
+    }
+
+    /// Returns whether a rerun has still to start a run for the job and the time of a record.
+    fn has_planned_run(&self, record: &Execution) -> bool {
+        self.backfill_of(&record.job).is_some_and(|it| {
+            it.planned_run(record.time()).is_some() && it.reached < Some(record.time())
+        })
+    }
+
+    /// Notes that a past time has got another result, which no plan so far knows.
+    pub(super) fn note_amendment(&mut self, turn: &mut Turn, record: &Execution) {
+        if self.level < Level::RERUNS || self.job(&record.job).is_none() {
+            return;
+        }
+        self.flows.amend(&record.job, turn.index);
+        if self.has_planned_run(record)
+            && let Some(backfill) = self.backfill_of(&record.job)
+        {
+            let mut backfill = Backfill::clone(backfill);
+            backfill.take_planned_run(record.time());
+            backfill.reason = "a scheduled time has got another result meanwhile".to_owned();
+            self.flows.store_backfill(Arc::new(backfill));
+            turn.stirred.insert(record.job.clone());
+        }
+    }
+}
