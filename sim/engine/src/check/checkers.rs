@@ -294,11 +294,6 @@ impl Checkers {
         &self.judge.known
     }
 
-    /// Records a known failure that the simulated cluster has found.
-    pub(crate) fn note_known(&mut self, known: KnownFailure, text: String) {
-        self.judge.known.entry(known).or_insert(text);
-    }
-
     /// Returns how often each situation has occurred.
     pub fn coverage(&self) -> &Coverage {
         &self.situations.coverage

@@ -41,8 +41,6 @@ pub enum KnownFailure {
     UnsharingConflictsWithOwnEdit,
     /// A team loses its turns when its runs need both a shared limit and the slots of a node.
     TeamStarvesAtLimitAndSlots,
-    /// A server that does not know yet that it has a vote grants `leave` at once, and keeps it.
-    EarlyLeaverStaysVoter,
     /// A workflow counts as started and on time while its first step waits for a node or for slots.
     WorkflowHidesWaitingStep,
     /// A workflow whose step is lost shows as failed in alerts and in the report.

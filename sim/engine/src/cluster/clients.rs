@@ -217,9 +217,6 @@ impl Sim {
         let Some(host) = &mut self.machines[via].host else {
             return self.answered(op, &Answer::Unheard);
         };
-        if request == Request::Leave && !host.status().voters.contains(&host.id) {
-            self.end_checks.early_leavers.push(via);
-        }
         let id = host.open(op);
         let request = self.layer.request(request);
         // The audit log has the name of the client.

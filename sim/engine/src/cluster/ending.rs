@@ -15,7 +15,6 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::{Event, Sim};
-use crate::check::KnownFailure;
 use crate::check::observations::FinalState;
 use crate::plan::{Action, Setting};
 
@@ -44,8 +43,6 @@ pub(super) struct EndChecks {
     since: Option<Mono>,
     /// Whether a server that had left was needed again.
     was_blocked: bool,
-    /// The nodes that were asked to leave while they knew of no vote of their own.
-    pub(super) early_leavers: Vec<usize>,
     states: BTreeMap<usize, State>,
     histories: BTreeMap<usize, Rows>,
 }
@@ -123,20 +120,10 @@ impl Sim {
                 self.boot(host);
             }
         }
-        for host in self.end_checks.early_leavers.clone() {
-            let machine = &self.machines[host];
-            if passed < TOGETHER_MAX || !machine.has_left || machine.host.is_some() {
-                continue;
-            }
-            let nodes = self.machines.iter().filter_map(|it| it.host.as_deref());
-            let voters = Vec::from_iter(nodes.flat_map(|it| it.status().voters.iter().copied()));
-            let has_vote = voters.iter().any(|id| self.ids.contains(&(*id, host)));
-            if has_vote {
-                let text = format!("n{} has left, and is still a voter", host + 1);
-                self.checkers.note_known(KnownFailure::EarlyLeaverStaysVoter, text);
-            }
-            // A bootstrap needs all founders.
-            if has_vote || voters.is_empty() {
+        // A bootstrap needs all founders.
+        let is_blocked = passed >= TOGETHER_MAX && self.checkers.terms_led() == 0;
+        for host in (0..self.options.servers).filter(|_| is_blocked) {
+            if self.machines[host].has_left && self.machines[host].host.is_none() {
                 self.machines[host].has_left = false;
                 self.end_checks.was_blocked = true;
                 self.boot(host);

@@ -17,7 +17,6 @@ use cronclave_core::time::Mono;
 use super::Sim;
 use super::protocol::{Ruling, require};
 use super::voter_changes::{ANSWER_LEASES, KNOWN_AFTER};
-use crate::check::KnownFailure;
 use crate::check::observations::{Answer, Observation, OpId};
 
 const CHECKER: &str = "member requests";
@@ -197,14 +196,6 @@ impl Sim {
             let is_alone = asked.wish == Wish::Leave && voters().count() == 1;
             is_alone || ids.iter().any(|it| voters().all(|voter| *voter != it.0))
         });
-        let is_early = asked.subject.is_some_and(|it| self.end_checks.early_leavers.contains(&it));
-        if !is_out && is_early && asked.wish == Wish::Leave {
-            self.checkers.note_known(
-                KnownFailure::EarlyLeaverStaysVoter,
-                "a server has left with its vote".to_owned(),
-            );
-            return Ok(());
-        }
         require(
             is_out || asked.committed.is_none(),
             "reports that a server is out, which still has its vote",

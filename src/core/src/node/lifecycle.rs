@@ -191,17 +191,17 @@ impl Lifecycle {
     }
 
     /// Handles the request of a client to leave the cluster. Returns whether the leader has to
-    /// remove this node first. If no other server can do that, or the node is not in the Raft
-    /// configuration, it leaves at once.
+    /// remove this node first. A server that `may_vote` cannot tell from its own log that it has
+    /// no vote, because that may be behind. Other nodes and the only voter leave at once.
     pub(super) fn on_leave(
         &mut self,
         now: Mono,
         request: RequestId,
-        me: NodeId,
+        (me, may_vote): (NodeId, bool),
         raft: &Status,
         agent: &Agent,
     ) -> bool {
-        if raft.voters.contains(&me) && raft.voters.len() > 1 {
+        if may_vote && raft.voters.iter().ne([&me]) {
             return true;
         }
         let output = Output::Reply { id: request, reply: Reply::Left };
@@ -402,7 +402,7 @@ mod tests {
     fn a_server_leaves_when_the_leader_has_removed_it() {
         let (mut life, agent, _) = node();
         let id = RequestId(7);
-        assert!(life.on_leave(Mono::ZERO, id, ME, &voters(&[1, 2]), &agent));
+        assert!(life.on_leave(Mono::ZERO, id, (ME, true), &voters(&[1, 2]), &agent));
         life.await_removal(id);
         let read = Request::Read(crate::node::request::Consistency::Stale);
         assert_eq!(life.refusal(&read, true), Some(RequestError::Stopping));
@@ -420,7 +420,7 @@ mod tests {
         for (drain, until) in [(Duration::MAX, 2_000), (Duration::from_millis(500), 500)] {
             let (mut life, agent, storage) = node();
             life.set_leave_drain(drain);
-            life.on_leave(Mono::ZERO, RequestId(7), ME, &voters(&[]), &agent);
+            life.on_leave(Mono::ZERO, RequestId(7), (ME, false), &voters(&[]), &agent);
             let until = Mono::ZERO + Duration::from_millis(until);
             assert_eq!(life.poll_timeout(Mono::ZERO), Some(until));
             assert_eq!(life.run(until - Duration::from_millis(1), &agent, &storage), None);
@@ -432,10 +432,19 @@ mod tests {
 
     #[test]
     fn a_server_alone_leaves_at_once() {
-        for ids in [&[1][..], &[2, 3], &[]] {
+        for (ids, may_vote) in [(&[1][..], true), (&[], false)] {
             let (mut life, agent, _) = node();
-            assert!(!life.on_leave(Mono::ZERO, RequestId(7), ME, &voters(ids), &agent));
+            assert!(!life.on_leave(Mono::ZERO, RequestId(7), (ME, may_vote), &voters(ids), &agent));
             assert!(effects(&mut life)[0].contains("Left"), "{ids:?}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_knows_of_no_vote_of_its_own_asks_the_leader() {
+        for ids in [&[2, 3][..], &[]] {
+            let (mut life, agent, _) = node();
+            assert!(life.on_leave(Mono::ZERO, RequestId(7), (ME, true), &voters(ids), &agent));
+            assert!(effects(&mut life).is_empty(), "{ids:?}");
         }
     }
 

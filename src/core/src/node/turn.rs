@@ -577,7 +577,8 @@ impl Node {
         }
         let leaves = matches!(request, Request::Leave);
         let (me, raft) = (self.peers.id(), self.replica.raft());
-        if leaves && !self.lifecycle.on_leave(now, id, me, raft, &self.agent) {
+        let may_vote = self.replica.is_server() && self.storage.bound_to().is_some();
+        if leaves && !self.lifecycle.on_leave(now, id, (me, may_vote), raft, &self.agent) {
             return;
         }
         if self.clients.on_request(now, id, request, &self.peers, &self.replica) && leaves {

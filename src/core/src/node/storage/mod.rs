@@ -98,7 +98,7 @@ impl Storage {
 
     /// Returns the cluster to which the node belongs or has pledged itself. It must never belong to
     /// another.
-    fn bound_to(&self) -> Option<ClusterId> {
+    pub(super) fn bound_to(&self) -> Option<ClusterId> {
         self.facts.cluster.or(self.facts.pledge.as_ref().map(|pledge| pledge.proposal().cluster))
     }
 
