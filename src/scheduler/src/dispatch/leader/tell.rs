@@ -109,6 +109,8 @@ pub(super) struct Flight {
     last: Option<Arc<Notice>>,
     /// Whether the delivery result has arrived.
     has_result: bool,
+    /// The rule as it was when the message failed. Saving a rule erases its failures.
+    failed_under: Option<Arc<Notify>>,
 }
 
 impl Flight {
@@ -117,7 +119,8 @@ impl Flight {
     fn is_unsettled(&self, outlet: &NotificationQueue) -> bool {
         let has_succeeded = outlet.begin >= self.upto && outlet.last != self.last_success;
         let is_told = outlet.told >= self.told_after;
-        !(has_succeeded || is_told) && tries(outlet) == self.tries
+        let is_saved = self.failed_under.as_ref().is_some_and(|it| !Arc::ptr_eq(it, &outlet.rule));
+        !(has_succeeded || is_told || is_saved) && tries(outlet) == self.tries
     }
 
     /// Returns whether the rule was deleted since the message was sent. A new rule of the same name
@@ -152,6 +155,8 @@ impl Leader {
         }
         if result.error.is_empty() {
             self.remaining.remove(&result.rule);
+        } else if let Some(flight) = self.telling.get_mut(&result.rule) {
+            flight.failed_under = state.outlet(&result.rule).map(|it| Arc::clone(&it.rule));
         }
         Some(if is_recorded && !result.is_whole() {
             Command::Delivery(Box::new(result))
@@ -207,6 +212,7 @@ impl Leader {
                 until: now.mono + PATIENCE,
                 last: notices.last().cloned(),
                 has_result: false,
+                failed_under: None,
             };
             self.telling.insert(name.clone(), flight);
             let mut telling = OutgoingMessage {

@@ -101,7 +101,8 @@ impl DeferredMail {
     /// Returns when the next message may be sent.
     pub(crate) fn ready_at(&self, now: Wall) -> Wall {
         // A time that is further ahead comes from clocks that have been corrected since.
-        if self.trouble.next > now + PAUSE_MAX { Wall::from_secs(0) } else { self.trouble.next }
+        let Trouble { next, tries, .. } = self.trouble;
+        if next > now + Trouble::pause_after(tries) { Wall::from_secs(0) } else { next }
     }
 }
 
@@ -126,8 +127,12 @@ impl Trouble {
             since: before.map_or(now, |trouble| trouble.since),
             tries: tries.saturating_add(1),
             reason: shortened(reason),
-            next: now + PAUSE_MIN.saturating_mul(1 << tries.min(16)).min(PAUSE_MAX),
+            next: now + Self::pause_after(tries.saturating_add(1)),
         }
+    }
+
+    fn pause_after(tries: u32) -> Duration {
+        PAUSE_MIN.saturating_mul(1 << tries.saturating_sub(1).min(16)).min(PAUSE_MAX)
     }
 }
 
@@ -218,7 +223,7 @@ impl NotificationQueue {
         let (gap, others) = (self.rule.gap, self.rule.gap.min(Duration::from_secs(1)));
         let first = (self.waiting.front()?.at + others, others);
         let after = self.last.map(|last| (last + gap, gap));
-        let again = self.trouble.as_ref().map(|trouble| (trouble.next, PAUSE_MAX));
+        let again = self.trouble.as_ref().map(|it| (it.next, Trouble::pause_after(it.tries)));
         // An instant that is further ahead was said by clocks that have been put right since.
         let waits = |(at, most): &(Wall, Duration)| *at <= now + *most;
         let all = [Some(first), after, again].into_iter().flatten().filter(waits);

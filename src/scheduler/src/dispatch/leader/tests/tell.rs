@@ -76,6 +76,19 @@ impl Bench {
 }
 
 #[test]
+fn a_failed_message_is_sent_again_at_once_after_a_save_of_its_rule_or_a_step_back_in_time() {
+    let changes: [fn(&mut Bench); 2] =
+        [|bench| bench.notify(Duration::ZERO), |bench| bench.now.wall = bench.now.wall - MINUTE];
+    for change in changes {
+        let mut bench = Bench::with_notices(Level::KNOWN, Duration::ZERO, 1);
+        let attempt = bench.attempt();
+        bench.report(&attempt, Vec::new(), "status 500");
+        change(&mut bench);
+        assert_eq!(bench.tells(), Some(1));
+    }
+}
+
+#[test]
 fn a_storm_is_told_in_two_messages() {
     let mut bench = Bench::new(&[("alpha", &[])]);
     bench.put("@manually", &[]);
