@@ -593,6 +593,7 @@ impl Checkers {
 
     fn on_down(&mut self, host: usize, durable: Option<&Recovered>, loss: Loss) {
         let is_wiped = loss == Loss::Disk;
+        self.halts.set_back.extend(is_wiped.then_some(host));
         self.situations.on_down(&self.judge, &self.disks, host);
         self.availability.on_down(self.judge.at, host, is_wiped);
         if loss != Loss::Nothing {

@@ -325,8 +325,10 @@ impl Transactions {
     /// The run is over.
     pub(crate) fn on_end(&mut self, judge: &mut Judge) {
         for (op, Sent { saved_by, answer, edits }) in &self.sent {
-            // A change that only raises counters may find them raised.
-            let may_be_void = edits.iter().all(|edit| edit.before == edit.after);
+            // A change may find its counters raised, or its job confined again by the role.
+            let may_be_void = edits.iter().all(|Edit { before, after, .. }| {
+                before == after || after.job().map(confined).as_ref() == Some(before)
+            });
             let holds =
                 answer.is_none_or(|told| told == *saved_by || (may_be_void && saved_by.is_none()));
             self.whole.check(judge, holds, || {

@@ -198,6 +198,7 @@ impl Model {
         // A deleted job of the new name may have been created by the same entry.
         self.executions.forget_ended(to, context.index);
         self.executions.rename(&job, to);
+        self.workflows.forget(from);
         let is_its = |scope: &Scope| matches!(scope, Scope::Job(job) if job == from);
         for pause in self.rules.pauses.iter_mut().filter(|pause| is_its(&pause.scope)) {
             pause.scope = Scope::Job(to.clone());
@@ -251,7 +252,11 @@ impl Model {
             Definition::Misfire(misfire) => self.rules.misfire == *misfire,
             Definition::Calendar(name, days) => self.rules.calendars.get(name) == days.as_ref(),
             Definition::Limit(label, max) => self.rules.limits.get(label).map(|it| it.max) == *max,
-            Definition::Pause(scope, pause) => self.rules.open(scope).is_some() == pause.is_some(),
+            Definition::Pause(scope, pause) => {
+                self.rules.open(scope).map(|it| it.planned_end) == pause.as_ref().map(|it| it.until)
+// The checker `requests` compares the other options.
+&& self.actual.before.pauses().get(scope).zip(pause.as_ref()).is_none_or(|(old, seen)| (&old.reason, old.allows_edits) == (&seen.reason, seen.allows_edits))
+            }
             Definition::Secret(name, secret) => self.rules.secrets.get(name) == secret.as_ref(),
             Definition::Role(name, role) => self.access.roles.get(name) == role.as_ref(),
             // The checkers `access` and `notices` compare these.

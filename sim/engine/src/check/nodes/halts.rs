@@ -1,6 +1,9 @@
 //! The checker `halts`: a node halts or panics only because of a fault of its machine, and no peer
 //! sends invalid messages.
 
+use std::collections::BTreeSet;
+
+use cronclave_core::consensus::Inadmissible;
 use cronclave_core::node::io::Event;
 
 use crate::check::setup::Setup;
@@ -11,11 +14,13 @@ pub(crate) struct Halts {
     count: Count,
     /// Number of rejected messages of peers.
     pub(crate) rejected: usize,
+    /// Machines that have lost synced data. On an older copy, a server may not know its own vote.
+    pub(crate) set_back: BTreeSet<usize>,
 }
 
 impl Halts {
     pub(crate) fn new() -> Self {
-        Self { count: Count::new("halts"), rejected: 0 }
+        Self { count: Count::new("halts"), rejected: 0, set_back: BTreeSet::new() }
     }
 
     pub(crate) fn on_boot(&mut self, judge: &mut Judge) {
@@ -42,7 +47,9 @@ impl Halts {
     ) {
         if let Event::Rejected { peer, reason } = event {
             self.rejected += 1;
-            self.count.check(judge, !setup.forbids_rejections, || {
+            let is_forgotten =
+                self.set_back.contains(&host) && *reason == Inadmissible::ForgedOwnVote.to_string();
+            self.count.check(judge, is_forgotten || !setup.forbids_rejections, || {
                 format!("n{} rejects a message of {peer:?}: {reason}", host + 1)
             });
         }
