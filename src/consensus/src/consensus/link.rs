@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::errors::{
@@ -32,6 +33,9 @@ use super::types::{LogId, Peer, Snapshot, TypeConfig, Vote};
 use crate::codec::snapshot::SnapshotFile;
 use crate::id::NodeId;
 use crate::planted::stress::{Limit, limit};
+
+/// How much later than its own request a reply may count for the lease.
+const LEASE_EXCESS_MAX: Duration = Duration::from_millis(50);
 
 /// Maximum number of appends to one follower that may be unanswered.
 const APPEND_WINDOW: usize = 16;
@@ -323,9 +327,13 @@ where
             let request = this.window.pop_front().expect("it was just polled");
             let item = this.judge(&request, reply);
             // openraft 0.10.0-alpha.37 takes a reply for that of all requests with the same last
-            // entry. A read must not be confirmed by an older reply, so the later one has to come.
-            let is_ambiguous = this.window.front().is_some_and(|next| next.last == request.last)
-                && this.link.net.has_read_since(request.sent);
+            // entry. An older reply must not confirm a read or renew the lease, so the later one
+            // has to come.
+            let later = this.window.iter().take_while(|it| it.last == request.last).last();
+            let is_ambiguous = later.is_some_and(|later| {
+                later.sent > request.sent + LEASE_EXCESS_MAX
+                    || this.link.net.has_read_since(request.sent)
+            });
             return match item {
                 Ok(Ok(_)) if is_ambiguous => self.poll_next(cx),
                 Ok(Ok(_)) => Poll::Ready(Some(item)),
