@@ -134,7 +134,10 @@ impl VoterChanges {
         let removed = self.complete_removals(cluster);
         let refused = self.refuse_leavers(cluster);
         let (servers, present) = (self.configured(cluster), self.present(cluster));
-        let out = self.leaving.keys().copied().filter(|id| servers.iter().all(|it| it.id != *id));
+        let out = self.leaving.keys().copied().filter(|id| {
+            let name = cluster.name_of(*id);
+            servers.iter().all(|it| it.id != *id && (it.name != name || it.wish == Wish::Stay))
+        });
         let view = self.view(cluster, &servers, &present);
         // Until the change is committed, the next leader may need the server's vote.
         let is_committed = cluster.raft().is_settled;
@@ -267,7 +270,13 @@ impl VoterChanges {
         let (peer, asked) = (cluster.peer(id), self.leaving.get(&id));
         let leaves = asked.is_some_and(|(then, _)| peer.boot.is_none_or(|boot| boot == *then));
         let is_removed = self.removals.values().any(|(target, _)| *target == id);
-        if leaves || is_removed || peer.has_left { Wish::Leave } else { Wish::Stay }
+        // Nobody would take the vote of an earlier incarnation of a server that leaves.
+        let is_abandoned = peer.is_superseded
+            && self
+                .leaving
+                .keys()
+                .any(|it| *it != id && cluster.name_of(*it) == cluster.name_of(id));
+        if leaves || is_removed || is_abandoned || peer.has_left { Wish::Leave } else { Wish::Stay }
     }
 }
 
