@@ -95,6 +95,10 @@ impl Script {
         let mut plan = self.plan(seed, servers);
         plan.options.sync = Range::micros(200, pick(rng, &[1_000, 5_000, 20_000]));
         plan.options.latency = Range::micros(100, pick(rng, &[500, 1_500, 8_000]));
+        // Any operation can meet compaction, and a server that catches up by a snapshot.
+        if rng.random_ratio(1, 4) && !self.lines.contains("snapshot-kb") {
+            (plan.options.snapshot_kb, plan.options.clients) = (1, 3);
+        }
         // Some faults last until a leader has had to complete its change without their machines.
         plan.end += Duration::from_secs(pick(rng, &[0, 0, 0, 0, 1, 6]));
         let step = rng.random_range(1..plan.steps.len() - 2);

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use cronclave_core::codec::record::Record;
 use cronclave_core::codec::{decode, encode};
-use cronclave_core::consensus::{Appended, Ballot, LogId, Message as Raft, RpcId, Status};
+use cronclave_core::consensus::{
+    Appended, Ballot, LogId, Message as Raft, RpcId, SnapshotMeta, Status,
+};
 use cronclave_core::id::{ClusterId, LogIndex, NodeId};
 use cronclave_core::membership::formation::Message as Formation;
 use cronclave_core::node::message::{Envelope, Message};
@@ -156,6 +158,20 @@ impl Sim {
             let ruling = require(may_end, "ends its doubt without a leader's log or all voters");
             self.rule_on(CHECKER, host, ruling, || format!("{doubt:?}"));
         }
+    }
+
+    /// Checks that a new snapshot has the configuration that was committed at its last entry.
+    pub(super) fn check_snapshot_voters(&mut self, host: usize, upto: LogIndex, meta: &[u8]) {
+        let configs = self.checkers.committed_configs_since(Some(upto));
+        let Some(config) = configs.first().filter(|_| self.checkers.committed() >= Some(upto))
+        else {
+            return;
+        };
+        let stored = decode::<SnapshotMeta>("snapshot", meta).map(|it| it.last_membership);
+        let is_right =
+            stored.as_ref().is_ok_and(|it| *it.membership().get_joint_config() == config.halves);
+        let ruling = require(is_right, "writes a snapshot with other voters than its log has");
+        self.rule_on(CHECKER, host, ruling, || format!("{stored:?}"));
     }
 
     /// Records a ruling about the server on `host`, if its disk is known.

@@ -35,6 +35,7 @@ impl Sim {
             match &task {
                 SnapshotTask::Build(source) => {
                     let upto = source.index;
+                    self.check_snapshot_voters(index, upto, &source.meta);
                     self.push_archive(index, Task::Export { index: upto, id, task });
                 }
                 SnapshotTask::Install { .. } if is_full => {

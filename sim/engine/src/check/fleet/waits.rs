@@ -7,6 +7,7 @@ use std::time::Duration;
 use cronclave_core::id::{ExecutionId, NodeId, Revision};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::job::{Concurrency, Job};
+use cronclave_core::jobs::node_tags::node_count;
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::state::State;
 use cronclave_core::time::Mono;
@@ -77,19 +78,20 @@ impl Fleet {
             let node = state.known_nodes().find(|node| is_on(other, node));
             let node = node.filter(|node| node.profile.max_runs.is_some());
             let Some((node, of_other)) = node.zip(state.job(&other.job)) else { continue };
-            let is_only =
-                |job: &Job| state.known_nodes().filter(|it| suits(state, it, job)).count() == 1;
             let loses_by_it = |(record, job): &(&Execution, &Job)| {
                 before.open_execution(record.id).is_some()
                     && may_start(state, (record, job), node)
                     && may_start(before, (record, job), node)
+                    && (record.node.is_some()
+                        || is_for_one_node(job)
+                        || state.known_nodes().all(|it| self.serving.contains(&it.profile.id)))
                     && is_unlimited(entry.model, job)
                     && owner(state.teams(), record.job.as_str())
                         == owner(state.teams(), other.job.as_str())
                     && comes_before(state, (record, job), (other, of_other))
                     && (needs(record, job) <= other.slots()
                         || record.node.is_some()
-                        || is_only(job))
+                        || needs_all(state, job))
             };
             let Some((record, job)) = waiting(state).find(loses_by_it) else { continue };
             let (revision, times) = self.waits.overtaken.entry(record.id).or_default();
@@ -122,11 +124,20 @@ fn is_unlimited(model: &Model, job: &Job) -> bool {
     !model.rules.is_limited(&job.spec) && !model.has_quota(&job.spec.name)
 }
 
+/// Returns whether a job needs each of the nodes that could run it.
+fn needs_all(state: &State, job: &Job) -> bool {
+    let nodes = state.known_nodes().filter(|it| suits(state, it, job));
+    !job.spec.is_workflow() && node_count(&job.spec.tags) == Some(nodes.count())
+}
+
 /// Returns whether nothing but slots keeps a waiting execution from starting on a node.
 fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode) -> bool {
     let has_way = match record.node {
         Some(_) => is_on(record, node) && record.course.in_turn.is_none(),
-        None => is_for_one_node(job) && job.spec.concurrency == Concurrency::Allow,
+        None => {
+            (is_for_one_node(job) || needs_all(state, job))
+                && job.spec.concurrency == Concurrency::Allow
+        }
     };
     has_way
         && suits(state, node, job)

@@ -184,8 +184,14 @@ impl Times {
         );
         let earlier = before.job(&job.spec.name).map(|job| (job.next, job.cursor));
         let is_missing = |it: &&Wall| !self.created.contains(it) && !self.taken.contains(it);
+        let is_second = |new: &&Arc<Execution>| {
+            Some(new.run().claim) == state.applied()
+                && state.open_of(job).any(|it| it.run() < new.run() && it.time() == new.time())
+        };
         if !may_move && earlier != Some((job.next, job.cursor)) {
             Some(format!("has moved the next scheduled time from {earlier:?} to {:?}", job.next))
+        } else if let Some(new) = state.open_of(job).filter(is_own).find(is_second) {
+            Some(format!("starts {} beside another run for {}", new.id, new.time()))
         } else if active.len() > backfill.plan.options.at_once as usize {
             Some(format!("has runs for {active:?} at once"))
         } else if backfill.status == BackfillStatus::Done && !active.is_empty() {

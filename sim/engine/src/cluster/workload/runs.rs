@@ -55,6 +55,11 @@ impl Client<'_> {
             let minute = self.state.last_stamp().as_secs() / 60 - i64::from(self.happens(50));
             options.time = Wall::from_secs(minute * 60).to_string();
         }
+        let backfill = self.state.backfill_of(&name).filter(|_| !options.is_hook);
+        let planned = backfill.and_then(|it| it.plan.times.get(it.position as usize));
+        if let Some(time) = planned.filter(|_| self.happens(70)) {
+            options.time = time.to_string();
+        }
         if self.happens(60) {
             options.id = format!("request-{}", self.op.0 / 100);
         }
