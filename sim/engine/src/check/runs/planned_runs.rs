@@ -158,7 +158,16 @@ impl PlannedRuns {
                 !(it.spec.is_child() || it.spec.ephemeral || is_estimated)
             };
             match state.job(&runs.job).filter(is_exact) {
-                Some(_) => self.promise(now, runs),
+                Some(job) => {
+                    self.promise(now, runs);
+                    // With other labels, a pause may no longer cover a run that is due.
+                    if before
+                        .job(&job.spec.name)
+                        .is_some_and(|it| it.spec.metadata != job.spec.metadata)
+                    {
+                        self.forget_due(&job.spec.name, now);
+                    }
+                }
                 None => drop(self.promises.remove(&runs.job)),
             }
         }
