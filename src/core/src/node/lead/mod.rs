@@ -76,10 +76,12 @@ use crate::time::{Mono, Now, Wall};
 /// Interval at which a leader checks the Raft configuration when nothing happens.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Interval at which a new leader asks whether its state is up to date.
+/// Interval at which a new leader asks whether its state is up to date, and at which a leader
+/// repeats a refused proposal.
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
-/// Number of the ReadIndex by which a new leader learns that its state is up to date.
+/// Number of the ReadIndex by which a new leader learns that its state is up to date, and at which a leader
+/// repeats a refused proposal.
 const READ_FRESH: u64 = 0;
 
 /// What the rest of the node has to do for the leader.
@@ -161,6 +163,8 @@ struct Leading {
     look: Look,
     /// When it checks everything, even if nothing has happened.
     look_at: Mono,
+    /// Whether Raft has just refused a proposal of its own, as during a transfer.
+    is_refused: bool,
     wake: Option<Mono>,
     /// The part of `wake` that is about runs.
     dispatch_at: Option<Mono>,
@@ -310,6 +314,7 @@ impl Lead {
                 stage: Fresh::Asking,
                 look: Look::Everything,
                 look_at: now,
+                is_refused: false,
                 wake: None,
                 dispatch_at: Some(now),
                 claims: false,
@@ -365,6 +370,12 @@ impl Lead {
         let now = context.now.mono;
         let Some(leading) = &mut self.leading else { return false };
         let look = std::mem::replace(&mut leading.look, Look::Nothing);
+        // The same proposal would be refused again at once, in a busy loop.
+        if std::mem::take(&mut leading.is_refused) {
+            leading.look_at = now + ASK_EVERY;
+            leading.wake = Some(leading.look_at);
+            return false;
+        }
         let is_new = !matches!(leading.stage, Fresh::Yes(_));
         let looks_around = look == Look::Everything || is_new || now >= leading.look_at;
         if looks_around {

@@ -193,6 +193,7 @@ impl Lead {
             self.effects.push_back(LeadEffect::Dispatch { to, message });
         }
         let Some(leading) = &mut self.leading else { return };
+        leading.is_refused |= !is_taken;
         // Runs change no nodes, of which there may be thousands to look at.
         let is_of_runs =
             matches!(own, Own::Claim | Own::Report { .. } | Own::Place | Own::Mark | Own::Pass);
