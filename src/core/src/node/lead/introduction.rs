@@ -20,7 +20,7 @@ pub(super) struct Introduced {
     /// Nodes, each with its boot.
     admitting: BTreeMap<NodeId, Boot>,
     /// Whether the id of the cluster was proposed.
-    is_settling: bool,
+    pub(super) is_settling: bool,
     /// The level to which the cluster is raised.
     pub(super) raising: Option<Level>,
     /// Whether the notification rules of this node's configuration were proposed for the cluster.

@@ -240,11 +240,18 @@ impl Lead {
 
     /// Returns which requests of this node's clients the leader accepts now.
     pub(super) fn ready(&mut self, context: &Context<'_>) -> Ready {
-        match (self.leads(context), self.is_to_be_replaced(context)) {
+        match (self.leads(context), self.defers_writes(context)) {
             (false, _) => Ready::No,
             (true, true) => Ready::ForReads,
             (true, false) => Ready::ForAll,
         }
+    }
+
+    /// Returns whether writes are left to the next leader, or wait for the first settings of a new
+    /// cluster, which would overwrite them.
+    fn defers_writes(&self, context: &Context<'_>) -> bool {
+        let is_settling = self.leading.as_ref().is_some_and(|it| it.introduced.is_settling);
+        self.is_to_be_replaced(context) || !(is_settling || context.state.cluster().is_some())
     }
 
     fn is_fresh(&self) -> bool {

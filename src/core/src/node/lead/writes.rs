@@ -59,7 +59,7 @@ impl Lead {
         write: &Write,
         by: Option<Arc<Author>>,
     ) {
-        let result = match self.leads(context) && !self.is_to_be_replaced(context) {
+        let result = match self.leads(context) && !self.defers_writes(context) {
             true => self.propose_write(context, id, write, by),
             false => Err(Refusal::NotLeader),
         };
