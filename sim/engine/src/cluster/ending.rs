@@ -41,7 +41,7 @@ type Rows = (Option<LogIndex>, Vec<Arc<Execution>>);
 #[derive(Debug, Default)]
 pub(super) struct EndChecks {
     since: Option<Mono>,
-    /// Whether a server that had left was needed again.
+    /// Whether faults have prevented the bootstrap until the end of the plan.
     was_blocked: bool,
     states: BTreeMap<usize, State>,
     histories: BTreeMap<usize, Rows>,
@@ -52,6 +52,7 @@ impl Sim {
         if self.end_checks.since.is_none() {
             // The plan may have left faults. The end is judged without any.
             self.correct_bootstrap_expect();
+            self.end_checks.was_blocked = self.checkers.terms_led() == 0;
             self.act(&Action::HealAll);
             (self.failover.changed, self.failover.faulted) = (self.now, self.now);
         }
@@ -94,7 +95,7 @@ impl Sim {
     }
 
     /// A run with almost no successful requests has tested almost nothing. That is a violation
-    /// unless the cluster had to wait for a server that has left.
+    /// unless there was no cluster yet.
     fn judge_workload(&mut self) {
         self.own_checks.compared("workload", 1);
         if !self.clients.is_enough() && !self.end_checks.was_blocked {
@@ -110,10 +111,8 @@ impl Sim {
     /// starts those again that have left too early.
     fn repair_members(&mut self, passed: Duration) {
         for host in self.members() {
-            // A removal can still stop a server.
-            if self.was_unwanted(host) {
-                self.boot(host);
-            }
+            // A removal or an earlier failed sync can still stop a server. Other checkers judge why.
+            self.boot(host);
             if self.is_too_old(host) {
                 self.exit(host, "it is upgraded");
                 self.machines[host].configure(Setting::Level(Level::KNOWN.0));
@@ -125,7 +124,6 @@ impl Sim {
         for host in (0..self.options.servers).filter(|_| is_blocked) {
             if self.machines[host].has_left && self.machines[host].host.is_none() {
                 self.machines[host].has_left = false;
-                self.end_checks.was_blocked = true;
                 self.boot(host);
             }
         }

@@ -157,6 +157,10 @@ impl Ledger {
             let Some(row) = model.executions.get(*id).filter(|row| row.is_of(&model.jobs)) else {
                 continue;
             };
+            // It has no record: another job of the same entry has taken its deleted job's name.
+            if !row.outcome.is_open() && row.copy.as_ref().is_some_and(|it| it.outcome.is_open()) {
+                continue;
+            }
             let back = row.node.and_then(|node| availability.up_since(node));
             let started = self.starts.get(id).map_or(at, |(_, at)| *at);
             let is_kept = setup.takes_over

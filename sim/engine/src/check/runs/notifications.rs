@@ -133,6 +133,13 @@ impl Notifications {
         (model, applied): (&Model, &AppliedEntry<'_>),
         (command, happenings): (&Command, &[Happening]),
     ) {
+        // A rule may report the events of the change that saves it.
+        for (name, new) in applied.state.outlets() {
+            if model.actual.before.outlet(name).is_none_or(|old| old.rule != new.rule) {
+                let keys = queued(new).filter(|(id, _)| model.actual.records.contains_key(id));
+                self.rules.entry(name.clone()).or_default().optional.extend(keys);
+            }
+        }
         for (name, old) in model.actual.before.outlets() {
             let deliveries = self.rules.entry(name.clone()).or_default();
             let new = applied.state.outlet(name).map(Arc::as_ref);
