@@ -102,6 +102,9 @@ impl Script {
         // Some faults last until a leader has had to complete its change without their machines.
         plan.end += Duration::from_secs(pick(rng, &[0, 0, 0, 0, 1, 6]));
         let step = rng.random_range(1..plan.steps.len() - 2);
+        if servers == 3 && rng.random_ratio(1, 8) {
+            add_failover(&mut plan, rng);
+        }
         let mut triggers = vec![
             (Trigger::Disk, 6),
             (Trigger::Disk, 20),
@@ -127,6 +130,19 @@ impl Script {
 pub fn sample(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(!seed);
     pick(rng, &scripts()).draw(seed, pick(rng, &[0, 1, 1, 1, 2, 2, 2, 3]))
+}
+
+/// Appends the loss of the leader while one follower is behind, so that the other has to lead. This
+/// shows damage that an operation has left in a server.
+fn add_failover(plan: &mut Plan, rng: &mut StdRng) {
+    let behind = rng.random_range(1..=2);
+    let text = format!(
+        "plan 1\nt=0 heal all\nt=0 rest 1000000..3000000us\nt=3 mark\nt=3 isolate @{behind} both\n\
+         t=3 burst @0 2\nt=3.2 crash @0 keep=all\nt=5 rejoin @{behind}\nt=31 end"
+    );
+    let (more, from): (Plan, _) = (text.parse().expect("it is a valid plan"), plan.end);
+    plan.steps.extend(more.steps.into_iter().map(|it| Step { at: from + it.at, ..it }));
+    plan.end += more.end;
 }
 
 /// Inserts aims before a step of the plan.

@@ -54,6 +54,8 @@ pub(crate) struct RunningNode {
     pub(super) has_new_voters: bool,
     /// Whether a part of a snapshot has arrived that is not installed yet.
     pub(super) is_receiving: bool,
+    /// Whether its newest snapshot is damaged, because it was read during the fault `fail-read`.
+    pub(super) has_bad_snapshot: bool,
     /// Snapshots that another server is reading.
     pub(super) sending: BTreeSet<SnapshotFile>,
     pub(super) open: BTreeMap<RequestId, OpId>,
@@ -145,6 +147,7 @@ impl RunningNode {
             is_installing: false,
             has_new_voters: false,
             is_receiving: false,
+            has_bad_snapshot: false,
             sending: BTreeSet::new(),
             open: BTreeMap::new(),
             request_last: 0,

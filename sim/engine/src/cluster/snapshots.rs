@@ -35,6 +35,7 @@ impl Sim {
             match &task {
                 SnapshotTask::Build(source) => {
                     let upto = source.index;
+                    host.has_bad_snapshot = false;
                     self.check_snapshot_voters(index, upto, &source.meta);
                     self.push_archive(index, Task::Export { index: upto, id, task });
                 }
@@ -70,7 +71,14 @@ impl Sim {
         } else {
             task.perform(snapshots, &History::default())
         };
-        let Some(done) = done else { return };
+        let Some(mut done) = done else { return };
+        let machine = &mut self.machines[index];
+        if let (SnapshotDone::Read(Some(part)), Some(host)) = (&mut done, &mut machine.host) {
+            host.has_bad_snapshot |= machine.disk_faults.fails_read;
+            if let Some((last, rest)) = part.split_last().filter(|_| host.has_bad_snapshot) {
+                *part = [rest, &[!last]].concat().into();
+            }
+        }
         self.give(index, Input::SnapshotDone { id, done });
     }
 

@@ -26,6 +26,7 @@ use cronclave_core::jobs::access::{Credential, Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Edit, Item, Key};
 use cronclave_core::jobs::execution::Trigger;
 use cronclave_core::jobs::job::{Job, JobSpec};
+use cronclave_core::jobs::notifications::Notify;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::node::request::{Reply, Request, Write};
 use cronclave_core::schedule::{Replaces, ZoneUpdate};
@@ -231,6 +232,14 @@ impl Transactions {
         });
         self.rename
             .check(judge, old == new, || format!("{from} had {old:?}, but {to} has {new:?}"));
+        for (name, old) in before.outlets() {
+            let names =
+                |rule: &Notify, job: &JobName| rule.jobs.iter().any(|it| it == job.as_str());
+            let follows = after.outlet(name).is_some_and(|new| names(&new.rule, to));
+            self.rename.check(judge, follows || !names(&old.rule, from), || {
+                format!("the rule {name} does not follow {from} to {to}")
+            });
+        }
     }
 
     fn check_rekey(

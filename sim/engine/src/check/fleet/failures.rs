@@ -116,13 +116,17 @@ fn is_paused(state: &State, job: &JobName) -> bool {
     state.pauses().get(&Scope::Job(job.clone())).is_some()
 }
 
-/// Returns success or failure if `record` has ended a run on one node, and nothing of it was lost.
+/// Returns success or failure if `record` has clearly ended its run so, and nothing was lost.
 fn plain_outcome(entry: &Entry<'_>, record: &Execution) -> Option<Outcome> {
     let state = entry.applied.state;
     let job = state.job(&record.job)?;
-    let is_plain = is_for_one_node(job)
-        && job.revision == record.revision
-        && job.last_group.is_some_and(|run| run.succeeded + run.failed == 1)
+    let is_plain = job.created == record.job_created
+        && job.last_group.is_some_and(|run| {
+            run.failed == 0
+                || (run.succeeded + run.failed == 1
+                    && is_for_one_node(job)
+                    && job.revision == record.revision)
+        })
         && record.node.is_some()
         && record.backfill().is_none()
         && job.last_group.is_some_and(|run| run.id == record.group)

@@ -108,6 +108,7 @@ impl Fleet {
         self.check_slots(judge, &entry);
         self.check_drains(judge, &entry);
         self.check_turns(judge, &entry);
+        self.check_pauses(judge, &entry);
         for node in entry.started.iter().flat_map(|it| &it.node) {
             self.waits.idle.remove(&node.id);
         }

@@ -69,6 +69,22 @@ impl Fleet {
         }
     }
 
+    /// Checks that a run which has waited for slots does not get them during a pause.
+    pub(super) fn check_pauses(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
+        for it in entry.started.iter().filter_map(|it| entry.before.open_execution(it.id)) {
+            let goes_on = it.attempt > 1
+                || it.course.is_forced
+                || it.course.step.is_some()
+                || it.course.in_turn.is_some();
+            let is_paused = entry.model.jobs.get(&it.job).is_some_and(|job| {
+                job.created == it.job_created && entry.model.rules.is_paused(&job.spec)
+            });
+            self.count.check(judge, goes_on || !is_paused || !it.course.awaits_slots, || {
+                format!("{} gets its slots, though {} is paused", it.id, it.job)
+            });
+        }
+    }
+
     /// Checks that the slots of a node do not go to others again and again while a run that comes
     /// before them waits.
     pub(super) fn check_turns(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
