@@ -111,7 +111,7 @@ impl Sim {
     /// starts those again that have left too early.
     fn repair_members(&mut self, passed: Duration) {
         for host in self.members() {
-            // A removal or an earlier failed sync can still stop a server. Other checkers judge why.
+            // A removal or a failed sync can still stop a server. Other checkers judge why.
             self.boot(host);
             if self.is_too_old(host) {
                 self.exit(host, "it is upgraded");

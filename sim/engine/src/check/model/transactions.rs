@@ -252,10 +252,14 @@ impl Model {
             Definition::Misfire(misfire) => self.rules.misfire == *misfire,
             Definition::Calendar(name, days) => self.rules.calendars.get(name) == days.as_ref(),
             Definition::Limit(label, max) => self.rules.limits.get(label).map(|it| it.max) == *max,
+            // The checker `requests` compares the options besides the end.
             Definition::Pause(scope, pause) => {
                 self.rules.open(scope).map(|it| it.planned_end) == pause.as_ref().map(|it| it.until)
-// The checker `requests` compares the other options.
-&& self.actual.before.pauses().get(scope).zip(pause.as_ref()).is_none_or(|(old, seen)| (&old.reason, old.allows_edits) == (&seen.reason, seen.allows_edits))
+                    && self.actual.before.pauses().get(scope).zip(pause.as_ref()).is_none_or(
+                        |(old, seen)| {
+                            (&old.reason, old.allows_edits) == (&seen.reason, seen.allows_edits)
+                        },
+                    )
             }
             Definition::Secret(name, secret) => self.rules.secrets.get(name) == secret.as_ref(),
             Definition::Role(name, role) => self.access.roles.get(name) == role.as_ref(),
