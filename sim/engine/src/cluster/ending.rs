@@ -111,8 +111,11 @@ impl Sim {
     /// starts those again that have left too early.
     fn repair_members(&mut self, passed: Duration) {
         for host in self.members() {
-            // A removal or a failed sync can still stop a server. Other checkers judge why.
-            self.boot(host);
+            // A removal or a failed sync can still stop a server.
+            let machine = &self.machines[host];
+            if self.was_unwanted(host) || machine.sync_failed == Some(machine.boots) {
+                self.boot(host);
+            }
             if self.is_too_old(host) {
                 self.exit(host, "it is upgraded");
                 self.machines[host].configure(Setting::Level(Level::KNOWN.0));
