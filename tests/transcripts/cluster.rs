@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cronclave::dispatch::agent::{Agent, Effect, LEFT_ALONE, lost};
 use cronclave::dispatch::leader::{Leader, NodeView, Patience, Step};
-use cronclave::dispatch::message::{Progress, Report};
+use cronclave::dispatch::message::{Message, Progress, Report};
 use cronclave::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, SessionId, Term};
 use cronclave::jobs::execution::{Execution, Outcome, RunResult};
 use cronclave::jobs::job::Job;
@@ -229,13 +229,14 @@ impl Cluster {
 
     /// Returns whether the step had any effect.
     fn carry_out(&mut self, step: Step) -> bool {
-        let Step { claims, lost, orders, placements, marks, cancels, .. } = step;
+        let Step { claims, lost, orders, placements, marks, cancels, messages, .. } = step;
         let has_effect = !claims.is_empty()
             || !lost.is_empty()
             || !orders.is_empty()
             || !placements.is_empty()
             || !marks.is_empty()
-            || !cancels.is_empty();
+            || !cancels.is_empty()
+            || !messages.is_empty();
         if !claims.is_empty() {
             self.apply(Command::Claim(claims));
             self.leader.iter_mut().for_each(Leader::on_claimed);
@@ -264,6 +265,15 @@ impl Cluster {
         for (to, execution, reason) in cancels {
             let mut cancel = |agent: &mut Agent| agent.on_cancel(term, execution, reason.clone());
             node_of(&mut self.nodes, to, &mut cancel);
+        }
+        for (to, message) in messages {
+            node_of(&mut self.nodes, to, &mut |agent| {
+                if let Message::Inquire { execution, .. } = message {
+                    agent.on_inquiry(term, execution);
+                } else if let Message::Withdraw { execution, result, .. } = &message {
+                    agent.on_withdrawal(wall, term, *execution, result.clone());
+                }
+            });
         }
         has_effect
     }
@@ -305,6 +315,12 @@ impl Cluster {
     fn on_report(&mut self, from: NodeId, report: Report) {
         let Some(leader) = &mut self.leader else { return };
         let execution = report.execution;
+        if report.progress == Progress::Unstarted
+            && let Some(result) = leader.on_unstarted(&self.state, execution)
+        {
+            return self
+                .on_report(from, Report { execution, progress: Progress::Finished(result) });
+        }
         let has_ended = matches!(report.progress, Progress::Finished(_));
         if !has_ended || self.state.awaits_end(execution) {
             let Some(command) = leader.on_report(report) else { return };

@@ -398,9 +398,12 @@ fn cancel(
     // An execution that has just ended may have left a retry, so the run is listed again.
     let mut has_changed = true;
     while std::mem::take(&mut has_changed) {
-        let active = executions::named(asking, job, id)?.into_iter().filter(executions::is_active);
+        let mut active = executions::named(asking, job, id)?;
+        let is_open = active.iter().any(|row| row["step"].is_null() && executions::is_active(row));
+        // A lost execution may still run, also when its run has ended.
+        active.retain(|row| executions::is_active(row) || row["outcome"] == "lost");
         // The run of a workflow cancels its steps, except those that clean up.
-        let active = active.filter(|row| row["step"].is_null());
+        let active = active.into_iter().filter(|row| row["step"].is_null() || !is_open);
         for id in active.map(|row| text(&row, "id")).filter(|id| tried.insert(id.clone())) {
             match cancel(&id)? {
                 answer if answer.status == StatusCode::CONFLICT => has_changed = true,

@@ -62,7 +62,7 @@ pub(super) async fn one(
     let page = asked.executions(ApiCall::deadline(), &name, Select::One(id)).await?;
     let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
     let mut row = page.rows.into_iter().next().ok_or_else(missing)?;
-    if row.outcome.is_open() && row.started_at.is_none() {
+    if row.outcome == Outcome::Lost || (row.outcome.is_open() && row.started_at.is_none()) {
         waits::add_reasons(&asked.api.local_state().await, [&mut row], asked.api.now());
     }
     Ok(asked.answer_read(&ExecutionView::from(&*row)))
@@ -97,13 +97,16 @@ pub(super) async fn cancel(
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job))?;
     let id: ExecutionId = execution.parse().unwrap_or_default();
     let until = ApiCall::deadline();
-    let page = asked.executions(until, &name, Select::One(id)).await?;
-    let missing = || ApiError::NoExecution { job: name.to_string(), execution: execution.clone() };
-    let row = page.rows.first().ok_or_else(missing)?;
+    let view = asked.view(until).await?;
     let ended = || ApiError::Conflict(format!("execution {id} has already ended"));
-    if !row.outcome.is_open() {
-        return Err(ended());
-    }
+    // The state also has the executions of deleted jobs and histories.
+    let Some(row) = view.state.cancellable(id).filter(|row| row.job == name) else {
+        let page = asked.executions(until, &name, Select::One(id)).await?;
+        return Err(match page.rows.is_empty() {
+            true => ApiError::NoExecution { job: name.to_string(), execution },
+            false => ended(),
+        });
+    };
     let reason = match asked.params.value("reason") {
         Some(reason) => format!("cancelled by a client: {reason}"),
         None => "cancelled by a client".to_owned(),
@@ -130,7 +133,7 @@ pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     // Dkron measures the list of running executions under this name.
     DKRON.time("agent_run", begun.elapsed());
     let (has_waiting, node) = (asked.params.flag("waiting"), asked.params.value("node"));
-    let rows = view.state.open().filter(|row| has_waiting || row.outcome == Outcome::Running);
+    let rows = view.state.live().filter(|row| has_waiting || row.outcome == Outcome::Running);
     let rows = rows.filter(|row| node.is_none_or(|node| nodes::is_on(row, node)));
     let mut rows: Vec<Arc<Execution>> = rows.cloned().collect();
     let work = compute(move || {

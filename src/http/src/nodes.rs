@@ -149,7 +149,7 @@ pub(super) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
     let work = compute(move || {
         let (state, is_here) = (&view.state, |row: &&Arc<Execution>| is_on(row, name.as_str()));
         let stranded = stranded_by(state, &members, &name);
-        let mut rows: Vec<_> = state.open().filter(is_here).take(LISTED_MAX).cloned().collect();
+        let mut rows: Vec<_> = state.live().filter(is_here).take(LISTED_MAX).cloned().collect();
         waits::add_reasons(state, &mut rows, now);
         let answer = DrainAnswer {
             node: name.as_str(),
@@ -158,7 +158,7 @@ pub(super) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
             stranded: stranded.iter().take(LISTED_MAX).map(|job| job.as_str()).collect(),
             stranded_total: stranded.len(),
             executions: rows.iter().map(|row| ExecutionView::from(&**row)).collect(),
-            executions_total: state.open().filter(is_here).count(),
+            executions_total: state.live().filter(is_here).count(),
         };
         asked.answer(StatusCode::OK, &answer)
     });

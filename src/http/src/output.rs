@@ -87,7 +87,7 @@ async fn find(asked: &ApiCall, job: &JobName, execution: &str) -> Result<Arc<Exe
     // An invalid id becomes the default id, which no execution has.
     let id: ExecutionId = execution.parse().unwrap_or_default();
     let view = asked.view(until).await?;
-    if let Some(row) = view.state.open_execution(id).filter(|row| row.job == *job) {
+    if let Some(row) = view.state.live_execution(id).filter(|row| row.job == *job) {
         return Ok(Arc::clone(row));
     }
     let page = asked.executions(until, job, Select::One(id)).await?;

@@ -160,7 +160,9 @@ pub(super) async fn cancel(
         let view = asked.view(ApiCall::deadline()).await?;
         // Steps have their own groups. The record of their run cancels them.
         let open = view.state.job(&name).into_iter().flat_map(|job| view.state.open_of(job));
-        let open = open.filter(|row| row.group == record.group).map(|row| row.id);
+        let lost = view.state.job(&name).into_iter().flat_map(|job| view.state.unreported_of(job));
+        let lost = lost.filter(|row| row.run() == record.run());
+        let open = open.filter(|row| row.group == record.group).chain(lost).map(|row| row.id);
         let (open, mut has_changed) = (open.collect::<Vec<_>>(), false);
         for execution in open.into_iter().filter(|id| tried.insert(*id)) {
             let write = Write::Cancel { execution, reason: reason.clone() };

@@ -240,7 +240,9 @@ impl Ended {
         let is_last = |row: &&Arc<Execution>| !own().any(|it| it.course.after == Some(row.id));
         let is_whole = (own().count() as u64) < ROWS_MAX && own().any(|row| row.id == first);
         let success = status.map_or(is_whole, |status| status == JobStatus::Success)
-            && own().filter(is_last).all(|row| row.outcome == Outcome::Succeeded);
+            && own()
+                .filter(is_last)
+                .all(|row| row.outcome == Outcome::Succeeded || row.is_left_out());
         let views = rows.iter().map(|row| serde_json::to_value(ExecutionView::from(&**row)));
         Self { success, executions: views.filter_map(Result::ok).collect() }
     }

@@ -138,7 +138,7 @@ fn show_status(role: &Role, status: &mut NodeStatus, state: &State) {
     let runs_here = |row: &&Arc<Execution>| {
         row.outcome == Outcome::Running && row.node.as_ref().is_some_and(|it| it.id == status.id)
     };
-    status.running = state.open().filter(runs_here).filter(|it| is_own(role, &it.job)).count();
+    status.running = state.live().filter(runs_here).filter(|it| is_own(role, &it.job)).count();
     if let Some(division) = &mut status.observed.division {
         DIVIDED.clone_into(&mut division.what);
         "ask an admin of the cluster to run cronclave status".clone_into(&mut division.remedy);

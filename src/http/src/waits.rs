@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_scheduler::admission::{AdmissionView, ReasonKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// Gives each execution that waits its reason.
+/// Gives each execution that waits its reason, and shows a lost one that runs as running.
 pub(super) fn add_reasons<'a>(
     state: &State,
     rows: impl IntoIterator<Item = &'a mut Arc<Execution>>,
@@ -17,6 +17,11 @@ pub(super) fn add_reasons<'a>(
 ) {
     let mut view = AdmissionView::new(state, now);
     for row in rows {
+        if row.outcome == Outcome::Lost
+            && let Some(found) = state.live_execution(row.id).filter(|it| it.node.is_some())
+        {
+            *row = Arc::clone(found);
+        }
         if let Some(reason) = view.reason(row) {
             Arc::make_mut(row).reason = reason;
         }

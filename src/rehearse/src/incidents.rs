@@ -296,7 +296,11 @@ impl<'a> Finder<'a> {
         let is_out = |host: &&usize| {
             self.backup.nodes[**host].alive && self.is_down(**host, rows[0].due, start)
         };
-        if rows.iter().filter(|row| row.attempt == 1).count() < wanted
+        if rows
+            .iter()
+            .filter(|row| row.attempt == 1 && !row.is_left_out() && !row.awaits_node())
+            .count()
+            < wanted
             && let Some(&host) = job.hosts.iter().find(is_out)
         {
             self.add(rows[0], Kind::Partial, Cause::Node(host));
@@ -335,6 +339,8 @@ impl<'a> Finder<'a> {
         let node = || self.host_of(row).map_or(Cause::Unknown, Cause::Node);
         let is = |kind| ReasonKind::of(&row.reason) == Some(kind);
         match row.outcome {
+            // Its run counts as partial.
+            _ if row.is_left_out() || row.awaits_node() => None,
             Outcome::Lost => Some((Kind::Lost, node())),
             // The period ends before the leader has given up the node.
             Outcome::Running | Outcome::Claimed if self.record.unreported.contains(&row.id) => {

@@ -278,6 +278,9 @@ pub struct ExecutionView<'a> {
     /// The backfill that has created the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backfill: Option<String>,
+    /// Nodes that a run for all nodes has left out because they were away, up to 16.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<Vec<&'a str>>,
 }
 
 impl<'a> From<&'a Execution> for ExecutionView<'a> {
@@ -314,6 +317,8 @@ impl<'a> From<&'a Execution> for ExecutionView<'a> {
             cancelled: row.course.cancelled.is_some(),
             executor_config: row.course.with.as_deref(),
             run: row.run(),
+            left_out: (row.course.left_out.as_ref())
+                .map(|names| names.iter().map(|name| name.as_str()).collect()),
             params: params.filter(|params| !params.is_empty()).map(as_json),
             step: step.map(|step| step.name.as_str()),
             item: step.and_then(|step| step.item.as_ref()).map(Datum::shown),

@@ -266,7 +266,7 @@ impl Metrics {
     fn of_runs(&mut self, state: &State) {
         let [mut running, mut starting, mut waiting] = [0_usize; 3];
         // The run of a workflow counts once, whatever its steps do.
-        for row in state.open().filter(|row| row.course.step.is_none()) {
+        for row in state.live().filter(|row| row.course.step.is_none()) {
             match row.phase() {
                 Phase::Running => running += 1,
                 Phase::Waiting | Phase::WaitingForSlots => waiting += 1,

@@ -11,12 +11,6 @@ pub enum KnownFailure {
     RestoreDropsJobsOverQuota,
     /// An undo brings a shared job back, but not the jobs of other teams that followed it.
     UndoLeavesOtherTeamBroken,
-    /// `concurrency` does not count a lost execution whose node is back and still runs it.
-    RunStartsBesideLostRun,
-    /// A cancel of a lost execution is refused, although its node is back and still runs it.
-    LostRunCannotBeCancelled,
-    /// A run for all nodes has no record for one that is briefly away.
-    AbsentNodeIsLeftOut,
     /// A step with `same_node_as` is missed because that node was drained during its run.
     DrainStrandsRun,
     /// A step or an item is missed at a limit that its own run fills.
@@ -51,6 +45,4 @@ pub enum KnownFailure {
     RetryOfStepHasOtherRules,
     /// A limit with room changes the order of late runs, of runs that wait for slots, or of teams.
     SpareLimitReordersRuns,
-    /// After an outage beyond its misfire grace, a retry fails for lack of slots that are free.
-    LateRetryFailsBesideFreeSlots,
 }

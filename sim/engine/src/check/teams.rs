@@ -122,6 +122,8 @@ impl TeamRules {
     fn check_quotas(&mut self, judge: &mut Judge, model: &Model, record: &Execution) {
         let Some((name, team)) = team_of(&model.rules.teams, record.job.as_str()) else { return };
         let begun = model.executions.open_rows().filter(|it| it.node.is_some() || it.attempt > 1);
+        let begun =
+            begun.chain(model.actual.after.found().filter_map(|it| model.executions.get(it.id)));
         let runs: BTreeSet<_> =
             begun.filter(|it| team.owns(it.job.as_str())).map(|it| it.group).collect();
         let starts = self.starts.entry((name.to_owned(), model.last_stamp.as_secs() / 60));

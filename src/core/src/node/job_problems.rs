@@ -94,6 +94,8 @@ impl Alive {
     fn problems_of(&self, record: &Execution) -> impl Iterator<Item = Kind> + use<> {
         let silent =
             record.node.as_ref().filter(|it| !self.0.is_empty() && !self.0.contains(&it.id));
+        // The restart of a node is no problem of the jobs that wait for it.
+        let silent = if record.awaits_node() { None } else { silent };
         Kind::all_of(record).chain(silent.map(|_| Kind::NodeSilent))
     }
 }

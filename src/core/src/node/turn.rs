@@ -301,6 +301,10 @@ impl Node {
             Dispatch::Cancel { term, execution, reason } => {
                 self.agent.on_cancel(term, execution, reason);
             }
+            Dispatch::Inquire { term, execution } => self.agent.on_inquiry(term, execution),
+            Dispatch::Withdraw { term, execution, result } => {
+                self.agent.on_withdrawal(self.now.wall, term, execution, result);
+            }
         }
     }
 

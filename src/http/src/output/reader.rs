@@ -300,7 +300,7 @@ impl Reader {
             Err(RequestError::Stopping) => return false,
             Ok(_) | Err(_) => return true,
         };
-        if let Some(row) = view.state.open_execution(self.row.id) {
+        if let Some(row) = view.state.live_execution(self.row.id) {
             self.row = Arc::clone(row);
             return true;
         }

@@ -50,7 +50,7 @@ impl Shown {
     pub(super) fn new(look: &Look, member: &Member) -> Self {
         let tag = |key: &str| member.tags.get(key).cloned().unwrap_or_default();
         let own = |(key, _): &(&String, &String)| !OWN.contains(&key.as_str());
-        let runs = look.view.state.open().filter(|row| {
+        let runs = look.view.state.live().filter(|row| {
             row.started_at.is_some() && row.node.as_ref().is_some_and(|node| node.id == member.id)
         });
         Self {

@@ -251,7 +251,7 @@ pub(super) fn zone_of(state: &State, job: &Job) -> String {
 
 /// Returns the status of a job as one word.
 pub(super) fn standing(state: &State, job: &Job) -> &'static str {
-    if state.open_of(job).any(|row| row.outcome == Outcome::Running) {
+    if state.live_of(job).any(|row| row.outcome == Outcome::Running) {
         "running"
     } else if job.spec.disabled {
         "disabled"

@@ -61,7 +61,7 @@ const STATES: [(&str, &str, Condition); 7] = [
     }),
     ("missed", "Missed", |_, job| job.misses_runs()),
     ("running", "Running", |state, job| {
-        state.open_of(job).any(|row| row.outcome == Outcome::Running)
+        state.live_of(job).any(|row| row.outcome == Outcome::Running)
     }),
     ("paused", "Paused", |state, job| state.pauses().of(&job.spec).is_some()),
     ("disabled", "Disabled", |_, job| job.spec.disabled),

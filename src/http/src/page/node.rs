@@ -99,7 +99,7 @@ fn node(look: &Look, member: &Member, usage: Option<Usage>, runs: Vec<Run>) -> N
         }
     }
     only.sort_by_key(|job| (job.next.is_none(), job.next));
-    let open = state.open().filter(|row| row.node.as_ref().is_some_and(|it| it.id == member.id));
+    let open = state.live().filter(|row| row.node.as_ref().is_some_and(|it| it.id == member.id));
     let quorum = match Voters::of(&look.status).spare() {
         None | Some(0) => "The cluster has no quorum without it: no job starts on any node.",
         Some(_) if node.leads => "The cluster keeps its quorum, and elects another leader.",

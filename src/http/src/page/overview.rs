@@ -118,7 +118,7 @@ pub(super) async fn show(asked: ApiCall) -> Result<Response, ApiError> {
     let look = Look::at(&asked).await?;
     let (state, voters) = (&look.view.state, Voters::of(&look.status));
 
-    let open = state.open().filter(|row| row.outcome == Outcome::Running);
+    let open = state.live().filter(|row| row.outcome == Outcome::Running);
     let mut open: Vec<&Arc<Execution>> = open.filter(|row| row.course.step.is_none()).collect();
     open.sort_by_key(|row| (row.started_at, row.id));
     let (mut usual, mut running) = (BTreeMap::new(), Vec::new());

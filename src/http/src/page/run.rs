@@ -92,7 +92,7 @@ pub(super) async fn find(
     let name = JobName::new(&job).map_err(|_| ApiError::NoJob(job.clone()))?;
     let id: ExecutionId = execution.parse().unwrap_or_default();
     let look = Look::at(asked).await?;
-    let row = match look.view.state.open_execution(id).filter(|row| row.job == name) {
+    let row = match look.view.state.live_execution(id).filter(|row| row.job == name) {
         Some(row) => row.clone(),
         None => {
             let (job, consistency) = (name.clone(), Consistency::Stale);

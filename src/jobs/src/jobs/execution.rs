@@ -161,6 +161,14 @@ pub struct ExecutionDetails {
     #[doc(hidden)]
     #[serde(default, rename = "is_kept_as_rerun@2")]
     pub is_kept_as_rerun: bool,
+    /// How the absence of its node has affected it.
+    #[doc(hidden)]
+    #[serde(default, rename = "absence@2")]
+    pub absence: Option<Absence>,
+    /// Nodes that its run has left out without an execution, or in a step.
+    #[doc(hidden)]
+    #[serde(default, rename = "left_out@2")]
+    pub left_out: Option<Arc<Vec<NodeName>>>,
 }
 
 /// Links the attempts of one run on one node after one of them was [lost](Outcome::Lost), because
@@ -174,6 +182,20 @@ pub struct Recovery {
     /// Whether another of these attempts has succeeded. The run counts as successful then, however
     /// this attempt ends.
     pub has_succeeded: bool,
+}
+
+/// How the absence of its node has affected an execution.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Absence {
+    /// The node was away when the run began. The execution has no slots, and no order is sent.
+    Awaited,
+    /// The awaited node is back, and the execution is a late run there.
+    Late,
+    /// The execution was given up as lost, and its node has not reported its end.
+    Silent,
+    /// The same, but a retry has taken its place, so it must not start any more.
+    Replaced,
 }
 
 /// The [expected times](Expect) of its job that an execution did not meet.

@@ -16,6 +16,7 @@
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |
 //! | [`recent`] | the node of a sticky job, failures in a row, acknowledged problems |
 //! | [`nodes`], [`node_tags`] | what the cluster remembers of a node; how tags select nodes |
+//! | [`absence`] | what the absence of a node means for an execution |
 //! | [`teams`] | the names, nodes and quotas of a team |
 //! | [`definitions`] | a job or a setting in one type, with its owner |
 //! | [`json`], [`valid`] | reads jobs from JSON, and checks them |
@@ -24,6 +25,7 @@
 //! Nothing here changes by itself: the replicated state holds these values, and
 //! commands change them.
 
+pub mod absence;
 pub mod access;
 pub mod backfill;
 pub mod calendars;

@@ -49,6 +49,10 @@ pub const JOURNAL_LEN_MAX: usize = 16_384;
 /// Interval at which results are reported again until they are acknowledged.
 pub const REPORT_EVERY: Duration = Duration::from_secs(5);
 
+/// An order that has waited for the disk this many times [`REPORT_EVERY`] is dropped: the cluster
+/// may have given it up and run something else. If not, the leader repeats it.
+const SYNC_ROUNDS_MAX: u32 = 6;
+
 /// A durable record of the agent, replayed at the start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fact {
@@ -127,9 +131,11 @@ pub struct Agent {
     /// Whether the driver keeps executions and their results for the next start.
     takes_over: bool,
     max_runs: Option<u32>,
-    /// Executions that were cancelled while their journal entry is being synced, with the reason.
+    /// Executions that were cancelled while their journal entry is being synced, with the result.
     /// They do not start.
-    cancelled: BTreeMap<ExecutionId, String>,
+    cancelled: BTreeMap<ExecutionId, RunResult>,
+    /// For journal entries that are being synced, how many times [`REPORT_EVERY`] has passed.
+    syncing: BTreeMap<ExecutionId, u32>,
     /// When everything is reported again.
     report_at: Mono,
     effects: VecDeque<Effect>,
@@ -277,7 +283,7 @@ impl Agent {
         }
         self.term_max = order.term;
         if let Some(max) = too_small {
-            self.cancelled.insert(execution, Reason::NodeShrunk(max).to_string());
+            self.cancelled.insert(execution, failed(Reason::NodeShrunk(max).to_string()));
         }
         let slots = order.slots;
         let fact = Fact::Starting { term: order.term, execution, at: now, slots };
@@ -305,16 +311,64 @@ impl Agent {
         self.term_max = term;
         match self.journal.get(&execution) {
             Some(Entry { stage: Stage::Starting(_), .. }) => {
-                self.cancelled.insert(execution, reason);
+                self.cancelled.insert(execution, failed(reason));
             }
             Some(Entry { stage: Stage::Running, .. }) => {
                 self.effects.push_back(Effect::Kill { execution, reason });
             }
             Some(entry) => self.effects.extend(report_of(execution, entry).map(Effect::Report)),
             None => {
-                let result = RunResult { outcome: Outcome::Failed, ..lost(&reason) };
-                let report = Report { execution, progress: Progress::Finished(result) };
+                let report = Report { execution, progress: Progress::Finished(failed(reason)) };
                 self.effects.push_back(Effect::Report(report));
+            }
+        }
+    }
+
+    /// Answers a leader's question about an execution. A result is reported by the outbox.
+    #[doc(hidden)]
+    pub fn on_inquiry(&mut self, term: Term, execution: ExecutionId) {
+        self.term_max = self.term_max.max(term);
+        let progress = match self.journal.get(&execution) {
+            None => Progress::Unstarted,
+            Some(Entry { stage: Stage::Running, at, .. }) => Progress::Started(*at),
+            Some(_) => return,
+        };
+        self.effects.push_back(Effect::Report(Report { execution, progress }));
+    }
+
+    /// Ends an execution with `result`, unless it has started. The journal gets it like any other,
+    /// so that no order can start it afterwards.
+    #[doc(hidden)]
+    pub fn on_withdrawal(
+        &mut self,
+        now: Wall,
+        term: Term,
+        execution: ExecutionId,
+        result: RunResult,
+    ) {
+        if term < self.term_max {
+            return;
+        }
+        self.term_max = term;
+        match self.journal.get(&execution) {
+            Some(Entry { stage: Stage::Starting(_), .. }) => {
+                self.cancelled.insert(execution, result);
+            }
+            Some(_) => self.on_inquiry(term, execution),
+            // The leader repeats it if that is needed.
+            None if self.held
+                || self.journal.len() >= JOURNAL_LEN_MAX
+                || self.forgotten.contains(&execution) => {}
+            None => {
+                let (at, slots) = (now, None);
+                self.journal.insert(execution, Entry { at, slots, stage: Stage::Running });
+                self.effects.push_back(Effect::Persist(Fact::Starting {
+                    term,
+                    execution,
+                    at,
+                    slots,
+                }));
+                self.on_finished(execution, result);
             }
         }
     }
@@ -350,19 +404,22 @@ impl Agent {
     fn on_journaled(&mut self, execution: ExecutionId) {
         let stopping = self.stopping;
         let cancelled = self.cancelled.remove(&execution);
+        let is_outdated = self.syncing.remove(&execution) >= Some(SYNC_ROUNDS_MAX);
         let Some(entry) = self.journal.get_mut(&execution) else { return };
         let stage = std::mem::replace(&mut entry.stage, Stage::Running);
         match (stage, cancelled) {
-            (Stage::Starting(_), Some(reason)) => {
-                let result = RunResult { outcome: Outcome::Failed, ..lost(&reason) };
-                self.on_finished(execution, result);
+            (Stage::Starting(_), Some(result)) => self.on_finished(execution, result),
+            (Stage::Starting(_), None) if is_outdated => {
+                self.journal.remove(&execution);
+                self.effects
+                    .push_back(Effect::Refused { execution, reason: "the disk took too long" });
             }
             (Stage::Starting(spec), None) if !stopping => {
                 self.effects.push_back(Effect::Launch(spec));
             }
             (Stage::Starting(_), None) => {
                 let reason = "its node was stopped before it started";
-                self.on_finished(execution, RunResult { outcome: Outcome::Failed, ..lost(reason) });
+                self.on_finished(execution, failed(reason.to_owned()));
             }
             (running @ (Stage::Running | Stage::Ending(_) | Stage::Ended(_)), _) => {
                 entry.stage = running
@@ -410,6 +467,9 @@ impl Agent {
         if now >= self.report_at {
             self.start(now);
             self.report_all();
+            let waiting =
+                self.journal.iter().filter(|(_, it)| matches!(it.stage, Stage::Starting(_)));
+            waiting.for_each(|(id, _)| *self.syncing.entry(*id).or_default() += 1);
         }
     }
 
@@ -510,6 +570,10 @@ fn report_of(execution: ExecutionId, entry: &Entry) -> Option<Report> {
         Stage::Ended(result) => Progress::Finished(result.clone()),
     };
     Some(Report { execution, progress })
+}
+
+fn failed(reason: String) -> RunResult {
+    RunResult::new(Outcome::Failed, reason)
 }
 
 /// The reason of an execution that was ended because its node could wait no longer for its stop.

@@ -7,12 +7,13 @@
 //! at any time.
 //!
 //! **Invariants**
-//! - An order is sent only for an execution that is open in the applied state.
+//! - An order is sent only for an execution that is open or starts late in the applied state.
 //! - A scheduled time without a fitting node waits for one as long as its job allows, and is then
 //!   recorded as missed. None is dropped. See [`due`].
 //! - A node that is overloaded gets no new runs: see [`backlog`].
 //! - Only one batch of claims is proposed at a time. The next one is calculated from its result.
 
+mod absences;
 mod backlog;
 mod claim_pace;
 mod confinement;
@@ -34,6 +35,7 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
+use self::absences::Absences;
 pub use self::backlog::UNSTARTED_MAX;
 use self::backlog::{Backlog, Sweep};
 use self::claim_pace::ClaimPace;
@@ -42,11 +44,11 @@ use self::orders::OrderScan;
 use self::room::Room;
 pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
-use super::message::{Order, Progress, Report};
+use super::message::{Message, Order, Progress, Report};
 use super::timing::Schedules;
 use crate::collections::string_map::StringMap;
 use crate::dispatch::agent::lost;
-use crate::id::{ExecutionId, JobName, NodeId, NodeName, Revision, SessionId, Term};
+use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision, SessionId, Term};
 use crate::jobs::execution::{Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::node_tags::fits;
@@ -147,6 +149,9 @@ pub struct Step {
     pub tellings: Vec<OutgoingMessage>,
     /// When the next step is due, if nothing happens before.
     pub wake: Option<Mono>,
+    /// Inquiries and withdrawals to send, each with its node.
+    #[doc(hidden)]
+    pub messages: Vec<(NodeId, Message)>,
 }
 
 /// The leader's memory for one term. See the [module](self).
@@ -178,6 +183,11 @@ pub struct Leader {
     reporting: BTreeSet<(ExecutionId, bool)>,
     sent: BTreeMap<ExecutionId, (SessionId, Mono)>,
     silent_since: BTreeMap<NodeId, Mono>,
+    /// When each execution on a node with a stalled disk was last reported to run.
+    heard: BTreeMap<ExecutionId, Mono>,
+    /// The last entry whose executions an earlier leader may have ordered.
+    inherited: Option<LogIndex>,
+    absences: Absences,
     /// Whether placements are proposed but not applied. `is_marking` is the same for marks.
     is_placing: bool,
     is_marking: bool,
@@ -230,6 +240,9 @@ impl Leader {
             reporting: BTreeSet::new(),
             sent: BTreeMap::new(),
             silent_since: BTreeMap::new(),
+            heard: BTreeMap::new(),
+            inherited: None,
+            absences: Absences::default(),
             is_placing: false,
             is_marking: false,
             is_ending_pauses: false,
@@ -254,8 +267,12 @@ impl Leader {
     /// Returns the actions that are due at `now`, whose wall clock is the cluster's clock.
     pub fn step(&mut self, now: Now, state: &State, nodes: &[NodeView]) -> Step {
         let mut step = Step::default();
-        self.claim_due(now, state, nodes, &mut step);
-        self.place_waiting(now, state, nodes, &mut step);
+        self.settle_absences(now, state, nodes, &mut step);
+        // Late starts get an entry of their own, because they change the room for other runs.
+        self.is_placing |= !step.placements.is_empty();
+        let settled = self.settled(state, nodes);
+        self.claim_due(now, state, &settled, &mut step);
+        self.place_waiting(now, state, &settled, &mut step);
         self.order_open(now, state, nodes, &mut step);
         self.mark_overdue(now, state, &mut step);
         self.tell_waiting(now, state, &mut step);
@@ -291,7 +308,7 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
     ) -> Option<Claim> {
-        let targets = self.choose_for(state, job, nodes)?;
+        let targets = self.choose_for(state, job, &self.settled(state, nodes))?;
         Some(Claim {
             job: job.spec.name.clone(),
             revision: job.revision,
@@ -312,15 +329,16 @@ impl Leader {
     }
 
     fn give_up(&mut self, execution: ExecutionId, reason: &str, step: &mut Step) {
-        if self.reporting.insert((execution, true)) {
-            step.lost.push((execution, lost(reason)));
-        }
+        self.end(execution, lost(reason), step);
     }
 
     /// Records an execution that its node cannot start as failed.
     fn fail(&mut self, execution: ExecutionId, reason: String, step: &mut Step) {
+        self.end(execution, RunResult::new(Outcome::Failed, reason), step);
+    }
+
+    fn end(&mut self, execution: ExecutionId, result: RunResult, step: &mut Step) {
         if self.reporting.insert((execution, true)) {
-            let result = RunResult { outcome: Outcome::Failed, reason, ..lost("") };
             step.lost.push((execution, result));
         }
     }
@@ -329,13 +347,12 @@ impl Leader {
     pub fn on_report(&mut self, report: Report) -> Option<Command> {
         let Report { execution, progress } = report;
         let ended = matches!(progress, Progress::Finished(_));
-        if !self.reporting.insert((execution, ended)) {
-            return None;
-        }
-        Some(match progress {
+        let command = match progress {
             Progress::Started(at) => Command::Started { execution, at },
             Progress::Finished(result) => Command::Finished { execution, result },
-        })
+            Progress::Unstarted => return None,
+        };
+        self.reporting.insert((execution, ended)).then_some(command)
     }
 
     /// A proposed report is applied, or the log did not accept it.

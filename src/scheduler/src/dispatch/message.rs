@@ -26,6 +26,22 @@ pub enum Message {
         /// The reason, for the execution history.
         reason: String,
     },
+    /// Leader to agent: report on this execution, even if it is not in the journal.
+    Inquire {
+        /// The leader's term.
+        term: Term,
+        /// The execution.
+        execution: ExecutionId,
+    },
+    /// Leader to agent: never start this execution. If it has started, it goes on.
+    Withdraw {
+        /// The leader's term.
+        term: Term,
+        /// The execution.
+        execution: ExecutionId,
+        /// The result to report if it has not started.
+        result: RunResult,
+    },
 }
 
 /// A leader's order to run an execution that is claimed in the log.
@@ -56,4 +72,6 @@ pub enum Progress {
     Started(Wall),
     /// Ended with this result.
     Finished(RunResult),
+    /// Not in the journal. This is only sent as the answer to [`Message::Inquire`].
+    Unstarted,
 }

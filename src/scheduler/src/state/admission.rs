@@ -5,6 +5,7 @@
 //! | What becomes of a new run? | `admit`, then `admit_on` for its nodes | `apply` |
 //! | May a waiting execution get nodes? | `rule_hold`, then `place_on` | the leader, `apply` |
 //! | May it take slots on the node that it has? | `hold_on_node`, `slots_hold` | the same |
+//! | May it start late on a node that was away? | `late_deadline`, `late_hold` | the same |
 //! | Why has it not started? | [`AdmissionView::hold`] | the API, the web UI, the metrics |
 //! | How long may it wait? | `deadline`, `Deadline` | the leader |
 //! | What does a stored reason say? | [`ReasonKind::of`] | readers of the history |
@@ -12,6 +13,8 @@
 //! **Invariants**
 //! - A [`Hold`] is computed from the replicated state, and never stored. Which nodes answer or are
 //!   overloaded is known to the leader alone, so it has no part in these decisions.
+
+mod late_starts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,8 +79,12 @@ impl<'a> AdmissionView<'a> {
         }
         match (job.spec.concurrency, self.open_run(job)) {
             (Concurrency::Allow, _) | (_, None) => self.admit_by_capacity(&job.spec),
+            // The leader ends their wait now.
+            (_, Some(earlier)) if State::only_await_nodes(self.state.live_of(job)) => {
+                Admission::Wait(earlier)
+            }
             // A regular run neither gives way to a backfill nor ends it.
-            (_, Some(earlier)) if self.state.open_of(job).all(|it| it.backfill().is_some()) => {
+            (_, Some(earlier)) if self.state.live_of(job).all(|it| it.backfill().is_some()) => {
                 Admission::Wait(earlier)
             }
             (_, Some(earlier)) if self.waits_by_time(job, rerun_for) => Admission::Wait(earlier),
@@ -89,7 +96,8 @@ impl<'a> AdmissionView<'a> {
 
     /// Returns whether a new run waits, because its policy would let a rerun cost a later run.
     fn waits_by_time(&self, job: &Job, rerun_for: Option<Wall>) -> bool {
-        let mut runs = self.state.open_of(job).filter(|it| it.course.step.is_none()).peekable();
+        let open = self.state.open_of(job).filter(|it| it.course.step.is_none());
+        let mut runs = open.chain(self.state.found_of(job)).peekable();
         match (job.spec.concurrency, rerun_for) {
             _ if self.state.level() < Level::VERDICTS => false,
             (Concurrency::Forbid, None) => runs.peek().is_some() && runs.all(|it| it.is_rerun()),
@@ -136,6 +144,11 @@ impl<'a> AdmissionView<'a> {
             Phase::Waiting => {
                 let job = self.state.job_of(run)?;
                 self.rule_hold(&job, run).or_else(|| self.node_hold(&job, run))
+            }
+            Phase::WaitingForSlots if run.awaits_node() => {
+                let (job, node) = (self.state.job_of(run)?, run.node.as_ref()?);
+                self.late_hold(&job, run, node)
+                    .or(Some(Hold::NoNode { required: Some(node.name.clone()) }))
             }
             Phase::WaitingForSlots => {
                 let node = run.node.as_ref().map(|node| node.name.clone());
@@ -186,6 +199,9 @@ impl<'a> AdmissionView<'a> {
             let node = lost.node.as_ref().map(|node| node.name.clone());
             return Some(Hold::LostAttempt { execution: lost.id, node });
         }
+        if let Some(found) = self.found_beside(run) {
+            return Some(found);
+        }
         let hold = self.earlier_run(job, run).or_else(|| self.limit(&job.spec, run.group));
         let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
         hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
@@ -202,7 +218,7 @@ impl<'a> AdmissionView<'a> {
     }
 
     /// Returns why an execution cannot take the slots that the leader gives it on its node.
-    pub(super) fn slots_hold(&self, run: &Execution) -> Option<Hold> {
+    pub(crate) fn slots_hold(&self, run: &Execution) -> Option<Hold> {
         match &run.node {
             Some(node) if self.state.has_room(node, run.slots()) => self.pause_on_node(run),
             node => Some(Hold::Slots { node: node.as_ref().map(|it| it.name.clone()) }),
@@ -263,7 +279,7 @@ impl AdmissionView<'_> {
     }
 
     fn open_run(&self, job: &Job) -> Option<Hold> {
-        let execution = self.state.open_of(job).next()?.id;
+        let execution = self.state.live_of(job).next()?.id;
         Some(Hold::EarlierRun { policy: job.spec.concurrency, execution })
     }
 

@@ -39,8 +39,12 @@ impl State {
         each("an execution without a node has a job", runs.open(), |_, it| {
             it.node.is_some() || has_job(it)
         })?;
-        each("a lost execution has a job", runs.lost(), |_, it| has_job(it))?;
-        each("a run that counts for a limit is open", self.limits().held(), |run, _| is_open(run))?;
+        each("a lost execution has a job", runs.lost(), |_, it| {
+            has_job(it) || it.finished_at.is_none()
+        })?;
+        each("a run that counts for a limit is open", self.limits().held(), |run, _| {
+            is_open(run) || self.found().any(|it| it.is_part_of(*run))
+        })?;
         each("the active runs of a backfill are open", flows.backfills(), |_, it| {
             it.active.iter().all(is_open)
         })?;

@@ -170,6 +170,10 @@ impl Level {
     /// The first level at which a scheduled run has one deadline, whatever it waits for.
     pub(crate) const ONE_DEADLINE: Self = Self(10);
 
+    /// The first level at which a node that is back settles its lost executions, and at which a
+    /// run for all nodes accounts for those that are away.
+    pub(crate) const ABSENCES: Self = Self(10);
+
     /// The first level at which a new limit counts running steps by their own labels.
     pub(super) const LIMITS_OF_STEPS: Self = Self(10);
 

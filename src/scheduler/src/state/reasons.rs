@@ -1,7 +1,7 @@
 //! Why a run waits or did not start: the types, their texts, and the way back from a text.
 //!
 //! The log and the history hold reasons as text, and `apply` writes some of them. So a text changes
-//! only with a new level, and [`ReasonKind::of`] is the only code that reads one.
+//! only with a new level, and this module is the only code that reads one.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub enum Hold {
     Paused(Pause),
     /// The concurrency policy lets another run of the job go first.
     EarlierRun { policy: Concurrency, execution: ExecutionId },
-    /// The previous attempt was given up as lost, but still runs.
+    /// The previous attempt, or another run of its job, was given up as lost but still runs.
     LostAttempt { execution: ExecutionId, node: Option<NodeName> },
     /// `max` runs with a label are in progress.
     Limit { label: String, max: u32 },
@@ -146,6 +146,17 @@ pub(crate) enum Reason<'a> {
     Failures(u32),
     /// The notice of such a pause, with the reason of the last failure.
     PauseNotice(u32, &'a str),
+    /// A leader has given up an execution whose node was silent for this long.
+    Silence(Duration),
+}
+
+const SILENCE: &str = "its node did not answer for ";
+
+impl Reason<'_> {
+    /// Returns whether an execution is lost by [`Self::Silence`], so that its node knows more.
+    pub(crate) fn is_silence(reason: &str) -> bool {
+        reason.starts_with(SILENCE)
+    }
 }
 
 const PAUSE_NOTICE: &str = "the job is paused, since ";
@@ -156,6 +167,7 @@ impl fmt::Display for Reason<'_> {
             Self::Expired { after, option, why } => {
                 write!(f, "it could not start within {} s ({option}): {why}", after.as_secs())
             }
+            Self::Silence(time) => write!(f, "{SILENCE}{} s", time.as_secs()),
             Self::NodeShrunk(max) => {
                 write!(f, "it needs more slots than its node has now: max-runs is {max}")
             }
@@ -255,7 +267,12 @@ impl ReasonKind {
     /// Classifies the stored reason of an execution or of a pause. For a range of scheduled times
     /// and for a wait that has expired, it is the kind of the cause.
     pub fn of(reason: &str) -> Option<Self> {
-        let heads = ["missed * times from *", "skipped * times from *", "it could not start *"];
+        let heads = [
+            "missed * times from *",
+            "skipped * times from *",
+            "it never started",
+            "it could not start *",
+        ];
         let cause = heads.iter().fold(reason, |text, form| match text.split_once(": ") {
             Some((head, cause)) if matches(form, head) => cause,
             Some(_) | None => text,

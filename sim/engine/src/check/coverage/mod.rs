@@ -256,7 +256,11 @@ situations! {
     // The preconditions of past bugs. Only their plans in `sim/corpus` have to reach them.
     AgentMetDoubt = "agent met a server whose log is in doubt",
     CancelledRunFound = "cancelled and lost execution still runs",
-    ChangedTwiceWhileDue = "job changed twice while several times are due",
+    LostRunStartsLate = "lost execution starts late",
+AwaitedNodeIsBack = "run starts late on a node that was away",
+
+RunBesideFound = "run is due while a lost execution of its job runs",
+ChangedTwiceWhileDue = "job changed twice while several times are due",
     ChangedWhileDue = "schedule changed while several times are due",
     ClockBackBehindNotice = "clock set back to before the last notification",
     CopiedMetLaterServer = "copied agent met a later server",

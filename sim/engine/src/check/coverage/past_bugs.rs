@@ -76,9 +76,23 @@ impl PastBugs {
         entry: &Stamped,
     ) -> Option<()> {
         match &entry.command {
-            Command::Claim(claims) => claims.iter().for_each(|it| self.on_claim(seen, before, it)),
+            Command::Claim(claims) => {
+                claims.iter().for_each(|it| self.on_claim(seen, before, it));
+                seen.note_if(
+                    RunBesideFound,
+                    before.found().any(|it| claims.iter().any(|new| new.job == it.job)),
+                );
+            }
             Command::PutJob { spec, .. } => on_save(seen, before, spec),
             Command::Place(placements) => {
+                for new in placements.iter().filter_map(|it| after.live_execution(it.execution)) {
+                    let old = before.live_execution(new.id);
+                    seen.note_if(LostRunStartsLate, old.is_none());
+                    seen.note_if(
+                        AwaitedNodeIsBack,
+                        old.is_some_and(|it| it.awaits_node()) && !new.awaits_node(),
+                    );
+                }
                 let runs = placements.iter().filter_map(|it| before.open_execution(it.execution));
                 for retry in runs.filter(|it| it.attempt > 1) {
                     seen.note_if(

@@ -177,6 +177,12 @@ impl Fleet {
                 None => self.lost.remove(&record.id),
             };
         }
+        // An execution of a deleted job is lost without a record.
+        let closed =
+            entry.model.actual.closed.iter().filter(|id| entry.model.unreported.contains(id));
+        self.lost.extend(
+            closed.filter_map(|id| Some((*id, slots_at(entry.before.open_execution(*id)?)?))),
+        );
         let state = entry.applied.state;
         let large = entry.started.iter().filter(|it| it.slots() > 1);
         self.slots.extend(large.map(|it| (it.id, it.slots())));

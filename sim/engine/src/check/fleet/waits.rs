@@ -149,7 +149,7 @@ fn needs_all(state: &State, job: &Job) -> bool {
 /// Returns whether nothing but slots keeps a waiting execution from starting on a node.
 fn may_start(state: &State, (record, job): (&Execution, &Job), node: &KnownNode) -> bool {
     let has_way = match record.node {
-        Some(_) => is_on(record, node) && record.course.in_turn.is_none(),
+        Some(_) => is_on(record, node) && record.course.in_turn.is_none() && !record.awaits_node(),
         None => {
             (is_for_one_node(job) || needs_all(state, job))
                 && job.spec.concurrency == Concurrency::Allow

@@ -40,7 +40,7 @@ pub(crate) struct Actual {
     /// The executions that it has created, changed or ended.
     pub(crate) records: BTreeMap<ExecutionId, Arc<Execution>>,
     /// The executions that are no longer open.
-    pub(super) closed: Vec<ExecutionId>,
+    pub(crate) closed: Vec<ExecutionId>,
 }
 
 impl Actual {

@@ -29,6 +29,7 @@ impl Model {
         let known = entry.id.map_or(WriteResult::Done, |id| self.writes.look(id));
         let copies = &self.decline(&entry.command);
         let mut context = EntryContext { index, stamp: self.last_stamp, slot: 0, copies, steps };
+        self.follow_absences(&context, &entry.command);
         let is_done = match known {
             WriteResult::Done => {
                 self.permits(entry.by.as_deref(), &entry.command)

@@ -76,6 +76,11 @@ impl Model {
     }
 
     pub(super) fn claim(&mut self, context: &mut EntryContext<'_>, claim: &Claim) -> bool {
+        let beside = self.jobs.get(&claim.job).and_then(|job| {
+            job.late_run.filter(|run| {
+                self.executions.has_open(*run) && !self.only_awaits_nodes(job, Some(*run))
+            })
+        });
         let Some(job) = self.jobs.get_mut(&claim.job) else { return false };
         if job.revision != claim.revision {
             return false;
@@ -91,7 +96,6 @@ impl Model {
                 }
                 let waits = matches!(claim.plan, Plan::Wait { .. });
                 if !waits && job.late.first().is_some_and(|late| late.first == claim.due) {
-                    let beside = job.late_run.filter(|run| self.executions.has_open(*run));
                     track = beside.map_or(Track::Late, Track::LateBeside);
                     if let Some(rest) = job.pass_late(span.count, claim.next) {
                         self.not_run(context, &claim.job, NotRun::by_change(rest));
@@ -156,8 +160,9 @@ impl Model {
         if outcome == Outcome::Waiting {
             self.executions.wait(first, job, (trigger, claim.due), context.stamp);
         } else {
+            let targets = self.nodes_of(first, targets);
             ids.extend(targets.iter().skip(1).map(|_| context.draw()));
-            let targets = ids.iter().zip(targets).map(|(id, target)| (*id, target.id));
+            let targets = ids.iter().zip(targets).map(|(id, target)| (*id, target));
             self.executions.open(job, (trigger, claim.due), context.stamp, targets);
             self.rules.begin_run(&job.spec, first);
         }

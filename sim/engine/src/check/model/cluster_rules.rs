@@ -33,6 +33,8 @@ const UNDER_WAY_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub(crate) struct ClusterRules {
     pub(crate) limits: BTreeMap<String, Limit>,
+    /// The runs that count beyond their ends, because a lost execution of theirs is live.
+    pub(super) kept: BTreeSet<ExecutionId>,
     pub(crate) teams: Teams,
     /// Present and past pauses.
     pub(crate) pauses: Vec<Pause>,
@@ -169,6 +171,9 @@ impl ClusterRules {
 
     /// The last execution of a run has ended.
     pub(crate) fn end_run(&mut self, run: ExecutionId) {
+        if self.kept.contains(&run) {
+            return;
+        }
         for limit in self.limits.values_mut() {
             limit.runs.remove(&run);
         }

@@ -68,6 +68,8 @@ pub(crate) struct ExpectedExecution {
     pub(crate) wants: Option<NodeId>,
     /// Whether the node of a lost execution has reported since that it still runs.
     pub(crate) is_found: bool,
+    /// The start that its node has reported since it was lost. The history gets it with the result.
+    late_start: Option<Wall>,
     /// Whether it is lost and deleted from the history, but still holds up its retry.
     pub(crate) is_awaited: bool,
     /// Whether another attempt that replaces it, or that it replaces, has succeeded.
@@ -484,6 +486,18 @@ impl ExpectedExecutions {
         }
     }
 
+    pub(super) fn note_start(&mut self, id: ExecutionId, at: Wall, stamp: Wall) {
+        if let Some(row) = self.all.get_mut(&id).filter(|row| row.outcome == Outcome::Lost) {
+            row.late_start.get_or_insert(at.max(row.not_before).min(stamp));
+        }
+    }
+
+    pub(super) fn start_late(&mut self, record: &Execution, stamp: Wall) {
+        if let Some(row) = self.all.get_mut(&record.id) {
+            (row.node, row.not_before) = (record.node.as_ref().map(|it| it.id), stamp);
+        }
+    }
+
     /// Returns the lost attempt before this one, if its node reports that it still runs.
     pub(crate) fn found_before(&self, row: &ExpectedExecution) -> Option<&ExpectedExecution> {
         let before = self.all.get(&row.cause.filter(|_| row.trigger == Trigger::Retry)?)?;
@@ -648,6 +662,7 @@ impl ExpectedExecutions {
             row.has_row = has_row;
             row.finished_at = Some(stamp);
             row.exit_code = result.exit_code;
+            row.started_at = row.started_at.or(row.late_start);
             row.reason.clone_from(&result.reason);
             if result.outcome == Outcome::Succeeded {
                 row.started_at = row.started_at.or(Some(stamp));
@@ -666,10 +681,11 @@ impl ExpectedExecutions {
             | Outcome::Lost
             | Outcome::Claimed
             | Outcome::Running
-            | Outcome::Skipped
             | Outcome::Missed
             | Outcome::Cancelled
             | Outcome::Waiting => group.failed += 1,
+            // A node that is left out does not fail its run.
+            Outcome::Skipped => {}
         }
         if group.open > 0 { None } else { self.groups.remove(&id) }
     }
@@ -740,6 +756,7 @@ fn blank_row(
         lost_first: None,
         wants: None,
         is_found: false,
+        late_start: None,
         is_awaited: false,
         is_spare: false,
         avoids: None,

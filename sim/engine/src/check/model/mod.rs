@@ -12,6 +12,7 @@
 //! | `steps` | the effects of an entry |
 //! | `apply` | applies an entry |
 //! | `actual`, `declined` | the choices and the executions that it takes from the product |
+//! | `absences` | lost executions that still run or start late; nodes that a run waits for |
 //! | `transactions` | many edits, all or none; renames; permissions |
 //! | `claims`, `run_lifecycle`, `dependencies` | starts and ends of runs, and workflows |
 //! | `child_runs`, `joins` | which runs of its parents a child job follows |
@@ -19,6 +20,7 @@
 //! | `access`, `history` | tokens, roles and expelled agents; the records that the history keeps |
 //! | `schedule`, `teams` | when a job is due; whose a name or a node is |
 
+pub(crate) mod absences;
 pub(crate) mod access;
 pub(crate) mod actual;
 mod apply;

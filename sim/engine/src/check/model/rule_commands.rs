@@ -123,7 +123,9 @@ impl Model {
         let started = self.executions.open_rows().filter(|row| {
             row.outcome != Outcome::Waiting || (row.attempt > 1 && self.level >= Level(10))
         });
-        let runs = started.filter(is_of).map(|row| row.group).collect();
+        let found = self.actual.before.found().flat_map(|it| self.shares_of(it));
+        let found = found.filter(|(_, spec)| is_under(&self.rules.teams, spec, label));
+        let runs = started.filter(is_of).map(|row| row.group).chain(found.map(|it| it.0)).collect();
         self.rules.limits.insert(label.to_owned(), Limit { max, runs });
     }
 

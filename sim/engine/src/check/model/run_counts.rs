@@ -70,7 +70,7 @@ impl RunCounts {
         if outcome == Outcome::Succeeded {
             self.succeeded += 1;
             self.last_success = Some(stamp);
-        } else {
+        } else if !matches!(outcome, Outcome::Skipped | Outcome::Missed) {
             self.failed += 1;
             self.last_error = Some(stamp);
         }
@@ -105,6 +105,9 @@ impl Days {
         let day = |at: Wall| at.as_secs().div_euclid(86_400);
         if let Some((_, failed)) = lost_at.and_then(|at| self.0.get_mut(&day(at))) {
             *failed = failed.saturating_sub(1);
+        }
+        if matches!(outcome, Outcome::Skipped | Outcome::Missed) {
+            return;
         }
         let (succeeded, failed) = self.0.entry(day(at)).or_default();
         *(if outcome == Outcome::Succeeded { succeeded } else { failed }) += 1;

@@ -118,8 +118,12 @@ impl Model {
             return StartDecision::Skipped(PAUSED);
         }
         if self.is_busy(name) {
+            let job = &self.jobs[name];
             match spec.concurrency {
                 Concurrency::Allow => {}
+                _ if self.found_of(job).next().is_none() && self.only_awaits_nodes(job, None) => {
+                    return StartDecision::Waits;
+                }
                 Concurrency::Forbid => return StartDecision::Skipped(FORBIDDEN),
                 Concurrency::Queue => return StartDecision::Waits,
                 Concurrency::Replace => {
@@ -140,7 +144,9 @@ impl Model {
     }
 
     fn is_busy(&self, name: &JobName) -> bool {
-        self.jobs.get(name).is_some_and(|job| self.executions.open_of(job).next().is_some())
+        self.jobs.get(name).is_some_and(|job| {
+            self.executions.open_of(job).next().is_some() || self.found_of(job).next().is_some()
+        })
     }
 
     fn replace(&mut self, context: &mut EntryContext<'_>, name: &JobName) {
@@ -148,6 +154,9 @@ impl Model {
         let earlier = self.executions.open_of(job).filter(|row| !row.is_step());
         let earlier: Vec<ExecutionId> = earlier.map(|row| row.id).collect();
         context.steps.push(Step::RuleEffect(RuleEffect::Replaced));
+        for id in self.found_of(job).map(|it| it.id).collect::<Vec<_>>() {
+            self.executions.cancel(id, "replaces it");
+        }
         for id in earlier {
             self.cancel_row(context, id, "replaces it");
         }
@@ -163,6 +172,12 @@ impl Model {
         let copy = state.open_execution(row.id).filter(|_| self.is_copied(row.id));
         if self.executions.found_before(row).is_some()
             || copy.is_some_and(|it| state.found_before(it).is_some())
+        {
+            return Some(Blocker::Busy);
+        }
+        let run = copy.map_or(row.group, |it| it.run());
+        if job.spec.concurrency != Concurrency::Allow
+            && self.found_of(job).any(|it| it.run() != run || copy.is_some())
         {
             return Some(Blocker::Busy);
         }
@@ -233,10 +248,9 @@ impl Model {
         if placement.begins.is_some() {
             return self.executions.begin_steps(row, job, (context.index, context.stamp));
         }
-        let new: Vec<ExecutionId> =
-            placement.targets.iter().skip(1).map(|_| context.draw()).collect();
+        let nodes = self.nodes_of(row.group, &placement.targets);
+        let new: Vec<ExecutionId> = nodes.iter().skip(1).map(|_| context.draw()).collect();
         let ids = std::iter::once(row.id).chain(new.iter().copied());
-        let nodes = placement.targets.iter().map(|target| target.id);
         self.executions.place(&row, ids.zip(nodes), (context.index, context.stamp));
         context.steps.extend(new.into_iter().map(Step::Opened));
         let placed = Placed { row, spec, targets: placement.targets.clone() };
@@ -281,7 +295,15 @@ impl Model {
             self.cancel_row(context, id, reason);
             return true;
         }
-        false
+        if !self.unreported.contains(&id) {
+            return false;
+        }
+        self.executions.cancel(id, reason);
+        let retry = self.executions.all_waiting().find(|it| it.attempt > 1 && it.cause == Some(id));
+        if let Some(retry) = retry.map(|it| it.id) {
+            self.cancel_row(context, retry, reason);
+        }
+        true
     }
 
     /// An execution with a node ends when the node reports it. Any other ends at once.
@@ -312,7 +334,9 @@ impl Model {
         id: ExecutionId,
         result: &RunResult,
     ) {
-        let is_end = matches!(result.outcome, Outcome::Succeeded | Outcome::Failed | Outcome::Lost);
+        let is_end = matches!(result.outcome, Outcome::Succeeded | Outcome::Failed | Outcome::Lost)
+// The ledger checks that one that is missed or skipped has not started.
+|| (!result.outcome.is_open() && self.actual.refusal().is_none());
         let Some(row) =
             self.executions.get(id).filter(|_| is_end && id.claim < context.index).cloned()
         else {

@@ -26,6 +26,8 @@ use super::zone_rules::RulesInEffect;
 pub(crate) struct Model {
     pub(crate) jobs: BTreeMap<JobName, Job>,
     pub(crate) executions: ExpectedExecutions,
+    /// The executions that a leader has given up, and whose nodes have not reported their ends.
+    pub(crate) unreported: BTreeSet<ExecutionId>,
     pub(crate) zone: String,
     pub(crate) zone_rules: RulesInEffect,
     pub(crate) last_stamp: Wall,

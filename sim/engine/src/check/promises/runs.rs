@@ -11,6 +11,7 @@ use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
+use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
@@ -19,6 +20,7 @@ use cronclave_core::time::Mono;
 use super::{ended, suits};
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::known_failures::KnownFailure::{self, *};
+use crate::check::model::absences::ABSENCES;
 use crate::check::nodes::availability::Availability;
 use crate::check::runs::targets::Wants;
 use crate::check::violations::{Count, Judge, Verdict};
@@ -146,14 +148,15 @@ impl Case<'_> {
         let record = self.before.open_execution(id).or(self.runs.ended.get(&id))?;
         let is_back = *self.runs.live.get(&id)?
             || self.nodes.is_surely_there(self.judge.at, record.node.as_ref()?.id);
-        (record.outcome != Outcome::Lost || is_back).then(|| Arc::clone(record))
+        (record.outcome != Outcome::Lost || (is_back && self.before.level() >= ABSENCES))
+            .then(|| Arc::clone(record))
     }
 
     /// A live process can be cancelled.
     fn on_cancel(&mut self, id: ExecutionId) {
         let Some(record) = self.reachable(id) else { return };
-        let known = (record.outcome == Outcome::Lost).then_some(LostRunCannotBeCancelled);
-        self.never(!record.outcome.is_open(), &record, "still runs, but counts as ended", known);
+        let is_refused = self.before.cancellable(id).is_none();
+        self.never(is_refused, &record, "still runs, but counts as ended", None);
     }
 
     /// A run for an old time cancels no run for a later one.
@@ -239,13 +242,9 @@ impl Case<'_> {
         }
         if job.spec.concurrency != Concurrency::Allow {
             let live = self.runs.live.keys().filter_map(|id| self.reachable(*id));
-            let own = live.filter(|it| (it.job_created, &it.job) == (job.created, &record.job));
-            let other = own.min_by_key(|it| it.outcome == Outcome::Lost);
-            let known = other
-                .iter()
-                .any(|it| it.outcome == Outcome::Lost)
-                .then_some(RunStartsBesideLostRun);
-            self.never(other.is_some(), record, "begins beside a live process of its job", known);
+            let mut own = live.filter(|it| (it.job_created, &it.job) == (job.created, &record.job));
+            let other = own.next();
+            self.never(other.is_some(), record, "begins beside a live process of its job", None);
         }
         if record.node.is_some() && Wants::of(&job.spec).is_some_and(|it| it.most.is_none()) {
             self.on_run_for_all(record, &job.spec);
@@ -295,7 +294,8 @@ impl Case<'_> {
         }
     }
 
-    /// A run for all nodes has a record for each one that is there, or only briefly away.
+    /// A run for all nodes has a record for each one that is there, or only briefly away. It names
+    /// those that are gone, and waits for none that has left.
     fn on_run_for_all(&mut self, record: &Execution, spec: &JobSpec) {
         let (after, nodes, at) = (self.after, self.nodes, self.judge.at);
         let state = after.state;
@@ -305,21 +305,30 @@ impl Case<'_> {
             return;
         }
         let own = state.job(&record.job).into_iter().flat_map(|job| state.open_of(job));
-        let own: Vec<_> =
-            own.filter(|it| it.group == record.group).flat_map(|it| &it.node).collect();
+        let own: Vec<_> = own.filter(|it| it.group == record.group).collect();
+        let mut awaited = own.iter().filter(|it| it.awaits_node()).flat_map(|it| &it.node);
+        let has_left = awaited.any(|it| {
+            state.known_node(&it.name).is_none_or(|it| {
+                it.profile.has_left || it.gone_since.is_some() || it.drain.is_some()
+            })
+        });
+        self.never(has_left, record, "waits for a node that has left", None);
+        let is_crowded = 2 * state.open_count() >= limit(Limit::OpenPerJob, usize::MAX) - 1;
+        let own: Vec<_> = own.iter().flat_map(|it| &it.node).collect();
         for node in state.known_nodes().filter(|it| own.iter().all(|on| on.name != it.profile.name))
         {
             let id = node.profile.id;
-            let is_expected = node.gone_since.is_none()
-                && nodes.was_up_within(at, id, BRIEFLY)
-                && suits(state, nodes, node, spec);
+            let is_brief = node.gone_since.is_none() && nodes.was_up_within(at, id, BRIEFLY);
+            let is_named = record.left_out().any(|name| *name == node.profile.name);
+            let is_expected =
+                suits(state, nodes, node, spec) && (!is_named || (is_brief && !is_crowded));
             let is_away =
                 !(nodes.is_surely_there(at, id) && nodes.has_steady_leader(at, after.term));
             self.never(
-                is_expected,
+                is_expected && (!is_away || state.level() >= ABSENCES),
                 record,
                 "leaves out a node without a record",
-                is_away.then_some(AbsentNodeIsLeftOut),
+                None,
             );
         }
     }

@@ -245,8 +245,14 @@ impl<'a> Promise<'a> {
                 self.refuse(Reject::JobIsPaused, self.is_paused());
                 self.refuse(
                     Reject::RunIsActive,
-                    forbids && open().any(|it| it.backfill().is_none()),
+                    forbids
+                        && open().any(|it| it.backfill().is_none())
+                        && !open().any(|it| it.awaits_node()),
                 );
+                let is_beside_absence = job.is_some_and(|job| {
+                    self.state.live_of(job).any(|it| it.course.absence.is_some())
+                });
+                self.may_refuse(Reject::RunIsActive, forbids && is_beside_absence);
                 let mut rounds = open().filter_map(|it| it.course.workflow.as_ref());
                 self.may_refuse(
                     Reject::RunIsActive,
@@ -311,7 +317,7 @@ impl<'a> Promise<'a> {
         let open = || job.into_iter().flat_map(|job| state.open_of(job));
         self.refuse(STALE, job.is_some_and(|job| job.revision != mark.revision));
         self.refuse(Reject::RunIsActive, open().any(|it| Some(it.time()) == mark.request.time));
-        self.may_refuse(Reject::RunIsActive, state.open().any(|it| it.job == *name));
+        self.may_refuse(Reject::RunIsActive, state.live().any(|it| it.job == *name));
         self.may_refuse(Reject::Changed, state.applied() > Some(mark.read_at));
         self.then("the history has the mark", |after, _| {
             after.created().any(|it| {
@@ -479,14 +485,16 @@ impl<'a> Promise<'a> {
     }
 
     fn cancel(&mut self, id: ExecutionId) {
-        let record = self.state.open_execution(id);
+        let record = self.state.cancellable(id);
         self.rank = Rank::Operator;
         self.job = record.and_then(|it| self.state.job(&it.job)).map(Arc::as_ref);
         self.refuse(Reject::Ended, record.is_none());
         self.may_refuse(Reject::ExecutionNotFound, Some(id.claim) > self.state.applied());
         self.then("the execution is cancelled", move |after, _| {
             after
-                .find(id)
+                .state
+                .cancellable(id)
+                .or(after.find(id))
                 .is_some_and(|it| it.outcome == Outcome::Cancelled || it.course.cancelled.is_some())
         });
     }

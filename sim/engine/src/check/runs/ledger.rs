@@ -6,6 +6,7 @@
 //!   none left out, none invented. Late times are claimed in an order of their own, and one of them
 //!   runs only when the previous one has ended. Times that a change of the job makes void leave a
 //!   record in the history.
+//! - An execution does not start after its end is recorded, unless that end is `lost`.
 //! - A retry does not start while the previous attempt runs on the same node.
 //! - An execution is given up as lost only if a fault has affected its node.
 //! - No node reports the end of an execution while its process runs there.
@@ -20,6 +21,7 @@ use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::time::{Mono, Wall};
 
+use crate::check::model::absences::ABSENCES;
 use crate::check::model::job::Served;
 use crate::check::model::schedule::{Next, Schedule};
 use crate::check::model::state::Model;
@@ -180,6 +182,10 @@ impl Ledger {
                 && start.wall + setup.early_max >= row.not_before
         });
         self.count.check(judge, fits, || format!("{start:?} differs from its claim {row:?}"));
+        let end = row.filter(|row| !row.outcome.is_open() && row.outcome != Outcome::Lost);
+        self.count.check(judge, end.is_none() || model.level < ABSENCES, || {
+            format!("{id} starts after its end was recorded: {end:?}")
+        });
         let before = row.filter(|row| row.trigger == Trigger::Retry).and_then(|row| row.cause);
         let beside = before.filter(|before| self.goes_on(*before, start, availability));
         self.count.check(judge, beside.is_none(), || {

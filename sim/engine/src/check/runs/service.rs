@@ -5,12 +5,13 @@
 //! stays on the list for longer than its bound is a violation. It knows no rule of the scheduler
 //! beyond what the reference model says may start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
 use cronclave_core::id::{ExecutionId, JobName, NodeId};
 use cronclave_core::jobs::execution::Outcome;
+use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::time::{Mono, Wall};
 
 use super::job_rules::{JobRules, PLACED_MAX};
@@ -52,6 +53,10 @@ pub(crate) enum Duty {
     Record(ExecutionId),
     /// The node of an open execution does not run.
     GiveUp(ExecutionId),
+    /// The process of a lost execution runs on a node that is well.
+    List(ExecutionId),
+    /// An execution is lost without a process, or waits for its node, and that node is well.
+    Settle(ExecutionId),
 }
 
 impl Duty {
@@ -60,7 +65,11 @@ impl Duty {
         let election = Duration::from_secs(1) * in_service.slowness;
         election
             + match self {
-                Self::Claim(..) | Self::Start(_) | Self::Record(_) => BOOKED_MAX,
+                Self::Claim(..)
+                | Self::Start(_)
+                | Self::Record(_)
+                | Self::List(_)
+                | Self::Settle(_) => BOOKED_MAX,
                 Self::Place(_) | Self::Recover(_) => PLACED_MAX,
                 // A new leader waits again.
                 Self::GiveUp(_) => in_service.lost_after * 2 + PLACED_MAX,
@@ -75,6 +84,8 @@ impl fmt::Display for Duty {
             Self::Place(id) | Self::Recover(id) => write!(f, "{id} may start, but gets no node"),
             Self::Start(id) => write!(f, "{id} is claimed, but does not start"),
             Self::Record(id) => write!(f, "{id} has ended, but has no result"),
+            Self::List(id) => write!(f, "{id} runs, but is not listed"),
+            Self::Settle(id) => write!(f, "{id} neither starts nor ends on a node that is back"),
             Self::GiveUp(id) => write!(f, "{id} stays open on a node that is down"),
         }
     }
@@ -170,7 +181,52 @@ pub(crate) fn duties(
         let is_after_loss = model.executions.get(id).is_some_and(|row| row.lost_first.is_some());
         if is_after_loss { Duty::Recover(id) } else { Duty::Place(id) }
     });
-    claims.chain(executions).chain(placements).collect()
+    claims
+        .chain(executions)
+        .chain(placements)
+        .chain(after_absence(model, ledger, is_well))
+        .collect()
+}
+
+/// Returns what users wait for on nodes that are back.
+fn after_absence(model: &Model, ledger: &Ledger, is_well: impl Fn(NodeId) -> bool) -> Vec<Duty> {
+    let state = &model.actual.after;
+    let awaited = state.assigned().filter(|it| it.awaits_node()).map(|it| it.id);
+    let rows = model.unreported.iter().copied().chain(awaited);
+    let rows =
+        rows.filter_map(|id| model.executions.get(id)).filter(|row| row.node.is_some_and(&is_well));
+    // Of the executions of a job that have not started on a node, the oldest goes first.
+    let mut lines = BTreeSet::new();
+    let mut rows: Vec<_> = rows.collect();
+    rows.sort_by_key(|row| row.id);
+    let duties = rows.into_iter().filter_map(|row| {
+        let id = row.id;
+        if ledger.starts.contains_key(&id) {
+            return match ledger.ends.contains_key(&id) {
+                true => Some(Duty::Record(id)),
+                false => state.live_execution(id).is_none().then_some(Duty::List(id)),
+            };
+        }
+        let may_wait = model.job_of(row).is_some_and(|job| {
+            let is_slot_free = state
+                .known_nodes()
+                .all(|it| Some(it.profile.id) != row.node || it.profile.max_runs.is_none());
+            let is_lost = row.outcome == Outcome::Lost;
+            let is_alone = job.spec.concurrency != Concurrency::Allow
+                || job.spec.is_workflow()
+                || job.spec.rules().at_once.is_some();
+            let mut others =
+                state.live().filter(|it| it.job == row.job && it.id != id && !it.awaits_node());
+            model.rules.is_paused(&job.spec)
+                || others.any(|it| it.course.absence.is_some() || (is_lost && is_alone))
+                || (is_lost
+                    && (model.rules.is_limited(&job.spec)
+                        || model.has_quota(&row.job)
+                        || !is_slot_free))
+        });
+        (lines.insert((&row.job, row.node)) && !may_wait).then_some(Duty::Settle(id))
+    });
+    duties.collect()
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
+use crate::check::model::absences::ABSENCES;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{Decision, Placed};
 use crate::check::nodes::availability::Availability;
@@ -142,7 +143,11 @@ impl Targets {
         };
         let there = context.availability.surely_there(context.at);
         let known = there.filter(|(_, node)| {
-            wants.can_have(context.model, node) && state.node(&node.name).is_some()
+            // A node that is gone delays no run. The checker `runs` sees that it is named.
+            let known = state.known_node(&node.name);
+            let is_expected = state.level() < ABSENCES
+                || known.is_some_and(|it| it.gone_since.is_none() && !it.profile.has_left);
+            wants.can_have(context.model, node) && state.node(&node.name).is_some() && is_expected
         });
         let least = known.count().min(wants.most.unwrap_or(usize::MAX));
         self.count.check(judge, targets.len() >= least, || {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::dispatch::leader::{Leader, NodeView};
+use cronclave_core::dispatch::message::Message;
 use cronclave_core::dispatch::report::result::Verdict;
 use cronclave_core::dispatch::report::{Options, Reporter};
 use cronclave_core::history::change::Change;
@@ -210,12 +211,6 @@ impl Bench {
                     self.know(CancelledWorkflowHasOtherVerdict, is_cancelled && is_mixed);
                     self.know(WorkflowHidesLostStep, record.outcome == Outcome::Lost);
                 }
-                let has_room =
-                    self.state.known_nodes().all(|it| it.profile.max_runs == Some(SPARE));
-                self.know(
-                    LateRetryFailsBesideFreeSlots,
-                    has_room && record.attempt > 1 && record.reason.contains("slot"),
-                );
                 self.history.insert(record.id, record);
             }
         }
@@ -330,6 +325,17 @@ impl Bench {
             self.processes.insert(order.spec.execution, (node, end, outcome));
             self.facts.insert((self.now, fact));
             self.apply(Command::Started { execution: order.spec.execution, at: now.wall });
+        }
+        for (_, message) in step.messages {
+            let Message::Inquire { execution, .. } = message else { continue };
+            // Only a plain job can start late after the end of its run, so no node says "never".
+            self.apply(match self.processes.contains_key(&execution) {
+                true => Command::Started { execution, at: now.wall },
+                false => Command::Finished {
+                    execution,
+                    result: RunResult::new(Outcome::Lost, "exit".into()),
+                },
+            });
         }
         for (node, execution, _) in step.cancels {
             self.processes.insert(execution, (node, self.now + TICK, Outcome::Failed));

@@ -435,8 +435,9 @@ impl Lead {
                 }
                 let since = Now { mono: context.now.mono + self.skipped, wall };
                 let (term, patience) = (leading.term, self.config.patience);
-                let leader =
+                let mut leader =
                     Leader::new(term, since, self.booted, patience, self.rng.random::<u64>());
+                leader.inherit(context.state);
                 leading.stage = Fresh::Yes(Box::new(leader));
                 self.event(Event::LeadershipWon(term));
                 self.hear_reports();

@@ -11,7 +11,7 @@ use super::proposals::Own;
 use super::{Context, Fresh, Lead, LeadEffect, Leading, Look};
 use crate::dispatch::leader::NodeView;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
-use crate::id::{NodeId, SessionId};
+use crate::id::{ExecutionId, NodeId, SessionId};
 use crate::jobs::execution::Outcome;
 use crate::jobs::nodes::NodeNews;
 use crate::jobs::teams::Teams;
@@ -67,8 +67,8 @@ fn list(peers: &Peers, state: &State) -> Vec<NodeView> {
     let others = peers.all().map(|(_, peer)| peer);
     let others = others.filter(|peer| peer.hello.cluster == me.cluster);
     let others = others.filter(|peer| same_region(&peer.hello.tags));
-    // A node whose disk hangs can neither start nor report an execution. It counts as unreachable,
-    // so that its executions become lost, and do not hold their jobs up for ever.
+    // A node whose disk hangs can neither start an execution nor report a result. It counts as
+    // unreachable, so that what no longer runs there becomes lost, and does not hold up its job.
     let others = others.map(|peer| {
         let is_stalled = peers.reported_ailment(peer.hello.id) == Some(Ailment::DiskStalled);
         view(&peer.hello, peer.team.as_deref(), if is_stalled { None } else { peer.session })
@@ -111,7 +111,7 @@ impl Lead {
         let end_pauses = leader.end_pauses(now, state, &mut step);
         let pass = leader.continue_pass(now, state, &step);
         if !step.placements.is_empty() {
-            let row_of = |placement: &Placement| state.open_execution(placement.execution);
+            let row_of = |placement: &Placement| state.cancellable(placement.execution);
             step.placements.retain(|placement| {
                 row_of(placement).is_some_and(|record| !pending.is_changing(&record.job))
             });
@@ -144,6 +144,9 @@ impl Lead {
         }
         for (to, order) in step.orders {
             self.send_dispatch(to, Dispatch::Order(order));
+        }
+        for (to, message) in step.messages {
+            self.send_dispatch(to, message);
         }
         let term = context.raft().term;
         for (to, execution, reason) in step.cancels {
@@ -190,6 +193,7 @@ impl Lead {
         let (has_ended, bytes) = match &report.progress {
             Progress::Finished(result) => (true, weight_of(result)),
             Progress::Started(_) => (false, 0),
+            Progress::Unstarted => return self.on_unstarted(context, from, execution),
         };
         if !self.is_fresh() {
             return;
@@ -203,16 +207,25 @@ impl Lead {
         if has_ended && !self.has_room(context, bytes) {
             return;
         }
-        // Its node was away when it was cancelled. This is repeated with each report of its start.
-        if let Some(reason) = context.state.cancel_of_lost(execution).filter(|_| !has_ended)
+        let live = context.state.live_execution(execution);
+        let mut cancelled = context.state.cancel_of_lost(execution);
+        if !has_ended
+            && context.state.awaits_end(execution)
+            && context.peers.reported_ailment(from) == Some(Ailment::DiskStalled)
+            && let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading
+        {
+            leader.on_heard(context.now.mono + self.skipped, execution);
+            cancelled = cancelled.or(live.and_then(|it| it.course.cancelled.as_ref()));
+        }
+        // Its node did not count as reachable. This is repeated with each report of its start.
+        if let Some(reason) = cancelled.filter(|_| !has_ended)
             && context.peers.get(from).is_none_or(|peer| peer.hello.level >= Level::RULES)
         {
             let (term, reason) = (context.raft().term, reason.clone());
             self.send_dispatch(from, Dispatch::Cancel { term, execution, reason });
         }
         // Nodes repeat all starts every few seconds.
-        let open = context.state.open_execution(execution);
-        if !has_ended && open.is_some_and(|record| record.outcome == Outcome::Running) {
+        if !has_ended && live.is_some_and(|record| record.outcome == Outcome::Running) {
             return;
         }
         let nodes = self.nodes.of(context);
@@ -228,6 +241,21 @@ impl Lead {
         if let Some(command) = command {
             let ack = has_ended.then_some(from);
             self.propose_own(wall, command, Own::Report { execution, ack, bytes });
+        }
+    }
+
+    /// A node has answered that an execution is not in its journal.
+    fn on_unstarted(&mut self, context: &Context<'_>, from: NodeId, execution: ExecutionId) {
+        let Some(Leading { stage: Fresh::Yes(leader), look, .. }) = &mut self.leading else {
+            return;
+        };
+        *look = Look::Jobs.max(*look);
+        if let Some(result) = leader.on_unstarted(context.state, execution) {
+            self.on_report(
+                context,
+                from,
+                Report { execution, progress: Progress::Finished(result) },
+            );
         }
     }
 

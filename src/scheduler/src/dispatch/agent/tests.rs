@@ -264,3 +264,29 @@ fn order_for_more_slots_than_the_node_has_fails_without_a_start() {
     let Fact::Ended { result, .. } = persisted(&mut agent) else { panic!("it has not ended") };
     assert!(result.reason.ends_with("max-runs is 1"), "{result:?}");
 }
+
+#[test]
+fn withdrawn_execution_does_not_start_after_a_restart() {
+    let mut agent = Agent::default();
+    agent.on_withdrawal(Wall::from_secs(61), Term(3), ID, failed("too late".into()));
+    let facts = drain(&mut agent).into_iter().map(|effect| {
+        let Effect::Persist(fact) = effect else { panic!("before the sync: {effect:?}") };
+        fact
+    });
+    let mut agent = Agent::recover(Checkpoint::default(), facts);
+    agent.on_order(Wall::from_secs(62), order(3));
+    let progress = Progress::Finished(failed("too late".into()));
+    assert_eq!(drain(&mut agent), [Effect::Report(Report { execution: ID, progress })]);
+}
+
+#[test]
+fn order_that_has_waited_long_for_the_disk_starts_only_if_it_is_repeated() {
+    let mut agent = Agent::default();
+    agent.on_order(Wall::from_secs(61), order(3));
+    let fact = persisted(&mut agent);
+    (1..=SYNC_ROUNDS_MAX).for_each(|round| agent.on_timeout(Mono::ZERO + REPORT_EVERY * round));
+    agent.on_persisted(fact);
+    assert!(matches!(drain(&mut agent)[..], [Effect::Refused { .. }]));
+    started(&mut agent);
+    assert!(matches!(drain(&mut agent)[..], [Effect::Launch(_)]));
+}

@@ -169,6 +169,7 @@ impl Leader {
         if job.spec.disabled || job.next.is_none_or(|due| due > now.wall) {
             return Some(claims);
         }
+        let nodes = &*self.settled(state, nodes);
         let is_settled = now.mono >= self.booted + self.patience.settle;
         if state.level() < Level::LATE {
             return self.claim_each_before_change(now, state, job, nodes).filter(|_| is_settled);

@@ -27,6 +27,7 @@ impl Leader {
         let node = record.node.as_ref().filter(|_| record.outcome == Outcome::Claimed)?;
         let result = match &report.progress {
             Progress::Finished(result) if result.outcome == Outcome::Failed => result,
+            Progress::Unstarted => return None,
             Progress::Finished(_) | Progress::Started(_) => {
                 self.failed_starts.remove(&node.id);
                 return None;
@@ -36,6 +37,7 @@ impl Leader {
         let session = nodes.iter().find(|it| it.id == node.id)?.session;
         if self.sent.get(&record.id).map(|(to, _)| *to) != session
             || self.reporting.contains(&(record.id, false))
+            || self.absences.is_withdrawn(record.id)
             || result.exit_code.is_some()
             || record.course.cancelled.is_some()
             || result.reason.starts_with(NODE_STOPPED)

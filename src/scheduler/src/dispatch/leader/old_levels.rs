@@ -147,6 +147,11 @@ pub(super) fn can_cancel(node: &NodeView) -> bool {
     node.level >= Level::RULES
 }
 
+/// Returns whether a node can say that it has not started an execution, and never will.
+pub(super) fn can_withdraw(node: &NodeView) -> bool {
+    node.level >= Level::ABSENCES
+}
+
 /// Checks that a node would not use the reference to a secret instead of the secret.
 pub(super) fn check_secrets(node: &NodeView, of: &BTreeMap<String, String>) -> Result<(), String> {
     let has_secrets = || of.values().any(|text| names(text).next().is_some());

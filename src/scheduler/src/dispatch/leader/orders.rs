@@ -10,17 +10,19 @@ use super::{
     Leader, NodeView, ORDER_REPEAT, ORDERS_MAX, Step, confinement, old_levels, pause_after_scan,
     wake_at,
 };
+use crate::dispatch::agent::lost;
 use crate::dispatch::launch::LaunchSpec;
-use crate::dispatch::message::Order;
+use crate::dispatch::message::{Message, Order};
 use crate::dispatch::run_context;
 use crate::dispatch::trace::TraceId;
 use crate::id::{ExecutionId, NodeId, SessionId};
-use crate::jobs::execution::{Execution, Outcome, Phase, Target};
+use crate::jobs::absence::Absence;
+use crate::jobs::execution::{Execution, Outcome, Phase, RunResult, Target};
 use crate::jobs::job::Job;
 use crate::jobs::options::Keeps;
 use crate::planted::stress::{Limit, Rare, is_provoked, limit, spend};
 use crate::state::State;
-use crate::state::admission::{AdmissionView, Hold};
+use crate::state::admission::{AdmissionView, Hold, Reason};
 use crate::time::{Mono, Now};
 
 /// Maximum number of bytes of the secrets of one execution. Its order has to fit into one frame.
@@ -54,6 +56,18 @@ struct Pass<'a> {
 }
 
 impl Leader {
+    /// Notes the state in which the leader begins. Earlier ones may have ordered its executions.
+    #[doc(hidden)]
+    pub fn inherit(&mut self, state: &State) {
+        self.inherited = state.applied();
+    }
+
+    /// A node with a stalled disk has reported that an execution runs, so that one is not lost.
+    #[doc(hidden)]
+    pub fn on_heard(&mut self, now: Mono, execution: ExecutionId) {
+        self.heard.insert(execution, now);
+    }
+
     pub(super) fn order_open(
         &mut self,
         now: Now,
@@ -71,7 +85,7 @@ impl Leader {
             return self.order_all(now, state, pass, step);
         }
         wake_at(step, self.order_scan.all_at);
-        let placed = placed.iter().filter_map(|id| state.open_execution(*id));
+        let placed = placed.iter().filter_map(|id| state.live_execution(*id));
         let placed = placed.filter(|execution| execution.outcome == Outcome::Claimed);
         for execution in placed {
             self.look_at(now, state, execution, pass, step);
@@ -87,18 +101,16 @@ impl Leader {
 
     /// Looks at all executions with a node, and counts anew those that have not started.
     fn order_all(&mut self, now: Now, state: &State, pass: &mut Pass<'_>, step: &mut Step) {
-        let is_claimed = |id: &ExecutionId| {
-            state.open_execution(*id).is_some_and(|it| it.outcome == Outcome::Claimed)
-        };
-        self.sent.retain(|id, _| is_claimed(id));
-        self.cancelled.retain(|id, _| state.open_execution(*id).is_some());
+        self.sent.retain(|id, _| state.live_execution(*id).is_some());
+        self.cancelled.retain(|id, _| state.live_execution(*id).is_some());
+        self.heard.retain(|_, at| now.mono < *at + self.patience.lost_after);
         let (mut looks, mut backlog) = (0, Backlog::default());
-        for execution in state.assigned() {
+        for execution in state.assigned().chain(state.found()) {
             if is_full(step) {
                 return wake_at(step, now.mono);
             }
             looks += 1;
-            self.order_scan.newest = execution.id;
+            self.order_scan.newest = self.order_scan.newest.max(execution.id);
             self.look_at(now, state, execution, pass, step);
             if execution.outcome == Outcome::Claimed && self.sent.contains_key(&execution.id) {
                 backlog.add(state, execution);
@@ -119,7 +131,9 @@ impl Leader {
         debug_assert!(execution.outcome.is_open());
         spend(1);
         let Some(target) = &execution.node else { return };
-        if execution.course.cancelled.is_none() && pass.view.awaits_turn(execution) {
+        if execution.awaits_node()
+            || (execution.course.cancelled.is_none() && pass.view.awaits_turn(execution))
+        {
             return;
         }
         match pass.sessions.get(&target.id) {
@@ -127,6 +141,16 @@ impl Leader {
                 if old_levels::can_cancel(node) && execution.course.cancelled.is_some() =>
             {
                 self.end_cancelled(now, execution, target, step);
+            }
+            // In a new session, the node may be back with an older disk that lacks the execution.
+            Some(&(session, node)) if execution.outcome == Outcome::Running => {
+                let known = self.sent.insert(execution.id, (session, now.mono));
+                if known.is_none_or(|(to, _)| to != session) && old_levels::can_withdraw(node) {
+                    step.messages.push((
+                        node.id,
+                        Message::Inquire { term: self.term, execution: execution.id },
+                    ));
+                }
             }
             Some(&session) => self.order(now, state, execution, session, step),
             None => self.consider_lost(now, execution, target, pass.nodes, step),
@@ -143,7 +167,7 @@ impl Leader {
     ) {
         debug_assert_eq!(execution.node.as_ref().map(|it| it.id), Some(node.id));
         // One whose failure is proposed must not start, even if it has got its slots meanwhile.
-        if execution.outcome != Outcome::Claimed || self.reporting.contains(&(execution.id, true)) {
+        if self.reporting.contains(&(execution.id, true)) {
             return;
         }
         if let Some(&(to, at)) = self.sent.get(&execution.id)
@@ -159,8 +183,13 @@ impl Leader {
             return;
         }
         let Some(job) = state.job_of(execution) else {
-            self.give_up(execution.id, "its job was deleted before it started", step);
-            return;
+            let result = match execution.course.step {
+                Some(_) => {
+                    RunResult::new(Outcome::Failed, "its run ended before it started".into())
+                }
+                None => lost("its job was deleted before it started"),
+            };
+            return self.refuse(now, (node, execution), result, step);
         };
         // Without that wait it may have started already, so only its node can fail it.
         if execution.phase() == Phase::WaitingForSlots {
@@ -179,7 +208,27 @@ impl Leader {
                 let slots = execution.course.slots;
                 step.orders.push((node.id, Order { term: self.term, spec, slots }));
             }
-            Err(reason) => self.fail(execution.id, reason, step),
+            Err(reason) => {
+                self.refuse(now, (node, execution), RunResult::new(Outcome::Failed, reason), step)
+            }
+        }
+    }
+
+    /// Ends an execution that must not start. If its order may be on its node, that has to do it.
+    fn refuse(
+        &mut self,
+        now: Now,
+        (node, execution): (&NodeView, &Execution),
+        result: RunResult,
+        step: &mut Step,
+    ) {
+        let id = execution.id;
+        let may_be_ordered = Some(id.claim) <= self.inherited
+            || self.sent.contains_key(&id)
+            || execution.course.absence == Some(Absence::Silent);
+        match may_be_ordered && old_levels::can_withdraw(node) {
+            true => self.withdraw(now, (node, id), result, step),
+            false => self.end(id, result, step),
         }
     }
 
@@ -253,16 +302,17 @@ impl Leader {
             return self.give_up(execution.id, reason, step);
         }
         let since = *self.silent_since.entry(target.id).or_insert(now.mono);
-        let end = since + self.patience.lost_after;
+        let heard = self.heard.get(&execution.id).map_or(since, |at| since.max(*at));
+        let end = heard + self.patience.lost_after;
         if now.mono < end {
             wake_at(step, end);
             return;
         }
-        let secs = self.patience.lost_after.as_secs();
-        self.give_up(execution.id, &format!("its node did not answer for {secs} s"), step);
+        self.give_up(execution.id, &Reason::Silence(self.patience.lost_after).to_string(), step);
     }
 }
 
 fn is_full(step: &Step) -> bool {
-    step.orders.len().max(step.lost.len()) >= limit(Limit::Orders, ORDERS_MAX)
+    step.orders.len().max(step.lost.len()).max(step.messages.len())
+        >= limit(Limit::Orders, ORDERS_MAX)
 }

@@ -309,7 +309,11 @@ impl Leader {
     ) {
         debug_assert_eq!(record.phase(), Phase::WaitingForSlots);
         let deadline = self.deadline_of(state, job, record);
-        if record.course.in_turn.is_none() && deadline.has_passed(now, step) {
+        let cannot_start = || {
+            deadline.forbids_start(now.wall)
+                || AdmissionView::new(state, now.wall).slots_hold(record).is_some()
+        };
+        if record.course.in_turn.is_none() && deadline.has_passed(now, step) && cannot_start() {
             let node = record.node.as_ref().map(|node| node.name.clone());
             self.fail(record.id, deadline.reason(&Hold::Slots { node }), step);
         }
@@ -540,7 +544,7 @@ fn no_node(job: &Job, record: &Execution, nodes: &[NodeView]) -> String {
 }
 
 /// Returns whether another run waits for a limit for which the run of this execution counts.
-fn holds_up_others(state: &State, job: &Job, record: &Execution) -> bool {
+pub(super) fn holds_up_others(state: &State, job: &Job, record: &Execution) -> bool {
     let limits = state.limits();
     let waits_for_it = |other: &Arc<Execution>| {
         let of_other = state.job_of(other).filter(|_| other.group != record.group);

@@ -1,3 +1,4 @@
+mod absences;
 mod away;
 mod clock;
 mod orders;

@@ -1,7 +1,7 @@
 //! A leader whose node has just started waits for the other nodes to find it.
 //!
-//! Nodes that have lost all servers look for them only every few seconds. A run for all matching
-//! nodes would leave them out, and nothing would show that.
+//! Nodes that have lost all servers look for them only every few seconds. A run for a number of
+//! nodes would get too few, and one for all matching nodes would be late on some.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use super::{Leader, NodeView, matching};
 use crate::id::NodeName;
 use crate::jobs::job::JobSpec;
 use crate::state::State;
+use crate::state::level::Level;
 use crate::time::{Mono, Now, Wall};
 
 /// A node that runs has connected to a server within this time of the server's start.
@@ -38,6 +39,12 @@ impl Leader {
             return None;
         }
         let met: BTreeSet<&NodeName> = nodes.iter().map(|node| &node.name).collect();
-        state.nodes().any(|(name, _)| !met.contains(name)).then_some(until)
+        let is_expected = |name| {
+            state.level() < Level::ABSENCES
+                || state
+                    .known_node(name)
+                    .is_some_and(|it| it.gone_since.is_none() && state.expects(it, spec))
+        };
+        state.nodes().any(|(name, _)| !met.contains(name) && is_expected(name)).then_some(until)
     }
 }

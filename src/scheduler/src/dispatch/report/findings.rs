@@ -1,6 +1,6 @@
 //! Verdicts for ranges of time, of which later ones replace earlier ones: [`Findings`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub(super) struct Finding {
     pub(super) delay: Option<Duration>,
     pub(super) attempts: u32,
     pub(super) nodes: Vec<NodeName>,
+    /// The nodes that a run for all nodes has gone on without.
+    pub(super) left_out: BTreeSet<NodeName>,
     pub(super) marked_by: Option<String>,
 }
 
@@ -37,6 +39,7 @@ impl Finding {
             delay,
             attempts: 0,
             nodes,
+            left_out: BTreeSet::new(),
             marked_by: None,
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::findings::Finding;
+use crate::id::NodeName;
 use crate::jobs::execution::{Execution, Outcome};
 use crate::schedule::format_go_duration;
 use crate::verdict::recorded::RecordedRun;
@@ -19,7 +20,8 @@ const NAMED_MAX: usize = 5;
 pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Finding {
     let RecordedRun { results, records, delay } = run;
     let placed = || records.iter().filter_map(|it| Some((it, it.node.as_ref()?)));
-    let nodes: BTreeSet<_> = placed().map(|(_, node)| &node.name).collect();
+    let nodes: BTreeSet<_> =
+        placed().filter(|it| !it.0.is_left_out()).map(|(_, node)| &node.name).collect();
     let has_ended = results.has_run && records.iter().all(|it| !it.outcome.is_open());
     let mut finding = Finding {
         run: Some(results.id),
@@ -28,6 +30,7 @@ pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Findi
         delay: *delay,
         attempts: placed().map(|(it, _)| it.attempt).max().unwrap_or(0),
         nodes: nodes.into_iter().cloned().collect(),
+        left_out: records.iter().flat_map(|it| it.left_out()).cloned().collect(),
         ..Finding::new(results.verdict(), "")
     };
     if let Some(result) = results.decisive() {
@@ -45,7 +48,18 @@ pub(super) fn describe(run: &RecordedRun, late_after: Option<Duration>) -> Findi
                           run may have been deleted"
             .to_owned();
     }
+    if let Some(note) = left_out_note(&finding.left_out.iter().collect()) {
+        finding.reason += if finding.reason.is_empty() { "" } else { "; " };
+        finding.reason += &note;
+    }
     finding
+}
+
+/// Returns the sentence about nodes that runs have left out, if there are any.
+pub(super) fn left_out_note(nodes: &BTreeSet<&NodeName>) -> Option<String> {
+    let names: Vec<&str> = nodes.iter().take(NAMED_MAX).map(|name| name.as_str()).collect();
+    let more = if nodes.len() > NAMED_MAX { " and more" } else { "" };
+    (!names.is_empty()).then(|| format!("left out while away: {}{more}", names.join(", ")))
 }
 
 /// Returns the finding for a time whose `regular` run did not succeed, and which has `reruns`.

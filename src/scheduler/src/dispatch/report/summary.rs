@@ -4,7 +4,7 @@ use super::findings::Finding;
 use super::job_period::JobPeriod;
 use super::lifetimes::Lifetimes;
 use super::result::{Gap, JobReport, Line, LineRun, Verdict};
-use super::runs::describe;
+use super::runs::{describe, left_out_note};
 use super::timetable::Timetable;
 use super::{Options, ReportError};
 use crate::jobs::late_times::Span;
@@ -144,6 +144,8 @@ fn notes(verdicts: &JobPeriod<'_>) -> Vec<String> {
             ));
         }
     }
+    let left_out = verdicts.findings.pieces.values().flat_map(|it| &it.finding.left_out);
+    notes.extend(left_out_note(&left_out.collect()));
     if !verdicts.unscheduled.is_empty() {
         notes.push("its times after other jobs are counted by its own records alone".to_owned());
     }

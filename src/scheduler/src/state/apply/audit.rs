@@ -85,7 +85,7 @@ impl State {
             }
             (AuditedAs::Runs(_), _) => {}
             (AuditedAs::Cancelled(execution, reason), _) => {
-                let job = self.open_execution(execution).map(|record| record.job.clone());
+                let job = self.cancellable(execution).map(|record| record.job.clone());
                 note(Act::Cancel, job.as_ref(), format!("{execution}: {reason}"), None);
             }
             (AuditedAs::ZoneRules(update, moved), _) => {

@@ -98,7 +98,11 @@ impl State {
         let begun = self
             .open()
             .filter(|it| it.outcome != Outcome::Waiting || (counts_retries && it.is_retry()));
-        let runs = begun.filter(|record| has_label(record)).map(|it| it.group).collect();
+        let found = self.found().flat_map(|it| self.limit_shares(it)).filter(|(_, spec)| {
+            spec.has_label(label) && !self.teams().is_foreign(label, spec.name.as_str())
+        });
+        let runs = begun.filter(|record| has_label(record)).map(|it| it.group);
+        let runs = runs.chain(found.map(|(run, _)| run)).collect();
         self.capacity.set_limit(label, max, runs);
         self.sort_queues();
         Ok(())
@@ -133,7 +137,8 @@ impl State {
             self.capacity.set_teams(&self.security.access().teams);
             if !has_same_names {
                 let jobs = |team: &Team| self.catalog.jobs_under(&team.prefixes).count();
-                self.capacity.recount(jobs, self.runs.open().values());
+                let live = self.runs.open().values().chain(self.runs.found().values());
+                self.capacity.recount(jobs, live);
                 self.sort_queues();
             }
         }

@@ -31,7 +31,7 @@ impl State {
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
         let Some(record) = self.open_execution(id) else {
-            self.find_again(id, Outcome::Running);
+            self.find_again(turn, id, at);
             return Ok(Applied::Started);
         };
         // No order was sent for one that waits for slots.
@@ -57,6 +57,7 @@ impl State {
     ) -> Result<Applied, Reject> {
         match result.outcome {
             Outcome::Succeeded | Outcome::Failed | Outcome::Lost => {}
+            Outcome::Skipped | Outcome::Missed if self.unstarted(id).is_some() => {}
             Outcome::Claimed
             | Outcome::Running
             | Outcome::Skipped
@@ -84,9 +85,10 @@ impl State {
         if let Some(record) = self.remove_open(turn, id) {
             retry = self.close(turn, record, result);
         } else if result.outcome == Outcome::Lost {
-            self.find_again(id, Outcome::Lost);
+            self.lose_again(id, result);
         } else if let Some(record) = self.remove_lost(id) {
             self.note_amendment(turn, &record);
+            self.release_limits(&record);
             self.correct(turn, record, result);
         }
         Ok(Applied::Finished { retry })
@@ -107,8 +109,12 @@ impl State {
         self.notice_marks(turn.stamp, marks, &record);
         let Some(job) = self.job_of(&record) else {
             self.leave_group(&record);
+            if record.outcome == Outcome::Lost {
+                self.remember_lost(&record, false);
+            }
             return None;
         };
+        self.note_left_out(&record);
         let mut job = (*job).clone();
         count(&mut job, record.outcome, turn.stamp);
         note_node(&mut job, &record);
@@ -120,8 +126,7 @@ impl State {
         let retry = again.then(|| self.open_retry(turn, &job, &record));
         let ended = if retry.is_none() { self.leave_group(&record) } else { None };
         if record.outcome == Outcome::Lost {
-            let (reason, output) = (String::new(), Arc::from(""));
-            self.store_lost(Arc::new(Execution { reason, output, ..record.clone() }));
+            self.remember_lost(&record, retry.is_some());
         } else if record.outcome == Outcome::Succeeded && record.course.recovery.is_some() {
             self.runs.spare_others(&job, record.first_lost());
         }

@@ -166,9 +166,7 @@ impl State {
 
     /// Deletes the history of a job, and what is remembered of its lost executions.
     fn forget_ended(&mut self, turn: &mut Turn, name: &JobName) {
-        for id in self.runs.lost_by_job().of(name).collect::<Vec<_>>() {
-            self.remove_lost(id);
-        }
+        self.forget_lost(name);
         turn.changes.push(Change::Forget(name.clone()));
     }
 }

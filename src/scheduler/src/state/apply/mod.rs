@@ -15,9 +15,11 @@
 //! | `run_ends`, `failing_jobs` | what follows the end of a run |
 //! | `child_runs`, [`step_runs`] | runs that follow from other runs |
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
+//! | `absences` | executions whose nodes are or were away |
 //! | `notifications`, `problem_updates` | what is reported about runs |
 //! | `old_levels` | the rules of earlier releases, and upgrades |
 
+mod absences;
 mod audit;
 mod backfill_children;
 mod backfills;

@@ -188,6 +188,8 @@ impl State {
             );
             return not_run(turn, job, claim, Outcome::Skipped, &reason);
         }
+        let absent = self.absent_nodes(&job.spec, targets);
+        let targets = &*absent.after(targets);
         let Ok(count @ 1..) = u32::try_from(targets.len()) else {
             return not_run(turn, job, claim, Outcome::Missed, "no node to run it on");
         };
@@ -204,6 +206,7 @@ impl State {
             self.spend_slots(&record, first);
             self.store_open(Arc::new(record));
         }
+        self.note_absent(turn, first, &absent);
         self.runs.begin_group(first, count);
         self.capacity.begin_run(&job.spec, first);
         self.capacity.spend_start(&job.spec, turn.stamp, first);

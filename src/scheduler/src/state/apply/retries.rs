@@ -114,16 +114,6 @@ impl State {
         lost.map(|record| Arc::new(without_history(record))).collect()
     }
 
-    /// Notes that an execution that was given up as lost still runs, or is lost again.
-    pub(super) fn find_again(&mut self, id: ExecutionId, outcome: Outcome) {
-        let differs = |record: &&Arc<Execution>| record.outcome != outcome;
-        if self.level >= Level::LOST
-            && let Some(record) = self.runs.lost().get(&id).filter(differs)
-        {
-            self.store_lost(Arc::new(Execution { outcome, ..Execution::clone(record) }));
-        }
-    }
-
     /// Replaces `lost` by the real result. It creates no retry: either there is one already, or the
     /// run was given up long ago.
     pub(super) fn correct(&mut self, turn: &mut Turn, record: Arc<Execution>, result: &RunResult) {
@@ -194,7 +184,7 @@ impl State {
 /// Returns a lost attempt as it is remembered after the history of its job was deleted. It still
 /// holds up its retry, but its result counts for nothing. The mark is that it has no time of its
 /// end, which every other lost attempt has.
-fn without_history(lost: &Execution) -> Execution {
+pub(super) fn without_history(lost: &Execution) -> Execution {
     Execution { finished_at: None, ..lost.clone() }
 }
 

@@ -282,7 +282,7 @@ impl State {
             self.edit_run(turn, step.run, |run| {
                 match (&record.node, record.outcome) {
                     // The attempt that has succeeded first has given the results.
-                    _ if record.is_spare() => {}
+                    _ if record.is_spare() || record.is_left_out() => {}
                     (Some(node), Outcome::Succeeded) => run.on_success(part, &node.name, &results),
                     (_, outcome) if is_last && outcome != Outcome::Succeeded => {
                         run.on_failure(part, &record.reason);

@@ -99,17 +99,17 @@ impl State {
 
     /// Counts an ended execution in its group. Returns the group if it was the last open one.
     pub(super) fn leave_group(&mut self, record: &Execution) -> Option<Group> {
-        self.runs.leave_group(record).inspect(|group| self.capacity.end_run(group.id))
+        self.runs.leave_group(record).inspect(|_| self.release_limits(record))
     }
 
     /// Remembers an execution that ended as lost.
     pub(in crate::state) fn store_lost(&mut self, record: Arc<Execution>) {
         let removed = self.runs.store_lost(Arc::clone(&record));
-        self.capacity.count_slots(Some(&record), removed.as_deref());
+        self.capacity.count_lost(Some(&record), removed.as_deref());
     }
 
-    pub(super) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        self.runs.remove_lost(id).inspect(|record| self.capacity.count_slots(None, Some(record)))
+    pub(in crate::state) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
+        self.runs.remove_lost(id).inspect(|record| self.capacity.count_lost(None, Some(record)))
     }
 
     /// Sorts all waiting executions into new queues, after limits or teams have changed.

@@ -6,6 +6,7 @@
 //! looks for nodes and proposes a [`Placement`]; whether the run may start is decided by
 //! [`admission`](crate::state::admission), from the state alone.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::execution_reports::count;
@@ -25,6 +26,7 @@ use crate::state::command::Placement;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::flows::joins::Ending;
 use crate::state::level::Level;
+use crate::state::queries::absences::AbsentNodes;
 use crate::time::Wall;
 
 /// Returns the turn of the execution on the node at `place`, if not all `targets` run at once.
@@ -90,6 +92,9 @@ impl State {
     /// Assigns nodes to one execution. If it does not wait any more, or may not start yet, nothing
     /// changes. `at` is the number of the placement in its entry.
     fn place(&mut self, turn: &mut Turn, placement: &Placement, at: u32) {
+        if let Some(record) = self.unstarted(placement.execution) {
+            return self.start_late(turn, Execution::clone(record), &placement.targets);
+        }
         let Some(record) = self.open_execution(placement.execution).cloned() else { return };
         let position = ExecutionId { claim: turn.index, slot: at };
         if record.phase() == Phase::WaitingForSlots && !placement.targets.is_empty() {
@@ -117,7 +122,12 @@ impl State {
         if let Some(times) = &placement.begins {
             return self.begin_run(turn, &job, record.id, times);
         }
-        let Some((first, others)) = placement.targets.split_first() else { return };
+        let absent = match record.is_retry() || !record.required_nodes().is_empty() {
+            true => AbsentNodes::default(),
+            false => self.absent_nodes(&job.spec, &placement.targets),
+        };
+        let targets = absent.after(&placement.targets);
+        let Some((first, others)) = targets.split_first() else { return };
         self.capacity.begin_run(&job.spec, record.group);
         let mut record = Arc::unwrap_or_clone(record);
         record.not_before = record.not_before.max(turn.stamp);
@@ -125,14 +135,15 @@ impl State {
             let mut other = Execution { id: turn.draw_id(), ..record.clone() };
             self.assign(&mut other, &job.spec, target, starts);
             self.spend_slots(&other, position);
-            other.course.in_turn = in_turn(&job, place, &placement.targets);
+            other.course.in_turn = in_turn(&job, place, &targets);
             self.store_open(Arc::new(other));
         }
-        record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &placement.targets));
+        record.course.in_turn = record.course.in_turn.or(in_turn(&job, 0, &targets));
         self.assign(&mut record, &job.spec, first, starts);
         self.spend_slots(&record, position);
         self.runs.grow_group(record.group, others.len());
         self.store_open(Arc::new(record));
+        self.note_absent(turn, placement.execution, &absent);
     }
 
     /// Ends an execution that got no node in time. A first attempt is missed; a retry has failed.
@@ -184,6 +195,10 @@ impl State {
         reason: &str,
     ) -> Result<Applied, Reject> {
         turn.check_claimed(id)?;
+        if let Some(lost) = self.unreported(id).cloned() {
+            self.cancel_lost(turn, &lost, reason);
+            return Ok(Applied::Cancelled);
+        }
         let record = self.open_execution(id).cloned().ok_or(Reject::Ended)?;
         self.cancel_row(turn, &record, reason);
         Ok(Applied::Cancelled)
@@ -213,6 +228,9 @@ impl State {
             self.runs.edit(record.id, |it| it.course.cancelled = Some(reason.to_owned()));
         }
         if record.kind() == ExecutionKind::Workflow {
+            if let Some(job) = self.job_of(record) {
+                self.cancel_lost_of(&job, |it| it.run() == record.id, reason);
+            }
             self.cancel_run(turn, record, reason);
         }
     }
@@ -225,6 +243,8 @@ impl State {
             ExecutionKind::Step | ExecutionKind::Approval => false,
         };
         let rows: Vec<Arc<Execution>> = self.open_of(job).filter(is_one).cloned().collect();
+        let found: BTreeSet<ExecutionId> = self.found_of(job).map(|it| it.id).collect();
+        self.cancel_lost_of(job, |it| found.contains(&it.id) && it.backfill().is_none(), reason);
         for record in rows {
             self.cancel_row(turn, &record, reason);
         }

@@ -22,7 +22,7 @@ impl Capacity {
         let nodes = self.known_nodes.by_name.values().cloned().collect();
         let mut rebuilt = Self::new(limits, pauses, nodes, self.accounts.spent.clone());
         jobs.for_each(|name| rebuilt.hold_job(name, 1));
-        lost.for_each(|record| rebuilt.count_slots(Some(record), None));
+        lost.for_each(|record| rebuilt.count_lost(Some(record), None));
         for (record, job) in open {
             rebuilt.add_open(record, None);
             if is_queued(record) {

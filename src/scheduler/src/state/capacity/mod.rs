@@ -79,8 +79,16 @@ impl Capacity {
         }
     }
 
+    /// Counts a lost execution if it runs, and stops counting another one.
+    pub(crate) fn count_lost(&mut self, added: Option<&Execution>, removed: Option<&Execution>) {
+        self.count_slots(added, removed);
+        let is_found = |it: &&Execution| it.outcome.is_open() && it.course.absence.is_some();
+        removed.into_iter().filter(is_found).for_each(|it| self.hold_execution(it, false));
+        added.into_iter().filter(is_found).for_each(|it| self.hold_execution(it, true));
+    }
+
     /// Counts the slots of one open or lost execution, and stops counting those of another.
-    pub(crate) fn count_slots(&mut self, added: Option<&Execution>, removed: Option<&Execution>) {
+    fn count_slots(&mut self, added: Option<&Execution>, removed: Option<&Execution>) {
         for (record, sign) in [(added, 1), (removed, -1)] {
             if let Some(record) = record
                 && matches!(record.outcome, Outcome::Claimed | Outcome::Running)
@@ -166,5 +174,5 @@ impl Capacity {
 
 /// Returns whether an open execution belongs in a queue: it waits for a node, or for slots on one.
 pub(crate) fn is_queued(record: &Execution) -> bool {
-    record.outcome == Outcome::Waiting || record.course.awaits_slots
+    record.outcome == Outcome::Waiting || (record.course.awaits_slots && !record.awaits_node())
 }

@@ -6,10 +6,12 @@
 //! | `runs`, [`workflows`] | open executions and backfills; the graph of the jobs |
 //! | [`placement_order`], [`quotas`] | which waiting run is next, and what its team may use |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
+//! | `absences` | lost executions that may still run; the nodes that a run waits for |
 //! | [`permissions`], `restricted_roles`, `teams` | who may change what |
 //! | `role_views`, `role_jobs` | the copy of the state that a role may read |
 //! | the others | one kind of setting or of stored data each |
 
+pub(super) mod absences;
 pub mod acknowledgements;
 mod due_jobs;
 mod edits;

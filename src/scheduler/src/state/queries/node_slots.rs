@@ -37,8 +37,12 @@ impl State {
 
     /// Returns whether a node matches a job and is not gone. It may be drained or full.
     pub(crate) fn can_run(&self, node: &KnownNode, spec: &JobSpec) -> bool {
-        node.gone_since.is_none()
-            && !node.profile.has_left
+        node.gone_since.is_none() && self.is_node_for(node, spec)
+    }
+
+    /// Returns whether a node matches a job and has not left the cluster.
+    pub(super) fn is_node_for(&self, node: &KnownNode, spec: &JobSpec) -> bool {
+        !node.profile.has_left
             && fits(&spec.tags, &node.profile.tags)
             && node.profile.audience(self.teams()).takes(&spec.name)
     }

@@ -274,7 +274,7 @@ impl State {
             Action::OnJob(_, job) | Action::Approve(job, _) | Action::DeleteTree(job) => {
                 self.check_on_job(role, action.rank(), job)
             }
-            Action::Cancel(id) => (self.open_execution(id))
+            Action::Cancel(id) => (self.cancellable(id))
                 .map_or(Ok(()), |it| self.check_on_job(role, action.rank(), &it.job)),
             Action::OnSetting(kind, name, rule) => self.check_setting(role, (kind, name), rule),
             Action::OnToken(name, token) => self.check_token(role, name, token),

@@ -104,6 +104,9 @@ impl State {
         for job in self.runs.open_by_job().jobs().filter(|job| !shows(job)) {
             self.runs.open_by_job().of(job).for_each(|id| drop(state.take_open(id)));
         }
+        for job in self.runs.lost_by_job().jobs().filter(|job| !shows(job)) {
+            self.runs.lost_by_job().of(job).for_each(|id| drop(state.remove_lost(id)));
+        }
         let is_own =
             |name: &str| !self.teams().is_foreign(name, "") || self.lies_in_team(role, name);
         let is_hidden = |scope: &Scope| matches!(scope, Scope::Job(job) if !shows(job));
@@ -150,7 +153,10 @@ impl State {
         let has_label = |label: &str| shows(DefinitionKind::Limit, label);
         let is_own = |name: &str| role.rank_for_name(name).is_some();
         let is_member = |team: &str| role.rank_in(team).is_some();
-        let is_own_run = |run| self.open_execution(run).is_some_and(|it| is_own(it.job.as_str()));
+        let is_own_run = |run| {
+            let found = || self.found().find(|it| it.is_part_of(run));
+            self.open_execution(run).or_else(found).is_some_and(|it| is_own(it.job.as_str()))
+        };
         let is_there = |key: &Key| match (key.kind, key.name.strip_prefix("job ")) {
             (DefinitionKind::Pause, Some(job)) => is_own(job),
             _ => self.shows_setting(role, key),

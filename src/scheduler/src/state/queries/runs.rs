@@ -59,9 +59,13 @@ impl State {
         self.lost_before(record).filter(|before| before.outcome == Outcome::Running)
     }
 
-    /// Returns whether a late run of this job is in progress.
+    /// Returns whether a late run of this job is in progress on a node that is there.
     pub fn runs_late(&self, job: &Job) -> bool {
-        job.late.run.is_some_and(|claim| self.runs.groups().contains_key(&claim))
+        job.late.run.is_some_and(|run| {
+            let own = || self.open_of(job).filter(|it| it.run() == run);
+            self.runs.groups().contains_key(&run)
+                && (self.runs.delayed().is_empty() || !Self::only_await_nodes(own()))
+        })
     }
 
     /// Returns whether another run may do or have done the work of a lost execution, or a person
@@ -90,7 +94,7 @@ impl State {
 
     /// Returns whether a job has an execution for a scheduled time that has not ended.
     pub(crate) fn is_at_work(&self, job: &Job, time: Wall) -> bool {
-        self.open_of(job).any(|it| it.times().any(|own| own == time))
+        self.live_of(job).any(|it| it.times().any(|own| own == time))
     }
 
     /// Returns these jobs and all jobs after them, parents first.

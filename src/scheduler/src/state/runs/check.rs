@@ -22,7 +22,8 @@ impl Runs {
             run.is_some_and(|run| run.round == step.round)
         })?;
         each("a lost execution has no result", &self.lost, |id, it| {
-            *id == it.id && matches!(it.outcome, Outcome::Lost | Outcome::Running)
+            *id == it.id
+                && matches!(it.outcome, Outcome::Lost | Outcome::Claimed | Outcome::Running)
         })?;
         let (mut rebuilt, mut members) = (Self::default(), BTreeMap::new());
         for record in self.open.values() {
@@ -32,6 +33,10 @@ impl Runs {
         self.lost.values().for_each(|record| drop(rebuilt.store_lost(Arc::clone(record))));
         same("runs.open_by_job", &self.open_by_job, &rebuilt.open_by_job)?;
         same("runs.lost_by_job", &self.lost_by_job, &rebuilt.lost_by_job)?;
+        same("runs.found", &self.found, &rebuilt.found)?;
+        same("runs.found_by_job", &self.found_by_job, &rebuilt.found_by_job)?;
+        same("runs.unsettled", &self.unsettled, &rebuilt.unsettled)?;
+        same("runs.delayed", &self.delayed, &rebuilt.delayed)?;
         same("runs.waiting", &self.waiting, &rebuilt.waiting)?;
         same("runs.assigned", &self.assigned, &rebuilt.assigned)?;
         same("runs.expecting", &self.expecting, &rebuilt.expecting)?;
@@ -43,6 +48,7 @@ impl Runs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::NodeId;
     use crate::state::tests::invariants::finds;
     use crate::state::tests::invariants::first;
 
@@ -50,6 +56,10 @@ mod tests {
     fn each_damage_is_found() {
         finds("runs.open_by_job", |it| it.runs.open_by_job = Default::default());
         finds("runs.lost_by_job", |it| it.runs.lost_by_job = Default::default());
+        finds("runs.found", |it| it.runs.found = it.runs.open.clone());
+        finds("runs.found_by_job", |it| it.runs.found_by_job = it.runs.open_by_job.clone());
+        finds("runs.unsettled", |it| drop(it.runs.unsettled.insert(NodeId(9), Default::default())));
+        finds("runs.delayed", |it| it.runs.delayed = it.runs.assigned.clone());
         finds("runs.waiting", |it| it.runs.waiting = Default::default());
         finds("runs.assigned", |it| it.runs.assigned = Default::default());
         finds("runs.expecting", |it| it.runs.expecting = Default::default());

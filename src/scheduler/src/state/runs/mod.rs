@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use self::executions_by_job::ByJob;
-use crate::id::ExecutionId;
+use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::{Execution, Outcome, Recovery};
 use crate::jobs::job::Job;
 use crate::jobs::lineage::Lineage;
@@ -28,11 +28,19 @@ pub(crate) struct Runs {
     /// The runs, and parts of steps, that have open executions.
     groups: OrdMap<ExecutionId, Group>,
     /// Lost executions as they were when they were given up, without reason and output. The outcome
-    /// is [`Outcome::Running`] if the node has reported since that the process still runs.
+    /// is [`Outcome::Running`] if the node has reported since that the process still runs, and
+    /// [`Outcome::Claimed`] if it starts late.
     lost: OrdMap<ExecutionId, Arc<Execution>>,
     // The rest is derived from the executions.
     open_by_job: ByJob,
     lost_by_job: ByJob,
+    /// The lost executions that run or start late, as users see them: without the time of an end.
+    found: OrdMap<ExecutionId, Arc<Execution>>,
+    found_by_job: ByJob,
+    /// For each node, the lost executions about which it has to be asked.
+    unsettled: OrdMap<NodeId, OrdSet<ExecutionId>>,
+    /// The open executions whose nodes were away when their runs began.
+    delayed: OrdSet<ExecutionId>,
     /// The open executions with [`Outcome::Waiting`].
     waiting: OrdSet<ExecutionId>,
     /// The open executions that have a node.
@@ -51,12 +59,20 @@ impl Runs {
         open_by_job: ByJob,
         lost_by_job: ByJob,
         waiting: OrdSet<ExecutionId>,
+        found: OrdMap<ExecutionId, Arc<Execution>>,
+        unsettled: OrdMap<NodeId, OrdSet<ExecutionId>>,
+        delayed: OrdSet<ExecutionId>,
         assigned: OrdSet<ExecutionId>,
         expecting: OrdSet<ExecutionId>,
     }
 
     pub(crate) fn results_len(&self) -> usize {
         usize::try_from(self.results_len).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the found executions of the jobs with this name, including deleted ones.
+    pub(crate) fn found_named(&self, job: &JobName) -> impl Iterator<Item = &Arc<Execution>> {
+        self.found_by_job.of(job).filter_map(|id| self.found.get(&id))
     }
 
     /// Saves an open execution, and returns the one that it replaces.
@@ -71,6 +87,7 @@ impl Runs {
         if !record.course.expect.is_nothing() {
             self.expecting.insert(record.id);
         }
+        self.delayed.extend(record.course.absence.map(|_| record.id));
         self.results_len += results_len(&record);
         self.open.insert(record.id, record).inspect(|old| self.results_len -= results_len(old))
     }
@@ -86,21 +103,49 @@ impl Runs {
         if !record.course.expect.is_nothing() {
             self.expecting.remove(&id);
         }
+        if record.course.absence.is_some() {
+            self.delayed.remove(&id);
+        }
         Some(record)
     }
 
     /// Remembers a lost execution. Returns the one that it replaces, or the oldest of too many.
     pub(crate) fn store_lost(&mut self, record: Arc<Execution>) -> Option<Arc<Execution>> {
+        let replaced = self.remove_lost(record.id);
         self.lost_by_job.insert(&record.job, record.id);
-        let replaced = self.lost.insert(record.id, record);
+        match (record.course.absence, &record.node) {
+            (Some(_), Some(_)) if record.outcome.is_open() => {
+                self.found_by_job.insert(&record.job, record.id);
+                self.found.insert(
+                    record.id,
+                    Arc::new(Execution { finished_at: None, ..Execution::clone(&record) }),
+                );
+            }
+            (Some(_), Some(node)) => self.unsettled.entry(node.id).or_default().extend([record.id]),
+            (None, _) | (_, None) => {}
+        }
+        self.lost.insert(record.id, record);
         if self.lost.len() > LOST_COUNT_MAX {
-            return self.remove_lost(self.lost.get_min()?.0);
+            let oldest = *self.lost.keys().find(|id| !self.found.contains_key(*id))?;
+            return self.remove_lost(oldest);
         }
         replaced
     }
 
     pub(crate) fn remove_lost(&mut self, id: ExecutionId) -> Option<Arc<Execution>> {
-        self.lost.remove(&id).inspect(|record| self.lost_by_job.remove(&record.job, id))
+        let record = self.lost.remove(&id)?;
+        self.lost_by_job.remove(&record.job, id);
+        self.found_by_job.remove(&record.job, id);
+        self.found.remove(&id);
+        if let Some(node) = &record.node
+            && let Some(ids) = self.unsettled.get_mut(&node.id)
+        {
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.unsettled.remove(&node.id);
+            }
+        }
+        Some(record)
     }
 
     /// Changes an open execution in place. What indexes, queues and slots depend on has to stay.
@@ -120,16 +165,17 @@ impl Runs {
 
     /// Sets the runs from which an open or a lost execution descends.
     pub(crate) fn set_lineage(&mut self, id: ExecutionId, lineage: Arc<Lineage>) {
-        if let Some(record) = self.open.get_mut(&id).or_else(|| self.lost.get_mut(&id)) {
-            Arc::make_mut(record).course.lineage = Some(lineage);
+        let all = [&mut self.open, &mut self.lost, &mut self.found];
+        for record in all.into_iter().filter_map(|it| it.get_mut(&id)) {
+            Arc::make_mut(record).course.lineage = Some(Arc::clone(&lineage));
         }
     }
 
     /// Notes that one of the attempts since `first` has succeeded, so the run does not depend on
     /// the others any more.
     pub(crate) fn spare_others(&mut self, job: &Job, first: ExecutionId) {
-        let Self { lost, lost_by_job, open, open_by_job, .. } = self;
-        for (all, by_job) in [(lost, lost_by_job), (open, open_by_job)] {
+        let Self { lost, lost_by_job, found, found_by_job, open, open_by_job, .. } = self;
+        for (all, by_job) in [(lost, lost_by_job), (found, found_by_job), (open, open_by_job)] {
             for id in by_job.of(&job.spec.name) {
                 if all.get(&id).is_some_and(|it| it.first_lost() == first) {
                     let recovery = Recovery { first, node: None, has_succeeded: true };
@@ -207,7 +253,8 @@ pub(crate) fn count_late_success(group: &mut Group) {
 /// Returns the properties of an open execution by which it is indexed, queued and counted.
 fn indexed(record: &Execution) -> impl PartialEq + use<> {
     let Execution { id, group, job, node, attempt, outcome, course, .. } = record;
-    let waits = (*outcome == Outcome::Waiting, course.awaits_slots, course.is_forced);
+    let waits =
+        (*outcome == Outcome::Waiting, course.awaits_slots, course.is_forced, course.absence);
     (*id, *group, job.clone(), node.clone(), *attempt, waits, course.slots, course.expect)
 }
 

@@ -200,6 +200,9 @@ fn a_lost_run_waits_for_its_node_where_the_others_have_run_as_well() {
     bench.come_back(0);
     bench.work();
     assert_eq!(bench.runs_on(), ["beta", "-"], "it may still run there: that is not heard yet");
+    let execution = bench.state.waiting().next().unwrap().course.after.unwrap();
+    bench.apply(Command::Finished { execution, result: lost("its node stopped while it ran") });
+    bench.work();
     bench.pass(SECOND * 10);
     bench.work();
     assert_eq!(bench.runs_on(), ["beta", "alpha"]);

@@ -310,12 +310,23 @@ fn execution_that_waits_on_its_node_starts_neither_in_a_pause_nor_after_it_was_g
     bench.change(Command::Rule(pause));
     bench.end_first(Outcome::Succeeded);
     assert!(bench.active().is_empty());
-    bench.change(Command::Rule(ClusterRule::Resume { scope }));
     bench.pass(MINUTE * 61);
-    let Step { placements, lost, .. } = bench.step();
+    let lost = bench.step().lost;
+    bench.change(Command::Rule(ClusterRule::Resume { scope }));
+    let placements = bench.step().placements;
     assert_eq!((placements.len(), lost.len()), (1, 1));
     bench.change(Command::Place(placements));
     assert!(bench.step().orders.is_empty());
+}
+
+#[test]
+fn retry_gets_free_slots_after_an_outage_beyond_its_grace() {
+    let mut bench = fleet(&[1]);
+    bench.define("all", json!({ "tags": {}, "retries": 1 }));
+    bench.start(&["all"]);
+    bench.end_first(Outcome::Failed);
+    bench.pass(MINUTE * 61);
+    assert_eq!(bench.active(), ["all@a"]);
 }
 
 /// Returns a cluster whose only slot is taken, with a run of `j` that was due `late` seconds ago.

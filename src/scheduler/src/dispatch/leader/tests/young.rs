@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::id::Boot;
+use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
 use crate::jobs::options::{CatchUp, Misfire, Rules};
 use crate::state::command::Role;
 
@@ -12,6 +13,8 @@ const SECOND: Duration = Duration::from_secs(1);
 fn restarted() -> (Bench, NodeView) {
     let mut bench = Bench::new(&[("n1", &[]), ("n2", &[])]);
     for NodeView { id, name, .. } in bench.nodes.clone() {
+        let described = vec![Arc::new(NodeProfile::new(name.clone(), id))];
+        bench.apply(Command::Nodes(Box::new(changed!(NodeNews::default(), described = described))));
         bench.apply(Command::Admit { name, id, boot: Boot(1), role: Role::Agent });
     }
     bench.leader = Leader::new(Term(4), bench.now, bench.now.mono, Patience::default(), 7);
@@ -46,6 +49,14 @@ fn node_that_stays_away_is_awaited_for_eight_seconds() {
     let (mut bench, _) = restarted();
     bench.put("@every 2s", &[]);
     assert_eq!(first_run(&mut bench, |_, _| {}), (8, 1));
+}
+
+#[test]
+fn forgotten_node_is_not_awaited() {
+    let (mut bench, absent) = restarted();
+    bench.apply(Command::Node(absent.name, NodeChange::Forget));
+    bench.put("@every 2s", &[]);
+    assert_eq!(first_run(&mut bench, |_, _| {}), (2, 1));
 }
 
 #[test]

@@ -1,0 +1,374 @@
+//! Tests of nodes that are away and come back, with their real journals.
+
+use serde_json::{Value, json};
+
+use super::*;
+use crate::codec::{decode, encode};
+use crate::dispatch::agent::{Agent, Effect};
+use crate::history::change::Change;
+use crate::jobs::access::AccessChange;
+use crate::jobs::execution::Execution;
+use crate::jobs::json::parse_job;
+use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::jobs::run_status::JobStatus;
+use crate::jobs::teams::Team;
+use crate::state::command::ClusterRule;
+
+/// The nodes `a` and `b`, of which `b` comes and goes.
+struct World {
+    bench: Bench,
+    agents: [Agent; 2],
+    history: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// The executions that `b` has launched.
+    launched: Vec<ExecutionId>,
+}
+
+impl World {
+    fn new(job: &Value) -> Self {
+        let bench = Bench::new(&[("a", &[("host", "a")]), ("b", &[("host", "b")])]);
+        let profile = |it: &NodeView| {
+            Arc::new(changed!(NodeProfile::new(it.name.clone(), it.id), tags = it.tags.clone()))
+        };
+        let described = bench.nodes.iter().map(profile).collect();
+        let (agents, history, launched) = Default::default();
+        let mut world = Self { bench, agents, history, launched };
+        world.apply(Command::Nodes(Box::new(changed!(NodeNews::default(), described = described))));
+        let mut all = json!({ "name": "job", "schedule": "@manually", "executor": "shell" });
+        all.as_object_mut().unwrap().extend(job.as_object().unwrap().clone());
+        if job["steps"].is_null() {
+            all["executor_config"] = json!({ "command": "true" });
+        } else {
+            all.as_object_mut().unwrap().remove("executor");
+        }
+        let spec = parse_job(all.to_string().as_bytes(), &|_| Ok(())).unwrap();
+        world.bench.put_with("", |_| spec);
+        world
+    }
+
+    fn apply(&mut self, command: Command) -> Applied {
+        let Bench { state, index, now, .. } = &mut self.bench;
+        *index += 1;
+        let entry = Stamped { stamp: now.wall, id: None, command, by: None };
+        let (applied, changes) = state.apply(LogIndex(*index), &entry);
+        for change in changes {
+            if let Change::Put(record) = change {
+                self.history.insert(record.id, record);
+            }
+        }
+        state.check().unwrap();
+        assert_eq!(decode::<State>("state", &encode(state)).unwrap(), *state);
+        applied
+    }
+
+    fn run(&mut self) {
+        let Bench { leader, state, nodes, now, .. } = &mut self.bench;
+        let claim = leader.claim_manual_in(state, now.wall, state.jobs().next().unwrap(), nodes);
+        self.apply(Command::Claim(vec![claim.unwrap()]));
+    }
+
+    fn set_away(&mut self, is_away: bool) {
+        self.bench.nodes[1].session = (!is_away).then_some(SessionId(self.bench.index + 10));
+    }
+
+    /// Lets some seconds pass, and carries out all that the leader and the nodes do then.
+    fn after(&mut self, secs: u64) {
+        self.bench.pass(Duration::from_secs(secs));
+        for _ in 0..6 {
+            self.lead();
+            (0..2).for_each(|node| self.serve(node));
+        }
+    }
+
+    fn lead(&mut self) {
+        let (step, now) = (self.bench.step(), self.bench.now.wall);
+        let at = |node: NodeId| usize::from(node.0 == 2);
+        if !step.claims.is_empty() {
+            self.apply(Command::Claim(step.claims));
+        }
+        for (execution, result) in step.lost {
+            self.apply(Command::Finished { execution, result });
+            self.bench.leader.on_reported(execution);
+        }
+        if !step.placements.is_empty() {
+            self.apply(Command::Place(step.placements));
+        }
+        self.bench.leader.on_claimed();
+        self.bench.leader.on_placed();
+        step.orders.into_iter().for_each(|(to, it)| self.agents[at(to)].on_order(now, it));
+        for (to, execution, reason) in step.cancels {
+            self.agents[at(to)].on_cancel(Term(3), execution, reason);
+        }
+        for (to, message) in step.messages {
+            if let Message::Inquire { term, execution } = message {
+                self.agents[at(to)].on_inquiry(term, execution);
+            } else if let Message::Withdraw { term, execution, result } = message {
+                self.agents[at(to)].on_withdrawal(now, term, execution, result);
+            }
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no node restarts")]
+    fn serve(&mut self, node: usize) {
+        while let Some(effect) = self.agents[node].poll_effect() {
+            match effect {
+                Effect::Persist(fact) => self.agents[node].on_persisted(fact),
+                Effect::Launch(spec) => {
+                    self.agents[node].on_started(self.bench.now.wall, spec.execution);
+                    // What runs on `a` succeeds at once.
+                    match node {
+                        0 => self.agents[0].on_finished(spec.execution, success()),
+                        _ => self.launched.push(spec.execution),
+                    }
+                }
+                Effect::Kill { execution, reason } => {
+                    self.agents[node]
+                        .on_finished(execution, RunResult::new(Outcome::Failed, reason));
+                }
+                Effect::Report(Report { execution, progress: Progress::Unstarted }) => {
+                    if let Some(result) =
+                        self.bench.leader.on_unstarted(&self.bench.state, execution)
+                    {
+                        self.apply(Command::Finished { execution, result });
+                    }
+                }
+                Effect::Report(report) => {
+                    let id = report.execution;
+                    self.bench
+                        .leader
+                        .on_report(report)
+                        .into_iter()
+                        .for_each(|it| drop(self.apply(it)));
+                    self.bench.leader.on_reported(id);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Takes `b` away until its executions are lost.
+    fn lose(&mut self) {
+        self.set_away(true);
+        self.after(0);
+        self.after(60);
+    }
+
+    fn come_back(&mut self) {
+        self.set_away(false);
+        self.after(0);
+    }
+
+    fn finish_last(&mut self) {
+        self.agents[1].on_finished(*self.launched.last().unwrap(), success());
+        self.after(0);
+    }
+
+    fn outcomes_on_b(&self) -> Vec<Outcome> {
+        let own = self.history.values().filter(|it| it.node.iter().any(|it| it.id == NodeId(2)));
+        own.map(|it| it.outcome).collect()
+    }
+}
+
+fn success() -> RunResult {
+    RunResult::new(Outcome::Succeeded, String::new())
+}
+
+/// Returns a job in plain form, and as a workflow.
+fn both_forms(job: Value) -> [World; 2] {
+    let mut workflow = job.clone();
+    workflow["steps"] = json!([{ "name": "step", "executor_config": { "command": "true" } }]);
+    [job, workflow].map(|it| World::new(&it))
+}
+
+#[test]
+fn time_that_has_waited_for_the_node_does_not_start_beside_its_lost_run() {
+    for policy in ["forbid", "queue", "replace"] {
+        let job =
+            json!({ "schedule": "@every 100s", "tags": { "host": "b" }, "concurrency": policy });
+        for mut world in both_forms(job) {
+            world.after(100);
+            world.lose();
+            world.after(40);
+            world.come_back();
+            assert_eq!(world.agents[1].running().count(), 1, "{policy}");
+        }
+    }
+}
+
+#[test]
+fn found_execution_counts_for_limits_and_quotas_until_it_is_lost_again_or_ends() {
+    for mut world in both_forms(json!({ "tags": { "host": "b" }, "metadata": { "db": "" } })) {
+        world.apply(Command::Rule(ClusterRule::Limit { label: "db".into(), max: Some(1) }));
+        world.run();
+        world.after(0);
+        let team = Some(changed!(Team::default(), prefixes = vec!["job".into()]).into());
+        world.apply(Command::Access(AccessChange::SetTeam { name: "web".into(), team }));
+        let used = |World { bench: Bench { state, now, .. }, .. }: &World| {
+            let limit = state.limits().iter().next().unwrap().2;
+            [limit, state.usage("web", now.wall).runs, state.slots_in_use(NodeId(2))]
+        };
+        for _ in 0..2 {
+            world.lose();
+            assert_eq!(used(&world), [0; 3]);
+            world.come_back();
+            assert_eq!(used(&world), [1; 3]);
+        }
+        world.finish_last();
+        assert_eq!((used(&world), world.outcomes_on_b()), ([0; 3], vec![Outcome::Succeeded]));
+    }
+}
+
+#[test]
+fn lost_execution_is_listed_and_cancelled_without_its_job_or_history() {
+    let name = JobName::new("job").unwrap();
+    for change in [Command::DeleteJob { name: name.clone() }, Command::ForgetRuns { name }] {
+        for mut world in both_forms(json!({ "tags": { "host": "b" } })) {
+            world.run();
+            world.after(0);
+            world.lose();
+            world.apply(change.clone());
+            world.come_back();
+            let execution = world.bench.state.live().next().unwrap().id;
+            world.apply(Command::Cancel { execution, reason: "by hand".into() });
+            world.after(0);
+            assert_eq!(
+                (world.agents[1].running().count(), world.bench.state.live().count()),
+                (0, 0)
+            );
+        }
+    }
+}
+
+#[test]
+fn cancel_while_the_node_is_away_ends_the_process_and_its_retry() {
+    let mut world = World::new(&json!({ "tags": { "host": "b" }, "retries": 1 }));
+    world.run();
+    world.after(0);
+    world.lose();
+    world.apply(Command::Cancel { execution: world.launched[0], reason: "by hand".into() });
+    world.come_back();
+    world.after(20);
+    assert_eq!((world.outcomes_on_b(), world.launched.len()), (vec![Outcome::Cancelled], 1));
+}
+
+#[test]
+fn lost_execution_that_never_started_follows_the_misfire_policy() {
+    for (mut job, outcome) in [
+        (json!({}), Outcome::Succeeded),
+        (json!({ "retries": 1, "retry_lost": false }), Outcome::Succeeded),
+        (json!({ "misfire": "none" }), Outcome::Missed),
+        (json!({ "misfire_grace": "59s" }), Outcome::Missed),
+        (json!({ "retries": 1 }), Outcome::Failed),
+    ] {
+        (job["schedule"], job["tags"]) = (json!("@every 100s"), json!({ "host": "b" }));
+        let mut world = World::new(&job);
+        world.bench.pass(Duration::from_secs(100));
+        world.bench.claim();
+        world.lose();
+        assert_eq!(world.outcomes_on_b(), [Outcome::Lost]);
+        world.come_back();
+        if !world.launched.is_empty() {
+            world.finish_last();
+        }
+        assert_eq!(world.outcomes_on_b(), [outcome], "{job}");
+    }
+}
+
+#[test]
+fn execution_whose_result_its_node_has_lost_does_not_start_again() {
+    let mut world = World::new(&json!({ "tags": { "host": "b" } }));
+    world.run();
+    world.lose();
+    let execution = *world.history.keys().next().unwrap();
+    world.apply(Command::Finished { execution, result: lost("its node stopped while it ran") });
+    world.come_back();
+    assert_eq!((world.outcomes_on_b(), world.launched.len()), (vec![Outcome::Lost], 0));
+}
+
+#[test]
+fn running_execution_is_lost_if_its_node_returns_with_an_older_journal() {
+    let mut world = World::new(&json!({ "tags": { "host": "b" } }));
+    world.run();
+    world.after(0);
+    world.agents[1] = Agent::default();
+    world.come_back();
+    assert_eq!((world.outcomes_on_b(), world.launched.len()), (vec![Outcome::Lost], 1));
+}
+
+#[test]
+fn execution_on_a_stalled_disk_is_lost_only_when_it_is_no_longer_reported() {
+    let mut world = World::new(&json!({ "tags": { "host": "b" } }));
+    world.run();
+    world.after(0);
+    world.set_away(true);
+    for _ in 0..4 {
+        world.bench.leader.on_heard(world.bench.now.mono, world.launched[0]);
+        world.after(59);
+    }
+    assert_eq!(world.outcomes_on_b(), []);
+    world.after(1);
+    assert_eq!(world.outcomes_on_b(), [Outcome::Lost]);
+}
+
+#[test]
+fn order_that_waits_for_the_disk_is_withdrawn_by_its_node() {
+    let mut world = World::new(&json!({ "tags": { "host": "b" } }));
+    world.run();
+    world.lead();
+    let b = &mut world.bench.nodes[1];
+    b.audience = Audience::new(&Default::default(), &b.name, None, false);
+    world.bench.pass(ORDER_REPEAT);
+    world.lead();
+    assert_eq!(world.outcomes_on_b(), []);
+    world.after(0);
+    assert_eq!((world.outcomes_on_b(), world.launched.len()), (vec![Outcome::Failed], 0));
+}
+
+#[test]
+fn node_that_is_back_makes_up_for_its_runs_one_after_the_other() {
+    use Outcome::{Skipped, Succeeded};
+    for (mut job, outcomes) in [
+        (json!({}), [Succeeded; 3]),
+        (json!({ "misfire_max": 2 }), [Skipped, Succeeded, Succeeded]),
+        (json!({ "misfire": "latest" }), [Skipped, Skipped, Succeeded]),
+        (json!({ "concurrency": "forbid" }), [Skipped, Skipped, Succeeded]),
+        (json!({ "node_wait": "15s" }), [Skipped, Succeeded, Succeeded]),
+    ] {
+        (job["schedule"], job["tags"]) = (json!("@every 10s"), json!({ "role": "cronclave" }));
+        for mut world in both_forms(job.clone()) {
+            world.set_away(true);
+            (0..3).for_each(|_| world.after(10));
+            world.come_back();
+            for _ in outcomes.iter().filter(|it| **it == Succeeded) {
+                assert_eq!(world.agents[1].running().count(), 1, "{job}");
+                world.finish_last();
+            }
+            assert_eq!(world.outcomes_on_b(), outcomes, "{job}");
+            assert_eq!(world.bench.job().error_count, 0);
+        }
+    }
+}
+
+#[test]
+fn node_that_stays_away_is_left_out_and_fails_nothing() {
+    for mut world in both_forms(json!({ "tags": { "role": "cronclave" } })) {
+        world.set_away(true);
+        world.run();
+        world.lose();
+        assert_eq!(world.outcomes_on_b(), [Outcome::Skipped]);
+        let name = world.bench.nodes[1].name.clone();
+        let gone = vec![(name.clone(), world.bench.now.wall)];
+        world.apply(Command::Nodes(Box::new(changed!(NodeNews::default(), gone = gone))));
+        // The second run names it too, and the third does not, because it is forgotten.
+        for _ in 0..2 {
+            world.run();
+            world.after(0);
+            let runs = world.history.values().filter(|it| it.course.step.is_none());
+            assert_eq!(runs.flat_map(|it| it.left_out()).count(), 2);
+            assert_eq!(
+                (world.bench.job().status, world.bench.state.open_count()),
+                (JobStatus::Success, 0)
+            );
+            world.apply(Command::Node(name.clone(), NodeChange::Forget));
+        }
+    }
+}

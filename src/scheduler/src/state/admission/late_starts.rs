@@ -1,0 +1,159 @@
+//! Admission beside nodes that were away.
+//!
+//! Two kinds of executions start late on the node that they have: one that has waited for the
+//! return of its node, and a lost one that its node has never started.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{AdmissionView, Deadline, Hold, Reason};
+use crate::id::NodeName;
+use crate::jobs::absence::Absence;
+use crate::jobs::execution::{Execution, Outcome, RunResult, Target, Trigger};
+use crate::jobs::job::{Concurrency, Job};
+use crate::jobs::options::{CatchUp, Misfire};
+use crate::time::Wall;
+
+impl AdmissionView<'_> {
+    /// Returns the job of an execution that has not started on `node`,
+    /// or its result if it is not wanted any more.
+    pub(crate) fn job_to_start_late(
+        &self,
+        run: &Execution,
+        node: &NodeName,
+    ) -> Result<Arc<Job>, RunResult> {
+        let state = self.state;
+        let is_open = state.runs.groups().contains_key(&run.group);
+        let (outcome, reason) = match state.job_of(run) {
+            _ if run.course.cancelled.is_some() => (Outcome::Failed, "it was cancelled"),
+            _ if run.course.absence == Some(Absence::Replaced) || run.is_spare() => {
+                (Outcome::Failed, "another attempt has taken its place")
+            }
+            // Its clean-up may have run.
+            _ if run.course.step.is_some() && !is_open => {
+                (Outcome::Missed, "its workflow has gone on without it")
+            }
+            _ if run.backfill().is_some() && !is_open => {
+                (Outcome::Missed, "its backfill has gone on without it")
+            }
+            Some(_) if !run.awaits_node() && state.is_time_taken_over(run) => {
+                (Outcome::Failed, "a rerun has taken its place")
+            }
+            Some(job) if run.awaits_node() || run.finished_at.is_some() => {
+                if state.known_node(node).is_some_and(|it| state.expects(it, &job.spec)) {
+                    return Ok(job);
+                }
+                (Outcome::Missed, "the node is drained, has left, or no longer matches")
+            }
+            Some(_) | None => (Outcome::Missed, "its job or its history was deleted"),
+        };
+        Err(RunResult::new(outcome, reason.to_owned()))
+    }
+
+    /// Returns until when an execution of `job` may start late, or its result if the misfire policy
+    /// does not allow that. `newer` others of its job wait for the same node.
+    pub(crate) fn late_deadline(
+        &self,
+        (job, run): (&Job, &Execution),
+        newer: usize,
+        default: Duration,
+    ) -> Result<Wall, RunResult> {
+        let (job, run) = self.begun_by(run).unwrap_or((job, run));
+        let missed = |reason: Reason<'_>| RunResult::new(Outcome::Missed, reason.to_string());
+        let is_first_round = round_of(run) == 1;
+        // A workflow that has begun has no deadline of its own any more.
+        let mut plain = run.clone();
+        plain.course.workflow.take_if(|_| is_first_round);
+        let deadline = Deadline::of(self.state, job, &plain, default);
+        if self.now > deadline.at() {
+            let (after, why) = (deadline.grace, &"its node was away");
+            return Err(missed(Reason::Expired { after, option: "misfire grace", why }));
+        }
+        if run.trigger != Trigger::Schedule || !is_first_round {
+            return Ok(deadline.at());
+        }
+        let Misfire { policy, max, .. } = self.state.misfire_of(&job.spec);
+        let (policy, is_due_again) = (policy.unwrap_or_default(), job.cursor > run.due);
+        match (job.spec.concurrency, max) {
+            _ if job.spec.disabled => {
+                Err(RunResult::new(Outcome::Missed, "the job was disabled".to_owned()))
+            }
+            // While its run is open, no later one has begun.
+            (how @ (Concurrency::Forbid | Concurrency::Replace), _)
+                if is_due_again && !self.state.runs.groups().contains_key(&run.group) =>
+            {
+                let reason = Reason::DueAgain("concurrency", how.as_str());
+                Err(RunResult::new(Outcome::Skipped, reason.to_string()))
+            }
+            _ if is_due_again && policy != CatchUp::All => {
+                Err(missed(Reason::DueAgain("misfire", policy.as_str())))
+            }
+            (_, Some(max)) if newer >= max as usize => Err(missed(Reason::TooManyLate(max))),
+            _ => Ok(deadline.at()),
+        }
+    }
+
+    /// Returns why an execution of `job` cannot start late on `node` yet.
+    pub(crate) fn late_hold(&self, job: &Job, run: &Execution, node: &Target) -> Option<Hold> {
+        let state = self.state;
+
+        let begun = self.begun_by(run).filter(|(_, run)| !run.course.is_forced);
+        let hold = begun.and_then(|(job, _)| self.pause(&job.spec));
+        let hold = hold.or_else(|| self.found_beside(run));
+        if hold.is_some() || run.awaits_node() {
+            return hold;
+        }
+        // A lost execution has given back its slots, and its run may have ended.
+        let mut others = state.live_of(job).filter(|it| it.outcome != Outcome::Waiting);
+        let policy = job.spec.concurrency;
+        if run.course.in_turn.is_some() && state.live_of(job).any(|it| it.group == run.group) {
+            Some(Hold::NodeTurn)
+        } else if !state.has_room(node, run.slots()) {
+            Some(Hold::Slots { node: Some(node.name.clone()) })
+        } else if run.course.is_forced || state.runs.groups().contains_key(&run.group) {
+            None
+        } else if policy != Concurrency::Allow
+            && let Some(other) = others.find(|it| it.group != run.group)
+        {
+            Some(Hold::EarlierRun { policy, execution: other.id })
+        } else {
+            self.limit(&job.spec, run.group).or_else(|| self.quota(&job.spec))
+        }
+    }
+
+    /// Returns the hold by a [found](crate::state::State::found) execution of another run, if the
+    /// job allows one at a time. In the middle of a workflow, only the same step waits for it.
+    pub(super) fn found_beside(&self, run: &Execution) -> Option<Hold> {
+        let job =
+            self.state.job(&run.job).filter(|it| it.spec.concurrency != Concurrency::Allow)?;
+        let found = self.state.found_of(job).find(|found| {
+            let steps = run.course.step.as_ref().zip(found.course.step.as_ref());
+            (found.run(), round_of(found)) != (run.run(), round_of(run))
+                && (self.begun_by(run).is_some() || steps.is_none_or(|(a, b)| a.name == b.name))
+        })?;
+        let whole = self.state.open_execution(run.run()).map_or(run, |it| it);
+        let node = found.node.as_ref().map(|node| node.name.clone());
+        let waits = !whole.course.is_forced && !run.is_approval();
+        waits.then_some(Hold::LostAttempt { execution: found.id, node })
+    }
+
+    /// Returns the job and the run that begin on a node with this execution: it is the first
+    /// attempt of a plain job, or of a step without parents.
+    fn begun_by<'r>(&'r self, run: &'r Execution) -> Option<(&'r Job, &'r Execution)> {
+        let job = self.state.job(&run.job)?;
+        match &run.course.step {
+            _ if run.is_retry() => None,
+            None => Some((job, run)),
+            Some(own) => {
+                let whole = self.state.open_execution(own.run)?;
+                let (step, _) = whole.course.workflow.as_ref()?.step(own.position)?;
+                step.parents.is_empty().then_some((job, whole))
+            }
+        }
+    }
+}
+
+fn round_of(run: &Execution) -> u32 {
+    let of_step = run.course.step.as_ref().map(|step| step.round);
+    of_step.or(run.course.workflow.as_ref().map(|it| it.round)).unwrap_or(1)
+}

@@ -1,0 +1,190 @@
+//! Executions whose nodes are or were away.
+//!
+//! ```text
+//! open -- silence --> unsettled -- runs, or starts late --> found -- result --> corrected
+//!                       |   ^------------ silence -----------'                      ^
+//!                       '--------- result, or withdrawn before its start -----------'
+//! ```
+//!
+//! A run for all nodes has an open execution for each one that is briefly away. The leader lets it
+//! start when the node is back, or ends it as skipped.
+//!
+//! **Invariants**
+//! - A found execution counts like an open one for `concurrency`, slots, limits and quotas.
+//! - An unsettled or found execution is remembered also without its job or its history.
+//! - An execution with a node ends as missed or skipped only if it has never started.
+
+use std::sync::Arc;
+
+use super::retries::without_history;
+use super::turn::Turn;
+use crate::id::{ExecutionId, JobName};
+use crate::jobs::absence::Absence;
+use crate::jobs::execution::{Execution, Outcome, RunResult, Target};
+use crate::jobs::job::Job;
+use crate::state::State;
+use crate::state::admission::{AdmissionView, Reason};
+use crate::state::level::Level;
+use crate::state::queries::absences::AbsentNodes;
+use crate::time::Wall;
+
+/// Lost executions.
+impl State {
+    /// Remembers an execution that has just ended as lost, so that its node can still report on it.
+    pub(super) fn remember_lost(&mut self, record: &Execution, is_retried: bool) {
+        let mut lost = Execution { reason: String::new(), output: Arc::from(""), ..record.clone() };
+        let is_silent = self.level >= Level::ABSENCES && Reason::is_silence(&record.reason);
+        let absence = if is_retried { Absence::Replaced } else { Absence::Silent };
+        lost.course.absence = (is_silent && record.node.is_some()).then_some(absence);
+        if self.job_of(record).is_some() {
+            self.store_lost(Arc::new(lost));
+        } else if is_silent {
+            self.store_lost(Arc::new(without_history(&lost)));
+        }
+    }
+
+    /// Notes that a lost execution runs, and has started `at` that time by its node's clock.
+    pub(super) fn find_again(&mut self, turn: &Turn, id: ExecutionId, at: Wall) {
+        let is_counted = self.level >= Level::ABSENCES;
+        self.edit_lost(id, |record| {
+            record.outcome = Outcome::Running;
+            if is_counted {
+                record.course.absence.get_or_insert(Absence::Silent);
+                record.started_at.get_or_insert(at.max(record.not_before).min(turn.stamp));
+            }
+        });
+    }
+
+    /// Notes that the node of a lost execution is silent again, or does not know its result either.
+    pub(super) fn lose_again(&mut self, id: ExecutionId, result: &RunResult) {
+        self.edit_lost(id, |record| {
+            record.outcome = Outcome::Lost;
+            record.course.absence.take_if(|_| !Reason::is_silence(&result.reason));
+        });
+        let is_useless =
+            |it: &Arc<Execution>| it.finished_at.is_none() && it.course.absence.is_none();
+        if self.level >= Level::ABSENCES && self.runs.lost().get(&id).is_some_and(is_useless) {
+            self.remove_lost(id);
+        }
+    }
+
+    fn edit_lost(&mut self, id: ExecutionId, edit: impl FnOnce(&mut Execution)) {
+        let known = self.runs.lost().get(&id).filter(|it| it.node.is_some());
+        let (Some(known), true) = (known, self.level >= Level::LOST) else { return };
+        let (mut record, was_found) = (Arc::clone(known), self.runs.found().contains_key(&id));
+        edit(Arc::make_mut(&mut record));
+        self.store_lost(Arc::clone(&record));
+        if !self.runs.found().contains_key(&id) {
+            self.release_limits(&record);
+        } else if !was_found {
+            for (run, spec) in self.limit_shares(&record) {
+                self.capacity.begin_run(&spec, run);
+            }
+        }
+    }
+
+    /// Stops counting the run of an execution for limits, unless more of it is open or found.
+    pub(super) fn release_limits(&mut self, record: &Execution) {
+        for run in [record.group].into_iter().chain(record.course.step.as_ref().map(|it| it.run)) {
+            if !self.runs.groups().contains_key(&run)
+                && !self.runs.found_named(&record.job).any(|it| it.is_part_of(run))
+            {
+                self.capacity.end_run(run);
+            }
+        }
+    }
+
+    /// Cancels a lost execution, and its retry if that waits. Its node ends it when it is back.
+    pub(super) fn cancel_lost(&mut self, turn: &mut Turn, lost: &Execution, reason: &str) {
+        self.mark_cancelled(lost.id, reason);
+        let open = self.job(&lost.job).into_iter().flat_map(|job| self.open_of(job));
+        let is_retry = |it: &&Arc<Execution>| it.is_retry() && it.course.after == Some(lost.id);
+        let retry = open.filter(is_retry).find(|it| it.outcome == Outcome::Waiting).cloned();
+        if let Some(retry) = retry {
+            self.cancel_row(turn, &retry, reason);
+        }
+    }
+
+    /// Cancels some of the lost executions of a job, together with their runs.
+    pub(super) fn cancel_lost_of(
+        &mut self,
+        job: &Job,
+        is_one: impl Fn(&Execution) -> bool,
+        reason: &str,
+    ) {
+        let ids: Vec<_> = self.unreported_of(job).filter(|it| is_one(it)).map(|it| it.id).collect();
+        ids.into_iter().for_each(|id| self.mark_cancelled(id, reason));
+    }
+
+    fn mark_cancelled(&mut self, id: ExecutionId, reason: &str) {
+        self.edit_lost(id, |record| {
+            record.course.cancelled.get_or_insert_with(|| reason.to_owned());
+        });
+    }
+
+    /// Forgets the lost executions of a job whose history is deleted, unless they may still run.
+    pub(super) fn forget_lost(&mut self, job: &JobName) {
+        for id in self.runs.lost_by_job().of(job).collect::<Vec<_>>() {
+            if let Some(record) = self.remove_lost(id).filter(|it| it.course.absence.is_some()) {
+                self.store_lost(Arc::new(without_history(&record)));
+            }
+        }
+    }
+}
+
+/// Late starts.
+impl State {
+    /// Returns the execution with this id if it waits for its node, or is lost without a known
+    /// start. Only such a one can start late, or end without a start although it has a node.
+    pub(super) fn unstarted(&self, id: ExecutionId) -> Option<&Arc<Execution>> {
+        let awaited = self.open_execution(id).filter(|it| it.awaits_node());
+        awaited.or_else(|| self.unreported(id).filter(|it| it.started_at.is_none()))
+    }
+
+    /// Lets an [unstarted](Self::unstarted) execution start on its node, unless it has to wait.
+    pub(super) fn start_late(&mut self, turn: &Turn, mut record: Execution, targets: &[Target]) {
+        let (Some(job), [node]) = (self.job_of(&record), targets) else { return };
+        if record.course.cancelled.is_some()
+            || AdmissionView::new(self, turn.stamp).late_hold(&job, &record, node).is_some()
+        {
+            return;
+        }
+        if record.awaits_node() {
+            let starts =
+                record.course.in_turn.is_none() && self.has_room_for_new(node, job.spec.slots());
+            // The node may be back with a new disk, and so with a new id.
+            self.assign(&mut record, &job.spec, node, starts);
+            (record.course.absence, record.not_before) = (Some(Absence::Late), turn.stamp);
+            self.store_open(Arc::new(record));
+        } else if record.course.absence == Some(Absence::Silent) {
+            self.edit_lost(record.id, |record| {
+                (record.outcome, record.course.awaits_slots) = (Outcome::Claimed, false);
+                record.not_before = turn.stamp;
+            });
+        }
+    }
+
+    /// Notes the absent nodes of a run that has just got its nodes. `first` is its first execution,
+    /// and those of the awaited nodes are the newest of this entry.
+    pub(super) fn note_absent(&mut self, turn: &Turn, first: ExecutionId, absent: &AbsentNodes) {
+        for slot in (0..turn.next_id().slot).rev().take(absent.awaited.len()) {
+            let Some(record) = self.open_execution(ExecutionId { claim: turn.index, slot }) else {
+                continue;
+            };
+            let mut record = Execution::clone(record);
+            (record.course.absence, record.course.awaits_slots) = (Some(Absence::Awaited), true);
+            self.store_open(Arc::new(record));
+        }
+        if !absent.left_out.is_empty() {
+            self.runs.edit(first, |record| record.leave_out(&absent.left_out));
+        }
+    }
+
+    /// Lets the run of a workflow name the nodes that one of its steps has left out.
+    pub(super) fn note_left_out(&mut self, ended: &Execution) {
+        let nodes: Vec<_> = ended.left_out().cloned().collect();
+        if ended.course.step.is_some() && !nodes.is_empty() {
+            self.runs.edit(ended.run(), |run| run.leave_out(&nodes));
+        }
+    }
+}
