@@ -125,17 +125,15 @@ fn waits_for_slots_are_shown_and_a_drain_waits_for_the_executions() {
 
 #[test]
 fn everything_that_waits_shows_one_reason_everywhere() {
-    let cluster = start(1, &[8, 8]);
+    let (cluster, node) = (start(1, &[8]), "a0");
     let (long, elsewhere) = (until_there(&cluster, "end"), json!({ "server": "true" }));
     let step = |name: &str, mut more: Value| {
         (more["name"], more["executor"]) = (json!(name), json!("shell"));
-        let command = if name == "first" { until_there(&cluster, "go") } else { long.clone() };
-        more["executor_config"] = json!({ "shell": "true", "command": command });
+        more["executor_config"] = json!({ "shell": "true", "command": long });
         more
     };
     let steps = json!([
         step("first", json!({ "tags": { "kind": "agent:1" } })),
-        step("bound", json!({ "parents": "first", "same_node_as": "first" })),
         step("items", json!({ "for_each": [1, 2], "metadata": { "<db>": "" }, "tags": elsewhere })),
         { "name": "ask", "executor": "approval" },
     ]);
@@ -144,16 +142,15 @@ fn everything_that_waits_shows_one_reason_everywhere() {
     cluster.put_job(0, &job("retry", "false", &retries));
     cluster.put_job(0, &job("queue", &long, &json!({ "concurrency": "queue", "tags": elsewhere })));
     says(&cluster, "limit set <db> 1", 0, "");
+    will_say(&cluster, &format!("node drain {node} --yes"), "is drained");
     for name in ["flow", "retry", "queue", "queue"] {
         says(&cluster, &format!("job run {name}"), 0, name);
     }
-    let first = wait("the first step", || {
+    let item = wait("the first item", || {
         let busy: Vec<Value> = serde_json::from_str(&cluster.get(0, "/v1/busy")?.text).ok()?;
-        busy.into_iter().find(|it| it["step"] == "first")
+        busy.into_iter().find(|it| it["step"] == "items")
     });
-    let [node, id] = ["node_name", "run"].map(|field| first[field].as_str().unwrap());
-    will_say(&cluster, &format!("node drain {node} --yes"), "is drained");
-    fs::write(cluster.path("go"), "").unwrap();
+    let id = item["run"].as_str().unwrap();
 
     let (drained, page) = (format!("it waits: {node} is drained"), format!("/jobs/flow/runs/{id}"));
     for (job, kind, reason, page) in [

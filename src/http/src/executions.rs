@@ -134,7 +134,7 @@ pub(super) async fn busy(mut asked: ApiCall) -> Result<Response, ApiError> {
     DKRON.time("agent_run", begun.elapsed());
     let (has_waiting, node) = (asked.params.flag("waiting"), asked.params.value("node"));
     let rows = view.state.live().filter(|row| has_waiting || row.outcome == Outcome::Running);
-    let rows = rows.filter(|row| node.is_none_or(|node| nodes::is_on(row, node)));
+    let rows = rows.filter(|row| node.is_none_or(|node| nodes::is_on(&view.state, row, node)));
     let mut rows: Vec<Arc<Execution>> = rows.cloned().collect();
     let work = compute(move || {
         rows.sort_by_key(|row| (row.outcome != Outcome::Running, row.started_at, row.id));

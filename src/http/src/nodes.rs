@@ -14,6 +14,7 @@ use cronclave_core::jobs::nodes::NodeChange;
 use cronclave_core::jobs::view::ExecutionView;
 use cronclave_core::node::drains::stranded_by;
 use cronclave_core::node::request::{Member, RequestError, View, Write};
+use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
 use cronclave_core::values;
@@ -147,7 +148,8 @@ pub(super) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
         }
     }
     let work = compute(move || {
-        let (state, is_here) = (&view.state, |row: &&Arc<Execution>| is_on(row, name.as_str()));
+        let (state, is_here) =
+            (&view.state, |row: &&Arc<Execution>| is_on(&view.state, row, name.as_str()));
         let stranded = stranded_by(state, &members, &name);
         let mut rows: Vec<_> = state.live().filter(is_here).take(LISTED_MAX).cloned().collect();
         waits::add_reasons(state, &mut rows, now);
@@ -165,9 +167,11 @@ pub(super) async fn drain(Path(name): Path<String>, asked: ApiCall) -> Result<Re
     Ok(work.await.expect("the state is only ever read"))
 }
 
-/// Returns whether an execution has the node with this name.
-pub(super) fn is_on(row: &Execution, node: &str) -> bool {
+/// Returns whether an execution has the node with this name, or is a workflow that needs it.
+pub(super) fn is_on(state: &State, row: &Execution, node: &str) -> bool {
     row.node.as_ref().is_some_and(|it| it.name.as_str() == node)
+        || (row.course.workflow.is_some()
+            && NodeName::new(node).is_ok_and(|node| state.run_needs_node(row, &node)))
 }
 
 /// `POST /v1/members/:member/resume`: ends the drain of a node, and its avoidance.

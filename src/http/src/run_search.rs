@@ -213,8 +213,6 @@ pub(super) async fn error_lines(
 }
 
 fn line_of(row: &Execution) -> String {
-    // The output of a workflow only lists its steps.
-    let line = row.course.workflow.is_none().then(|| row.error_line());
-    let line = line.filter(|line| *line != row.reason).unwrap_or_default();
+    let line = Some(row.error_line()).filter(|line| *line != row.reason).unwrap_or_default();
     line[..line.floor_char_boundary(LINE_LEN_MAX)].to_owned()
 }

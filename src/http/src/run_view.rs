@@ -144,6 +144,12 @@ impl<'a> RunView<'a> {
                 Outcome::Waiting
             }
             Outcome::Claimed => Outcome::Running,
+            Outcome::Running
+                if record.work_start().is_some_and(|it| it.latest.is_none())
+                    && !record.reason.is_empty() =>
+            {
+                Outcome::Waiting
+            }
             _ if decisive.outcome.is_open() && started_at.is_some() => Outcome::Running,
             _ if decisive.is_spare() && !decisive.outcome.is_open() => Outcome::Succeeded,
             Outcome::Running

@@ -258,10 +258,11 @@ impl Backup {
         }
         for job in self.jobs.values_mut() {
             job.change_all(|job, _| {
-                // The run of a workflow needs no node. Its steps do.
-                let runs = |at: &usize| {
-                    job.spec.is_workflow() || fits(&job.spec.tags, &self.nodes[*at].tags)
-                };
+                // The run of a workflow waits at most for the nodes of its first step.
+                let first = job.spec.of_first_step();
+                let spec = first.as_ref().unwrap_or(&job.spec);
+                let runs =
+                    |at: &usize| spec.is_workflow() || fits(&spec.tags, &self.nodes[*at].tags);
                 job.hosts = (0..all).filter(runs).collect();
             });
         }

@@ -156,6 +156,11 @@ pub(super) fn find(
     (started.values().map(Vec::len).sum(), finder.found)
 }
 
+/// Returns whether the runs of a job begin without a node.
+fn needs_no_node(job: &Job) -> bool {
+    job.spec.is_workflow() && job.spec.of_first_step().is_none()
+}
+
 impl<'a> Finder<'a> {
     /// Returns the job of an execution, or its step.
     fn job_of(&self, row: &Execution) -> &'a Job {
@@ -256,7 +261,7 @@ impl<'a> Finder<'a> {
         hosts.retain(|&it| Some(it) == host || !matters(&self.record.outages[it]));
         let full = hosts.iter().map(|host| self.record.full.get(host));
         let full: Vec<_> = full.collect::<Option<_>>()?;
-        if full.is_empty() || job.spec.is_workflow() {
+        if full.is_empty() || needs_no_node(job) {
             return None;
         }
         let slots = job.spec.slots();
@@ -341,6 +346,8 @@ impl<'a> Finder<'a> {
         match row.outcome {
             // Its run counts as partial.
             _ if row.is_left_out() || row.awaits_node() => None,
+            // Its lost step is reported.
+            Outcome::Lost if row.course.workflow.is_some() => None,
             Outcome::Lost => Some((Kind::Lost, node())),
             // The period ends before the leader has given up the node.
             Outcome::Running | Outcome::Claimed if self.record.unreported.contains(&row.id) => {
@@ -395,7 +402,7 @@ impl<'a> Finder<'a> {
         let lasts = |periods: &Periods| periods.0.last().is_some_and(|last| last.end == NEVER);
         let is_down = |host: usize| lasts(&self.record.outages[host]);
         let is_small = |host: usize| {
-            let max = self.backup.nodes[host].max_runs.filter(|_| !job.spec.is_workflow());
+            let max = self.backup.nodes[host].max_runs.filter(|_| !needs_no_node(job));
             max.is_some_and(|max| max < job.spec.slots())
         };
         let is_out = |host: usize| is_down(host) || is_small(host);

@@ -118,11 +118,7 @@ fn pairs(flag: &str, texts: &[String]) -> Result<Values, ExitError> {
 }
 
 fn outcome(run: &WorkflowRun) -> &'static str {
-    match run.failures().next() {
-        _ if run.cancels > 0 => "cancelled",
-        Some(_) => "failed",
-        None => "succeeded",
-    }
+    run.failure().map_or("succeeded", |(kind, _)| kind.as_str())
 }
 
 /// Returns how an expectation is not met, or `None` if it is.

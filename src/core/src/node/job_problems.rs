@@ -7,6 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cronclave_scheduler::admission::{AdmissionView, Hold};
+
 use crate::id::{JobName, NodeId};
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
@@ -25,6 +27,7 @@ pub fn find(state: &State, members: &[Member], now: Wall) -> Vec<JobProblem> {
     let mut names: BTreeSet<&JobName> = state.jobs_with_problems().collect();
     let open = state.open().filter(|record| alive.problems_of(record).next().is_some());
     names.extend(open.map(|record| &record.job));
+    names.extend(state.waiting().filter(|it| it.course.step.is_some()).map(|it| &it.job));
     let least = JobName::least();
     names.extend(state.late_from(&least).chain(state.failing_jobs()).map(|job| &job.spec.name));
     let jobs = names.into_iter().filter_map(|name| state.job(name));
@@ -56,19 +59,37 @@ fn collect(state: &State, job: &Job, alive: &Alive, now: Wall) -> Vec<JobProblem
                 .add_to(&mut problems);
         }
     }
+    problems.extend(step_without_node(state, job, now));
     if let Some(first) = job.late.first()
         && !job.late.reason.is_empty()
         && now.saturating_since(first) >= WAITING_AFTER
         && state.pauses().of(&job.spec).is_none()
     {
-        problems.push(JobProblem {
+        JobProblem {
             last_at: job.late.spans.last().map_or(first, |span| span.last),
             count: job.late.count(),
             reason: job.late.reason.clone(),
             ..JobProblem::new(name, Kind::Waiting, first)
-        });
+        }
+        .add_to(&mut problems);
     }
     problems
+}
+
+/// Returns the problem of the oldest step that no node can run.
+fn step_without_node(state: &State, job: &Job, now: Wall) -> Option<JobProblem> {
+    let mut view = AdmissionView::new(state, now);
+    state.open_of(job).filter(|it| it.ready_at() + WAITING_AFTER <= now).find_map(|record| {
+        let step = &record.course.step.as_ref()?.name;
+        let hold = view.hold(record)?;
+        matches!(hold, Hold::NoNode { .. } | Hold::Drained(_) | Hold::TooLarge { .. }).then(|| {
+            JobProblem {
+                execution: Some(record.run()),
+                reason: format!("step {step}: {hold}"),
+                ..JobProblem::new(&record.job, Kind::Waiting, record.ready_at())
+            }
+        })
+    })
 }
 
 /// Returns when a job last had the problems that its counters show. No more is known of runs from

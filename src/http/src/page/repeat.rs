@@ -5,6 +5,7 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
 use cronclave_core::dispatch::repeats::{self, RepeatError, Version};
+use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::options::steps::Step;
 use cronclave_core::jobs::workflow_run::{RepeatFrom, StepProgress, StepStatus};
 use serde_json::{Map, Value};
@@ -47,7 +48,7 @@ struct Choice {
 /// Returns how many elements of a pending step run again, if it keeps some.
 fn elements(progress: &StepProgress) -> Option<String> {
     let again = progress.parts.iter().filter(|part| part.status != StepStatus::Succeeded).count();
-    let all = progress.parts.len() as u64;
+    let all = progress.parts.iter().filter(|part| part.item.is_some()).count() as u64;
     (all > 0).then(|| format!("{} of {}", number(again as u64), number(all)))
 }
 
@@ -89,7 +90,8 @@ pub(super) async fn show(
         return Err(invalid("version", word, "current or original"));
     }
     let is_bad = |status| [StepStatus::Failed, StepStatus::Blocked].contains(&status);
-    let has_failures = last.steps.iter().any(|it| is_bad(it.status));
+    let has_failures =
+        last.steps.iter().any(|it| is_bad(it.status)) || record.outcome == Outcome::Failed;
     let step = params.value("from").unwrap_or_default();
     let from = match step {
         "" if params.flag("all") || !has_failures => RepeatFrom::Start,

@@ -14,7 +14,7 @@ pub use crate::jobs::outcome::Outcome;
 use crate::jobs::run_details::{InTurn, RunRequest, StepExecution};
 use crate::jobs::run_values::{Values, len_of};
 use crate::jobs::text_ends::{error_line, last_line};
-use crate::jobs::workflow_run::{StepStatus, WorkflowRun};
+use crate::jobs::workflow_run::{Start, StepStatus, WorkflowRun};
 use crate::time::{TICK, Wall};
 
 /// What caused an execution.
@@ -227,7 +227,7 @@ impl Expect {
             max.is_some_and(|max| to.saturating_since(from) > max)
         };
         Marks {
-            is_late: is_over(self.start_within, row.due, start),
+            is_late: is_over(self.start_within, row.due, row.fully_started_at().unwrap_or(end)),
             is_overdue: is_over(self.end_within, row.due, end)
                 || is_over(self.max_runtime, start, end),
         }
@@ -236,7 +236,7 @@ impl Expect {
     /// Returns the next time after `now` at which [`Expect::marks`] can change for an open
     /// execution.
     pub fn next_look(&self, row: &Execution, now: Wall) -> Option<Wall> {
-        let start = self.start_within.filter(|_| row.started_at.is_none());
+        let start = self.start_within.filter(|_| row.fully_started_at().is_none());
         let run = row.started_at.zip(self.max_runtime);
         let looks = [
             start.map(|max| row.due + max),
@@ -309,6 +309,24 @@ impl Execution {
             Outcome::Running => Phase::Running,
             Outcome::Succeeded | Outcome::Failed | Outcome::Lost => Phase::Ended,
             Outcome::Skipped | Outcome::Missed | Outcome::Cancelled => Phase::Ended,
+        }
+    }
+
+    /// Returns how far the first step has started, if it is the run of a workflow that tracks that.
+    pub fn work_start(&self) -> Option<&Start> {
+        self.course.workflow.as_ref()?.start.as_ref()
+    }
+
+    /// Returns when its process started; for a workflow, the last process of its first step.
+    fn fully_started_at(&self) -> Option<Wall> {
+        self.work_start().map_or(self.started_at, Start::completed_at)
+    }
+
+    /// Returns what its process has printed; for a workflow, that of the step that has failed.
+    pub fn process_output(&self) -> &str {
+        match &self.course.workflow {
+            Some(run) => run.failed_output().map_or("", |(_, output)| &output.text),
+            None => &self.output,
         }
     }
 
@@ -401,12 +419,13 @@ impl Execution {
 
     /// Returns the line of its output that most likely says why it failed, or else the last one.
     pub fn error_line(&self) -> String {
-        error_line(&self.output).unwrap_or_else(|| last_line(&self.output))
+        error_line(self.process_output()).unwrap_or_else(|| last_line(self.process_output()))
     }
 
     /// Returns the time from the scheduled time to the start, or `None` if it has not started.
     pub fn lateness(&self) -> Option<Duration> {
-        self.started_at.map(|at| at.saturating_since(self.due))
+        let start = self.work_start().map_or(self.started_at, |start| start.latest);
+        start.map(|at| at.saturating_since(self.due))
     }
 }
 

@@ -172,6 +172,13 @@ impl JobSpec {
         self.of_step_with(step, &self.inherited())
     }
 
+    /// Returns the first step of a workflow as a job, if a run has to wait for the nodes of it.
+    #[doc(hidden)]
+    pub fn of_first_step(&self) -> Option<Self> {
+        let inherited = self.is_workflow().then(|| self.inherited())?;
+        Some(self.of_step_with(self.rules().steps.first(&inherited)?, &inherited))
+    }
+
     fn of_step_with(&self, step: &Step, inherited: &Inherited) -> Self {
         let Inherited { tags, retries, retry, node_wait, keeps, processors } =
             step.options(inherited);

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::id::{NodeName, Revision};
+use crate::id::{ExecutionId, NodeName, Revision};
 use crate::jobs::job::JobSpec;
 use crate::jobs::options::steps::{Elements, Source, Step, StepRunOn};
 use crate::jobs::run_details::RunTimes;
 use crate::jobs::run_values::{Datum, Precision, Values};
-use crate::jobs::workflow_run::{Edition, Event, WorkflowRun};
+use crate::jobs::workflow_run::{Attempt, Edition, Event, FailureKind, WorkflowRun};
 use crate::time::Wall;
 
 /// What happens in a walk. Everything else succeeds.
@@ -70,6 +70,13 @@ pub fn walk(spec: &JobSpec, script: &Script) -> Result<WorkflowRun, String> {
                 Ok(results) => run.on_success((at, part), &node, results),
                 Err(reason) => run.on_failure((at, part), reason),
             }
+            let is_cancelled = run.is_cancelled(&steps.all()[at]);
+            let kind = if is_cancelled { FailureKind::Cancelled } else { FailureKind::Failed };
+            let (id, failure) = (ExecutionId::default(), results.is_err().then_some(kind));
+            run.on_attempt(
+                (at, part),
+                &Attempt { id, after: None, first_lost: id, node: None, failure },
+            );
             run.on_ended((at, part), results.is_ok());
         }
         now = now + Duration::from_secs(1);

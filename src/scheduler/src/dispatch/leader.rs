@@ -308,7 +308,13 @@ impl Leader {
         job: &Job,
         nodes: &[NodeView],
     ) -> Option<Claim> {
-        let targets = self.choose_for(state, job, &self.settled(state, nodes))?;
+        // The manual run of a workflow waits for its nodes.
+        let is_workflow = job.spec.is_workflow();
+        let targets = if is_workflow {
+            Vec::new()
+        } else {
+            self.choose_for(state, job, &self.settled(state, nodes))?
+        };
         Some(Claim {
             job: job.spec.name.clone(),
             revision: job.revision,
@@ -319,10 +325,14 @@ impl Leader {
         })
     }
 
-    /// Chooses the nodes for a run of a job; `None` if there is none. A workflow needs none.
+    /// Chooses the nodes for a run of a job; `None` if there is none. A workflow gets none, but
+    /// its first step needs one.
     fn choose_for(&mut self, state: &State, job: &Job, nodes: &[NodeView]) -> Option<Vec<Target>> {
         if job.spec.is_workflow() {
-            return Some(Vec::new());
+            let first = &state.first_step_of(job).spec;
+            let (found, count) = matching(first, nodes);
+            let is_usable = |it: &&NodeView| count.is_none() || it.limits.can_hold(first.slots());
+            return (first.is_workflow() || found.iter().any(is_usable)).then(Vec::new);
         }
         let able = old_levels::able_nodes(&job.spec, false, nodes);
         Some(self.choose_new(state, job, &able)).filter(|targets| !targets.is_empty())

@@ -16,6 +16,7 @@
 
 mod late_starts;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +125,9 @@ impl<'a> AdmissionView<'a> {
     /// Returns why a new run cannot have the nodes that the leader has chosen.
     pub(super) fn admit_on(&self, spec: &JobSpec, targets: &[Target]) -> Option<Hold> {
         let takes_slots = self.state.has_limited_nodes() && needs_room_at_once(spec, targets.len());
-        self.targets(targets, |it| takes_slots && !self.state.has_room_for_new(it, spec.slots()))
+        self.targets(None, targets, |it| {
+            takes_slots && !self.state.has_room_for_new(it, spec.slots())
+        })
     }
 }
 
@@ -159,7 +162,17 @@ impl<'a> AdmissionView<'a> {
     }
 
     /// Returns the [hold](Self::hold) of an execution as the sentence that users see everywhere.
+    /// A workflow whose steps all wait has the reason of the oldest.
     pub fn reason(&mut self, run: &Execution) -> Option<String> {
+        if (run.kind(), run.phase()) == (ExecutionKind::Workflow, Phase::Running) {
+            let step = self.waiting_step(run)?;
+            let (name, reason) = (&step.course.step.as_ref()?.name, self.reason(step)?);
+            return Some(if step.is_approval() {
+                reason
+            } else {
+                format!("step {name}: {reason}")
+            });
+        }
         match self.hold(run) {
             // Its record has the step and the question.
             Some(Hold::Approval { .. }) => Some(run.reason.clone()),
@@ -168,6 +181,14 @@ impl<'a> AdmissionView<'a> {
             }
             hold => hold.map(|hold| format!("it waits: {hold}")),
         }
+    }
+
+    /// Returns the oldest open step of a workflow, if all of them wait.
+    fn waiting_step(&mut self, run: &Execution) -> Option<&'a Execution> {
+        let state = self.state;
+        let mut steps = state.open_steps_of(run).peekable();
+        let oldest = *steps.peek()?;
+        steps.all(|it| self.hold(it).is_some()).then_some(oldest)
     }
 
     /// Returns for each kind of hold the number of executions that have it, and the oldest of them.
@@ -184,7 +205,7 @@ impl<'a> AdmissionView<'a> {
     /// Returns the first rule that keeps an execution from getting nodes. `job` is its
     /// [job](State::job_of).
     pub(crate) fn rule_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
-        if run.course.is_forced {
+        if run.course.is_forced && self.state.found_before(run).is_none() {
             return None;
         }
         if job.spec.is_workflow() && self.state.runs.results_len() > ALL_RESULTS_LEN_MAX {
@@ -203,13 +224,21 @@ impl<'a> AdmissionView<'a> {
             return Some(found);
         }
         let hold = self.earlier_run(job, run).or_else(|| self.limit(&job.spec, run.group));
+        let hold = hold.or_else(|| self.deadlock(job, run));
         let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
         hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
     }
 
     /// Returns why a waiting execution cannot have these nodes, where it takes `slots` at once.
-    pub(super) fn place_on(&self, targets: &[Target], slots: Option<u32>) -> Option<Hold> {
-        self.targets(targets, |it| slots.is_some_and(|slots| !self.state.has_room(it, slots)))
+    pub(super) fn place_on(
+        &self,
+        run: &Execution,
+        targets: &[Target],
+        slots: Option<u32>,
+    ) -> Option<Hold> {
+        self.targets(Some(run), targets, |it| {
+            slots.is_some_and(|slots| !self.state.has_room(it, slots))
+        })
     }
 
     /// Returns what keeps an execution from the slots of its node, even if they are free.
@@ -232,7 +261,8 @@ impl<'a> AdmissionView<'a> {
 
     /// Returns why an execution that no rule holds back has no nodes.
     fn node_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
-        let (state, spec) = (self.state, &job.spec);
+        let placed = placed_as(self.state, job, run);
+        let (state, spec) = (self.state, &placed.as_deref().unwrap_or(job).spec);
         let team = state.teams().owner_of(spec.name.as_str());
         let lack_on = |name: &NodeName| {
             let node = state.known_node(name).filter(|node| state.can_run(node, spec));
@@ -241,7 +271,7 @@ impl<'a> AdmissionView<'a> {
         };
         let lost_on = run.node_of_lost().filter(|_| node_count(&spec.tags).is_none());
         let lack = match (lost_on, run.required_nodes()) {
-            _ if begins_workflow(job, run) => None,
+            _ if placed.is_none() => None,
             (Some(node), _) => lack_on(&node.name),
             (None, []) => {
                 let known = self.by_need.entry((team, spec.tags.clone(), spec.slots()));
@@ -252,6 +282,14 @@ impl<'a> AdmissionView<'a> {
                 names.iter().filter_map(lack_on).min_by_key(|it| it.kind() == ReasonKind::Slots)
             }
         };
+        let lack = match lack {
+            Some(Hold::Drained(name)) if state.passes_drain(run, &name) => {
+                let is_limited =
+                    state.known_node(&name).is_some_and(|it| it.profile.max_runs.is_some());
+                is_limited.then_some(Hold::Slots { node: Some(name) })
+            }
+            other => other,
+        };
         if lack.is_some() || self.now < run.ready_at() + PLACED_WITHIN {
             return lack;
         }
@@ -259,7 +297,7 @@ impl<'a> AdmissionView<'a> {
         if team.is_some() && !run.is_retry() && state.limits().concerns(spec) {
             return Some(Hold::QueuedBehindOthers);
         }
-        (!begins_workflow(job, run)).then_some(Hold::NoNode { required: None })
+        placed.is_some().then_some(Hold::NoNode { required: None })
     }
 }
 
@@ -269,10 +307,12 @@ impl AdmissionView<'_> {
         self.state.pauses().of(spec).cloned().map(Hold::Paused)
     }
 
-    /// A pause does not stop retries, steps, turns and forced runs.
+    /// A pause does not stop retries, later steps, turns and forced runs.
     fn pause_on_node(&self, run: &Execution) -> Option<Hold> {
         debug_assert!(run.course.awaits_slots, "{} does not wait on a node", run.id);
-        if !run.begins_run() || run.course.in_turn.is_some() || run.course.is_forced {
+        let is_in_turn = run.course.in_turn.is_some();
+        let run = self.state.run_started_by(run).unwrap_or(run);
+        if !run.begins_run() || is_in_turn || run.course.is_forced {
             return None;
         }
         self.pause(&self.state.job_of(run)?.spec)
@@ -293,6 +333,13 @@ impl AdmissionView<'_> {
         }
         let comes_first = |other: &&Arc<Execution>| {
             let is_waiting = other.phase() == Phase::Waiting;
+            // A forced run and the runs beside it have all begun, so none waits for the others.
+            if other.course.is_forced
+                && state.level() >= Level::STEP_DETAILS
+                && (run.is_retry() || other.is_retry())
+            {
+                return !run.is_retry();
+            }
             if other.group < run.group {
                 return !is_waiting || other.is_retry() || run.course.in_turn.is_none();
             }
@@ -310,6 +357,15 @@ impl AdmissionView<'_> {
         Some(Hold::Limit { label: label.to_owned(), max })
     }
 
+    /// A workflow does not begin if it and others would then wait for each other's limits.
+    fn deadlock(&self, job: &Job, run: &Execution) -> Option<Hold> {
+        if !begins_workflow(job, run) {
+            return None;
+        }
+        let Reached { label, max } = self.state.deadlocking_limit(job, run)?;
+        Some(Hold::Limit { label: label.to_owned(), max })
+    }
+
     /// Quotas are the only rule for forced runs. They count the steps of a workflow, not its run.
     pub(super) fn quota(&self, spec: &JobSpec) -> Option<Hold> {
         let (name, team) = self.state.teams().of_job(&spec.name)?;
@@ -322,10 +378,18 @@ impl AdmissionView<'_> {
         Some(Hold::Quota { team: name.to_owned(), kind, max })
     }
 
-    fn targets(&self, targets: &[Target], is_full: impl Fn(&Target) -> bool) -> Option<Hold> {
-        targets.iter().find_map(|it| match self.state.limits_of_target(it).is_drained {
-            true => Some(Hold::Drained(it.name.clone())),
-            false => is_full(it).then(|| Hold::Slots { node: Some(it.name.clone()) }),
+    fn targets(
+        &self,
+        run: Option<&Execution>,
+        targets: &[Target],
+        is_full: impl Fn(&Target) -> bool,
+    ) -> Option<Hold> {
+        let passes = |it: &Target| run.is_some_and(|run| self.state.passes_drain(run, &it.name));
+        targets.iter().find_map(|it| {
+            match self.state.limits_of_target(it).is_drained && !passes(it) {
+                true => Some(Hold::Drained(it.name.clone())),
+                false => is_full(it).then(|| Hold::Slots { node: Some(it.name.clone()) }),
+            }
         })
     }
 }
@@ -353,6 +417,16 @@ pub(super) fn lack_among<'a>(
 /// Returns whether a waiting execution of `job` is the run of a workflow, which needs no node.
 pub(crate) fn begins_workflow(job: &Job, run: &Execution) -> bool {
     run.kind() == ExecutionKind::Workflow || (job.spec.is_workflow() && !run.is_retry())
+}
+
+/// Returns the job or step whose nodes a waiting execution needs; `None` if it begins without any.
+pub(crate) fn placed_as<'a>(state: &State, job: &'a Job, run: &Execution) -> Option<Cow<'a, Job>> {
+    if !begins_workflow(job, run) {
+        return Some(Cow::Borrowed(job));
+    }
+    // A rerun can begin with any step.
+    let first = (run.kind() == ExecutionKind::Job).then(|| state.first_step_of(job));
+    first.filter(|it| !it.spec.is_workflow())
 }
 
 /// Returns whether a run on this many nodes takes the slots on all of them together.
@@ -392,14 +466,22 @@ pub(crate) struct Deadline {
 impl Deadline {
     /// Returns the deadline of an execution of `job`. A scheduled run keeps the one of its time.
     pub(crate) fn of(state: &State, job: &Job, run: &Execution, default: Duration) -> Self {
+        // On its node, the first step of a workflow has the deadline of its run.
+        let whole = if run.course.awaits_slots { state.run_started_by(run) } else { None };
+        let job = whole.and_then(|it| state.job(&it.job)).map_or(job, |it| it);
         let (spec, own) = (&job.spec, job.spec.rules().misfire);
+        let Execution { trigger, due, .. } = *whole.unwrap_or(run);
         // The rerun of a workflow keeps its trigger, but its time is long past.
-        let is_scheduled = run.trigger == Trigger::Schedule && run.kind() == ExecutionKind::Job;
+        let is_scheduled = trigger == Trigger::Schedule && run.kind() != ExecutionKind::Workflow;
         // If a replacement were missed while the cancelled run ends, neither would do the work.
         let replaces = spec.concurrency == Concurrency::Replace;
         if !is_scheduled || replaces || state.level() < Level::ONE_DEADLINE {
             let grace = deadline(state, own, WaitKind::Unscheduled, default);
-            return Self { grace, from: run.ready_at(), is_firm: false };
+            // A step does not wait in vain while other parts of its run get through.
+            let progress = run.course.step.as_ref().and_then(|it| state.workflow_run(it.run));
+            let progress = progress.and_then(|it| it.progressed_at);
+            let from = progress.map_or(run.ready_at(), |at| at.max(run.ready_at()));
+            return Self { grace, from, is_firm: false };
         }
         let has_window = spec.schedule.to_ascii_lowercase().contains("@after");
         let schedule = has_window.then(|| Schedule::parse_form(&spec.schedule, &spec.name));
@@ -409,7 +491,7 @@ impl Deadline {
         let is_excused = run.course.in_turn.is_some()
             || job.recent.rerun_ended_at >= Some(run.due)
             || (spec.concurrency != Concurrency::Allow && state.backfill_of(&spec.name).is_some());
-        let from = if is_excused { run.ready_at() } else { run.due };
+        let from = if is_excused { run.ready_at() } else { due };
         Self { grace, from, is_firm: !is_excused }
     }
 

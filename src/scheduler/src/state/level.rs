@@ -133,6 +133,10 @@ impl Level {
     /// `for_each` and `if` of steps use all digits of a number.
     pub(super) const EXACT_NUMBERS: Self = Self(10);
 
+    /// The first level at which a workflow waits, starts and ends like a job without steps, and at
+    /// which neither a drain, a limit nor a forced run keeps a run that has begun from finishing.
+    pub(crate) const STEP_DETAILS: Self = Self(10);
+
     /// The first level with [teams](crate::jobs::teams), confined jobs, and secrets that are only
     /// for jobs or only for notification rules.
     pub const TEAMS: Self = Self(9);

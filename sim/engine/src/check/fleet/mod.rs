@@ -224,9 +224,12 @@ impl Fleet {
             });
             let drains =
                 |it: &State| it.known_node(&node.name).is_some_and(|it| it.drain.is_some());
+            let since = state.known_node(&node.name).and_then(|it| Some(it.drain.as_ref()?.since));
+            let run = record.course.step.as_ref().and_then(|it| state.open_execution(it.run));
+            let has_begun = run.is_some_and(|it| it.started_at <= since);
             self.count.check(
                 judge,
-                record.attempt > 1 || !(drains(before) && drains(state)),
+                record.attempt > 1 || has_begun || !(drains(before) && drains(state)),
                 || format!("{} is drained, but gets {} of {}", node.name, record.id, record.job),
             );
         }

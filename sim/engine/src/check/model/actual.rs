@@ -5,7 +5,8 @@
 //!
 //! | choice | checker |
 //! |---|---|
-//! | the executions of steps, and the result of their run | `steps` |
+//! | the executions of steps, and the result and lateness of their run | `steps`, `same job` |
+//! | whether a workflow waits to avoid a deadlock | `runs` |
 //! | the runs of a job with a backfill or a rerun: see [`declined`](super::declined) | `steps` |
 //! | whether slots or a drain hold a run back; when failures pause a job | `fleet` |
 //! | whether a quota holds a run back, and what a member of a team may change | `teams` |
@@ -23,6 +24,7 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 
+use super::executions::ExpectedExecution;
 use super::state::Model;
 use super::steps::EntryContext;
 use super::teams::{is_for, team_of};
@@ -101,6 +103,21 @@ impl Model {
             && (self.has_quota(&spec.name)
                 || nodes.any(|it| it.drain.is_some() || it.profile.max_runs.is_some())
                 || (self.rules.is_limited(spec) && !self.knows_queue_of(spec)))
+    }
+
+    /// Returns whether a workflow would hold a limit, and a step of it needs one that a workflow holds.
+    pub(crate) fn may_deadlock(&self, row: &ExpectedExecution) -> bool {
+        let Some(spec) = self.spec_of(row).filter(|it| self.rules.is_limited(it)) else {
+            return false;
+        };
+        let rerun = row.copy.as_ref().and_then(|it| it.course.workflow.as_ref());
+        let steps = rerun.map_or(&spec.rules().steps, |it| &it.definition).all();
+        self.rules.limits.iter().any(|(label, limit)| {
+            let mut holders = limit.runs.iter().filter_map(|id| self.executions.get(*id));
+            let is_held = holders.any(ExpectedExecution::runs_steps) || self.declined.is_in_entry;
+            (is_held || spec.has_label(label))
+                && steps.iter().any(|it| spec.of_step(it).has_label(label))
+        })
     }
 
     /// Returns whether the model knows which runs come before one of this job at its limits.

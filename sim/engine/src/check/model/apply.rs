@@ -38,6 +38,7 @@ impl Model {
             WriteResult::Repeated | WriteResult::Rejected => false,
         };
         self.copy_records(&mut context);
+        self.correct_workflows(&mut context);
         self.follow_all(&mut context);
         self.copy_counts(&mut context);
         self.actual.records.values().for_each(|it| self.executions.note_waits(it, context.stamp));

@@ -23,6 +23,9 @@ const MISFIRE_GRACE: Duration = Duration::from_secs(3_600);
 /// From this level on, a scheduled run that waits keeps the deadline of its scheduled time.
 pub(crate) const ONE_DEADLINE: Level = Level(10);
 
+/// The first level at which a workflow waits, starts and ends like a job without steps.
+pub(crate) const STEP_DETAILS: Level = Level(10);
+
 /// The same if late runs do not start at all. A change of the leader takes less.
 const ON_TIME: Duration = Duration::from_secs(5);
 

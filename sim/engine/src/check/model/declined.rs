@@ -126,7 +126,7 @@ impl Model {
         let was_open = was.is_some_and(Outcome::is_open);
         if is_open && !was_open {
             context.steps.push(Step::Opened(id));
-        } else if !is_open && was.is_some() {
+        } else if !is_open && was.is_some_and(|it| it != record.outcome) {
             context.steps.push(Step::Closed { id, has_row: true, is_corrected: !was_open });
         }
         if is_open
@@ -177,8 +177,33 @@ impl Model {
             };
             let row = self.executions.get(record.id).filter(is_over);
             if let Some(row) = row.filter(|row| !self.is_copied(row.id)).cloned() {
-                self.end(context, &row, &RunResult::new(record.outcome, record.reason.clone()));
+                self.end(context, &row, &result_of(record));
             }
         }
+    }
+
+    /// Corrects the ended runs for which the result of a lost step has arrived.
+    pub(super) fn correct_workflows(&mut self, context: &mut EntryContext<'_>) {
+        let actual = Arc::clone(&self.actual);
+        for record in actual.records.values().filter(|it| it.course.workflow.is_some()) {
+            let has_ended =
+                |row: &&ExpectedExecution| !row.outcome.is_open() && !self.is_copied(row.id);
+            let Some(mut row) = self.executions.get(record.id).filter(has_ended).cloned() else {
+                continue;
+            };
+            if row.outcome == Outcome::Lost && record.outcome != Outcome::Lost {
+                self.correct(context, &row, &result_of(record));
+            } else {
+                (row.reason, row.exit_code) = (record.reason.clone(), record.exit_code);
+                self.executions.replace(row);
+            }
+        }
+    }
+}
+
+fn result_of(record: &Execution) -> RunResult {
+    RunResult {
+        exit_code: record.exit_code,
+        ..RunResult::new(record.outcome, record.reason.clone())
     }
 }

@@ -18,6 +18,7 @@ use cronclave_core::jobs::options::{Expect, RetryOn};
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
+use super::cluster_rules::STEP_DETAILS;
 use super::job::Job;
 use super::run_counts::Group;
 
@@ -90,6 +91,8 @@ pub(crate) struct ExpectedExecution {
     /// Whether it waits for slots on its node, and whether the nodes of its run take turns.
     awaits_slots: bool,
     pub(super) is_in_turn: bool,
+    /// Whether it is the run of a workflow that has begun.
+    pub(super) has_steps: bool,
     /// The product's record, if this is a [copy](super::declined) of it.
     pub(crate) copy: Option<Arc<Execution>>,
     /// The options of its step.
@@ -380,9 +383,10 @@ impl ExpectedExecutions {
         row.awaits_slots || (row.is_in_turn && self.open_in(row.group).any(is_ahead))
     }
 
-    /// Notes what the product lets an execution wait for on its node.
+    /// Notes what the product lets an execution wait for on its node, or a workflow for its steps.
     pub(super) fn note_waits(&mut self, record: &Execution, stamp: Wall) {
         let Some(row) = self.all.get_mut(&record.id) else { return };
+        row.marks.is_late |= record.work_start().is_some() && record.course.marks.is_late;
         if row.awaits_slots && !record.course.awaits_slots {
             row.not_before = row.not_before.max(stamp);
         }
@@ -397,7 +401,7 @@ impl ExpectedExecutions {
         job: &Job,
         (index, stamp): (LogIndex, Wall),
     ) {
-        (row.revision, row.started_at) = (job.revision, Some(stamp));
+        (row.revision, row.started_at, row.has_steps) = (job.revision, Some(stamp), true);
         row.become_at(index, Outcome::Running);
         row.note_misses(stamp);
         self.replace(row);
@@ -470,6 +474,14 @@ impl ExpectedExecutions {
             with: before.with.clone(),
             ..new_row(id, before.group, job, (Trigger::Retry, before.due), stamp)
         };
+        if level >= STEP_DETAILS {
+            row.is_forced = before.is_forced;
+            let is_first_start =
+                before.started_at.is_none() && before.expect.start_within.is_some();
+            if !is_first_start {
+                row.expect.start_within = None;
+            }
+        }
         if !stays {
             row.begin_as(Outcome::Waiting);
         }
@@ -762,6 +774,7 @@ fn blank_row(
         avoids: None,
         cancelled: None,
         is_forced: false,
+        has_steps: false,
         with: None,
         awaits_slots: false,
         is_in_turn: false,

@@ -11,7 +11,7 @@ use cronclave_core::state::claim::{Claim, Plan};
 use cronclave_core::state::command::Placement;
 use cronclave_core::state::level::Level;
 
-use super::cluster_rules::ONE_DEADLINE;
+use super::cluster_rules::{ONE_DEADLINE, STEP_DETAILS};
 use super::executions::{CHANGED, ExpectedExecution};
 use super::job::Job;
 use super::run_counts::Group;
@@ -164,8 +164,8 @@ impl Model {
 
     /// Returns why a waiting execution cannot start; `None` if it can.
     pub(crate) fn blocker_of(&self, row: &ExpectedExecution) -> Option<Blocker> {
-        let (job, spec) = self.job_of(row).zip(self.spec_of(row)).filter(|_| !row.is_forced)?;
-        if row.attempt == 1 && !row.is_step() && self.rules.is_paused(spec) {
+        let (job, spec) = self.job_of(row).zip(self.spec_of(row))?;
+        if row.attempt == 1 && !row.is_forced && !row.is_step() && self.rules.is_paused(spec) {
             return Some(Blocker::Paused);
         }
         let state = &self.actual.after;
@@ -175,6 +175,9 @@ impl Model {
         {
             return Some(Blocker::Busy);
         }
+        if row.is_forced {
+            return None;
+        }
         let run = copy.map_or(row.group, |it| it.run());
         if job.spec.concurrency != Concurrency::Allow
             && self.found_of(job).any(|it| it.run() != run || copy.is_some())
@@ -183,6 +186,10 @@ impl Model {
         }
         // All attempts of a run belong together.
         let comes_first = |other: &ExpectedExecution| {
+            // A forced run is in progress during its retries, and holds up no retry of another.
+            if other.is_forced && self.level >= STEP_DETAILS && row.attempt.max(other.attempt) > 1 {
+                return row.attempt == 1;
+            }
             let has_begun = other.outcome != Outcome::Waiting;
             other.group < row.group || (other.group != row.group && has_begun)
         };
@@ -238,6 +245,7 @@ impl Model {
             }
             Some(Blocker::Limited) if self.declined.is_in_entry => is_unchanged,
             Some(_) => true,
+            None if self.may_deadlock(&row) => is_unchanged,
             None => self.is_held(row.id, &spec, &placement.targets),
         };
         // The job may have got or lost its steps since the leader has decided.
@@ -422,7 +430,7 @@ impl Model {
     }
 
     /// A lost execution has a real result after all.
-    fn correct(
+    pub(super) fn correct(
         &mut self,
         context: &mut EntryContext<'_>,
         row: &ExpectedExecution,
@@ -500,7 +508,9 @@ impl ExpectedExecution {
     /// cancelled.
     fn cancelled_as(&self, result: &RunResult) -> RunResult {
         let mut result = result.clone();
-        if let (Outcome::Failed, Some(reason)) = (result.outcome, &self.cancelled) {
+        if let (Outcome::Failed, Some(reason)) = (result.outcome, &self.cancelled)
+            && !self.has_steps
+        {
             result.outcome = Outcome::Cancelled;
             result.reason.clone_from(reason);
         }
@@ -530,7 +540,7 @@ fn may_try_again(
     }
     let was_lost = result.outcome == Outcome::Lost && row.cancelled.is_none();
     let may = (has_failed && row.node.is_some()) || (was_lost && !spec.rules().retry.never_lost);
-    may && !row.is_spare
+    may && !row.is_spare && !row.has_steps
 }
 
 fn not_run(outcome: Outcome, reason: &str) -> RunResult {

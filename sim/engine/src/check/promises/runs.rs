@@ -15,12 +15,13 @@ use cronclave_core::planted::stress::{Limit, limit};
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
-use cronclave_core::time::Mono;
+use cronclave_core::time::{Mono, Wall};
 
 use super::{ended, suits};
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::known_failures::KnownFailure::{self, *};
 use crate::check::model::absences::ABSENCES;
+use crate::check::model::cluster_rules::STEP_DETAILS;
 use crate::check::nodes::availability::Availability;
 use crate::check::runs::targets::Wants;
 use crate::check::violations::{Count, Judge, Verdict};
@@ -43,6 +44,8 @@ pub(crate) struct Runs {
     ended: BTreeMap<ExecutionId, Arc<Execution>>,
     /// When the nodes, their drains or their teams last changed.
     nodes_changed: Mono,
+    /// When a limit or the level last changed.
+    limits_changed: Option<Wall>,
     /// How often the second team has got slots since the first one waits for them.
     overtaken: BTreeMap<(String, String), u32>,
 }
@@ -59,7 +62,14 @@ struct Case<'a> {
 impl Runs {
     pub(crate) fn new() -> Self {
         let (live, ended, nodes_changed, overtaken) = Default::default();
-        Self { count: Count::new("runs"), live, ended, nodes_changed, overtaken }
+        Self {
+            count: Count::new("runs"),
+            live,
+            ended,
+            nodes_changed,
+            limits_changed: None,
+            overtaken,
+        }
     }
 
     pub(crate) fn on_start(&mut self, id: ExecutionId) {
@@ -78,6 +88,10 @@ impl Runs {
         (before, after): (&State, &AppliedEntry<'_>),
         (command, nodes): (&Command, &Availability),
     ) {
+        let [old, new] = [before, after.state].map(|it| it.limits().iter().map(|it| (it.0, it.1)));
+        if old.ne(new) || before.level() != after.state.level() {
+            self.limits_changed = Some(after.state.last_stamp());
+        }
         let mut case = Case { judge, runs: self, before, after, nodes };
         match command {
             Command::Node(..)
@@ -196,24 +210,19 @@ impl Case<'_> {
         for (step, progress) in next.iter() {
             let old = earlier.iter().find(|(it, _)| it.name == step.name);
             let is_changed = old.is_some_and(|(it, _)| it.executor_config != step.executor_config);
-            for (at, (parent, of_parent)) in
-                step.parents.iter().filter_map(|at| Some((at, next.step(*at)?)))
-            {
+            for (parent, of_parent) in step.parents.iter().filter_map(|at| next.step(*at)) {
                 let statuses = (of_parent.status, progress.status);
                 let is_stale = statuses == (Pending, Succeeded)
                     && step.parents.len() == 1
-                    && !parent.results.is_empty();
-                let known = next
-                    .iter()
-                    .any(|(it, _)| it.undoes.contains(at))
-                    .then_some(RerunKeepsStaleStep);
-                self.never(is_stale, run, "keeps a step whose input it replaces", known);
+                    && !parent.results.is_empty()
+                    && next.marks().all(|it| it.step != step.name);
+                self.never(is_stale, run, "keeps a step whose input it replaces", None);
                 let is_approved = statuses == (Succeeded, Pending) && parent.approval().is_some();
                 self.never(
                     is_approved && is_changed,
                     run,
                     "runs another command than was approved",
-                    Some(ApprovalCoversOtherCommand),
+                    None,
                 );
             }
         }
@@ -346,7 +355,8 @@ impl Case<'_> {
             "loses its earlier result",
             None,
         );
-        if let Some(run) = &record.course.workflow {
+        if let Some(run) = record.course.workflow.as_ref().filter(|_| record.work_start().is_some())
+        {
             let loses = run.iter().enumerate().any(|(at, (step, it))| {
                 let mut good = it.parts.iter().filter(|it| it.status == StepStatus::Succeeded);
                 step.may_fail
@@ -354,12 +364,7 @@ impl Case<'_> {
                     && good.any(|it| it.results.iter().any(|it| !it.1.is_empty()))
                     && run.results_of(at).is_empty()
             });
-            self.never(
-                loses,
-                record,
-                "loses the results of its good items",
-                Some(FailedItemLosesAllResults),
-            );
+            self.never(loses, record, "loses the results of its good items", None);
         }
         if record.course.cancelled.is_some() {
             let is_retried =
@@ -371,20 +376,14 @@ impl Case<'_> {
                 let run = after.find(step.run).or(self.runs.ended.get(&step.run));
                 let run = run
                     .and_then(|it| it.course.workflow.as_ref())
-                    .filter(|it| it.round == step.round);
+                    .filter(|it| it.round == step.round && it.start.is_some());
                 let part = run.and_then(|it| it.step(step.position)?.1.parts.get(step.part));
                 let mut others =
                     self.runs.ended.range(record.group..).filter(|it| it.1.group == record.group);
                 let is_ignored = part.is_some_and(|it| it.status == StepStatus::Failed)
                     && others.all(|it| it.1.node == record.node);
-                let had_ended = before.open().all(|it| it.group != record.group);
-                self.never(
-                    is_ignored,
-                    record,
-                    "has succeeded, but its step has failed",
-                    had_ended.then_some(LateSuccessOfStepIsIgnored),
-                );
-            } else if record.outcome == Outcome::Missed {
+                self.never(is_ignored, record, "has succeeded, but its step has failed", None);
+            } else if record.outcome == Outcome::Missed && before.level() >= STEP_DETAILS {
                 self.on_missed_step(record);
             }
         } else {
@@ -472,25 +471,41 @@ impl Case<'_> {
     /// A run that has begun can finish: in spite of a drain, of its own items, and of other runs.
     fn on_missed_step(&mut self, record: &Execution) {
         let state = self.before;
-        let is_drained = |node| state.known_node(node).is_some_and(|it| it.drain.is_some());
-        let is_stranded = record.required_nodes().iter().any(is_drained);
-        self.never(
-            is_stranded,
-            record,
-            "is missed because the node of its run is drained",
-            Some(DrainStrandsRun),
-        );
+        let began = |it: &Execution| state.open_execution(it.run()).and_then(|it| it.started_at);
+        let (nodes, at) = (self.nodes, self.judge.at);
+        let required = || record.required_nodes().iter().filter_map(|it| state.known_node(it));
+        let drained = required().filter_map(|it| Some(it.drain.as_ref()?.since)).min();
+        let is_stranded = drained > began(record)
+            && record.reason.contains("not available")
+            && state.workflow_run(record.run()).is_some_and(|it| it.steps.len() > 1)
+            && nodes.has_steady_leader(at, self.after.term)
+            && required().all(|it| nodes.is_surely_there(at, it.profile.id));
+        self.never(is_stranded, record, "is missed because the node of its run is drained", None);
         let holders = holders_for(state, record);
-        let is_own = !holders.is_empty() && holders.iter().all(|it| it.run() == record.run());
-        self.never(is_own, record, "is missed behind its own run", Some(StepIsMissedBehindOwnRun));
-        let mut waiting = state.waiting().filter(|it| holders.iter().any(|run| run.id == it.run()));
-        let is_cycle =
-            waiting.any(|it| holders_for(state, it).iter().any(|it| it.id == record.run()));
+        let is_own = !holders.is_empty()
+            && record.reason.contains("limit")
+            && holders.iter().all(|it| it.run() == record.run());
+        self.never(is_own, record, "is missed behind its own run", None);
+        let waits_for_it = |holder: &&Arc<Execution>| {
+            let steps = state.waiting().filter(|it| it.run() == holder.id && it.attempt == 1);
+            steps
+                .map(|it| holders_for(state, it))
+                .any(|all| matches!(all[..], [only] if only.id == record.run()))
+        };
+        let is_cycle = !holders.is_empty() && holders.iter().all(waits_for_it);
+        // No limit is exceeded for runs that were forced, or began under other limits or labels.
+        let was_admitted = |it: &Execution| {
+            let run = state.open_execution(it.run()).zip(state.job(&it.job));
+            began(it) > self.runs.limits_changed
+                && run
+                    .is_some_and(|(run, job)| !run.course.is_forced && run.revision == job.revision)
+        };
+
         self.never(
-            is_cycle,
+            is_cycle && holders.iter().all(|it| was_admitted(it)) && was_admitted(record),
             record,
             "waits for a run that waits for its own",
-            Some(LimitsDeadlock),
+            None,
         );
     }
 }

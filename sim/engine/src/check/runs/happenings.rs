@@ -65,7 +65,8 @@ impl Happenings {
                 add(new.id, &[Occasion::Approval][..]);
             } else if new.course.workflow.is_some() && new.started_at.is_some() {
                 reported.insert(new.id);
-                if has_begun == Some(false) {
+                let old = before.open_execution(new.id);
+                if new.lateness().is_some() && old.is_some_and(|it| it.lateness().is_none()) {
                     add(new.id, &[Occasion::Start]);
                 }
             }

@@ -21,7 +21,7 @@ use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Mono;
 
 use super::ledger_end::BOOKED_MAX;
-use super::targets::Wants;
+use super::targets::{Wants, placed_as};
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::actual::Actual;
@@ -386,6 +386,10 @@ pub(crate) fn has_node(
     is_well: impl Fn(NodeId) -> bool,
 ) -> bool {
     let Some(spec) = model.spec_of(row) else { return false };
+    if model.may_deadlock(row) {
+        return false;
+    }
+    let spec = &*placed_as(spec, row.attempt);
     let is_approval = row.copy.as_ref().is_some_and(|it| it.is_approval());
     if is_approval || row.is_rerun() || (spec.is_workflow() && row.attempt == 1) {
         // The leader alone ends this wait.

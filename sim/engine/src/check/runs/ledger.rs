@@ -375,7 +375,8 @@ impl Ledger {
     ) {
         let opened = self.opened.remove(&id);
         let (Some(row), Some(opened)) = (model.executions.get(id), opened) else { return };
-        if row.outcome != Outcome::Lost {
+        // The checker `steps` judges the run of a workflow.
+        if row.outcome != Outcome::Lost || row.node.is_none() {
             return;
         }
         let excused = row.node.is_some_and(|node| availability.may_be_given_up(node, opened));

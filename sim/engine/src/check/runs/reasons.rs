@@ -19,7 +19,7 @@ use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Wall;
 
 use super::decision_context::DecisionContext;
-use super::targets::Wants;
+use super::targets::{Wants, placed_as};
 use crate::check::model::steps::{Decision, GivenUp};
 use crate::check::violations::{Count, Judge, Verdict};
 
@@ -152,7 +152,9 @@ fn wrong_in_giving_up(
         return (*stamp < given.deadline).then_some("it is still within its grace period");
     }
     if reason.contains("node_wait") {
-        let Some(wait) = spec.rules().node_wait else { return Some("its job has no node_wait") };
+        let Some(wait) = placed_as(spec, row.attempt).rules().node_wait else {
+            return Some("its job has no node_wait");
+        };
         return is_early(wait).then_some("it has not waited that long");
     }
     // A retry gives way to the next runs of its job if these have other nodes, and to runs that
@@ -169,7 +171,8 @@ fn wrong_in_giving_up(
 /// Returns whether the leader knew a node for a waiting execution. The node of a lost attempt does
 /// not count, because it gets time to report what it still runs.
 fn has_node(context: &DecisionContext<'_>, given: &GivenUp) -> bool {
-    let Some(wants) = Wants::of(&given.spec).filter(|_| context.is_clear()) else { return false };
+    let spec = placed_as(&given.spec, given.row.attempt);
+    let Some(wants) = Wants::of(&spec).filter(|_| context.is_clear()) else { return false };
     let may_move = given.row.wants.is_none() || wants.most.is_some();
     may_move && wants.surely_met(context).into_iter().any(|id| Some(id) != given.lost_on)
 }
@@ -237,13 +240,14 @@ fn wrong_in(context: &DecisionContext<'_>, decision: &Decision) -> Option<&'stat
 
 /// Returns whether a matching node was available and known to the leader.
 fn is_met(context: &DecisionContext<'_>, decision: &Decision) -> bool {
-    let wants = Wants::of(&decision.spec);
+    let spec = placed_as(&decision.spec, 1);
+    let wants = Wants::of(&spec);
     context.is_clear() && wants.is_some_and(|wants| !wants.surely_met(context).is_empty())
 }
 
 /// Returns whether a scheduled time has waited for a node as long as it must.
 fn has_waited(context: &DecisionContext<'_>, decision: &Decision) -> bool {
-    let own = decision.spec.rules().node_wait;
+    let own = placed_as(&decision.spec, 1).rules().node_wait;
     let Some(wait) = own.or((!decision.knows_late).then_some(TARGET_WAIT)) else { return false };
     let led = context.availability.leader_of(context.term);
     let has_led = led.is_none_or(|(_, since)| since + truly(wait) <= context.at);

@@ -10,6 +10,7 @@
 //! **Left out on purpose**
 //! - Regions, because all simulated nodes are in the same one.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -79,6 +80,14 @@ impl<'a> Wants<'a> {
     pub(crate) fn surely_met(&self, context: &DecisionContext<'_>) -> BTreeSet<NodeId> {
         let there = context.availability.surely_there(context.at);
         there.filter(|(_, node)| self.can_have(context.model, node)).map(|(id, _)| id).collect()
+    }
+}
+
+/// Returns the options by which an attempt waits for nodes: for a workflow, its first step's.
+pub(crate) fn placed_as(spec: &JobSpec, attempt: u32) -> Cow<'_, JobSpec> {
+    match spec.of_first_step() {
+        Some(first) if attempt == 1 => Cow::Owned(first),
+        Some(_) | None => Cow::Borrowed(spec),
     }
 }
 

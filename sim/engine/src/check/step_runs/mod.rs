@@ -94,7 +94,11 @@ impl StepRuns {
         for record in &runs {
             self.on_run(judge, actual, record);
         }
+        for record in steps.iter().filter(|it| actual.records.contains_key(&it.run())) {
+            self.count_late_success(record);
+        }
         self.on_steps(judge, &steps, &entry.command);
+        runs.iter().for_each(|record| self.check_start(judge, record));
         for record in runs.iter().filter(|it| !it.outcome.is_open()) {
             if self.active.remove(&record.id) {
                 self.check_end(judge, record);
@@ -171,12 +175,18 @@ impl StepRuns {
         }
         let is_last = run.rounds.keys().last() == Some(&progress.round);
         let Some(round) = run.rounds.get_mut(&progress.round) else { return };
+        let was_lost = |id| {
+            self.records
+                .get(id)
+                .is_some_and(|it| it.outcome == Outcome::Lost && it.course.step.is_some())
+        };
+        let is_corrected = round.has_ended && actual.records.keys().any(was_lost);
         let is_same = progress.definition == round.definition && progress.params == run.params;
-        self.count.check(judge, is_last && is_same && !round.has_ended, || {
+        self.count.check(judge, is_last && is_same && (!round.has_ended || is_corrected), || {
             format!("round {} of {id} has changed, or was over: {record:?}", progress.round)
         });
         round.on_progress(record, progress);
-        if record.started_at.is_some() && self.active.insert(id) {
+        if record.started_at.is_some() && self.active.insert(id) && !is_corrected {
             let is_alone = job.spec.concurrency != Concurrency::Allow && !record.course.is_forced;
             let runs = |it: &&Arc<Execution>| it.run() != id && it.outcome != Outcome::Waiting;
             // Of two that begin with one entry, a forced one may be the second.

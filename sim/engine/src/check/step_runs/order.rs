@@ -4,7 +4,9 @@
 //! - A step is decided after its parents, and one with `run_on: always` after all others.
 //! - It runs only if its `run_on` allows that, and is skipped only with a cause.
 //! - After a cancel only steps with `run_on: always` run, and only a second cancel ends them.
-//! - A run succeeds exactly if it was not cancelled, and no step has failed or was blocked.
+//! - A run succeeds exactly if no step has failed or was blocked, and no cancel has ended one.
+//! - A run whose first process starts late is late, and it is lost only with a lost step.
+//! - A repeat leaves out the nodes on which a failed step has succeeded.
 
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ use cronclave_core::state::run_command::RunCommand;
 
 use super::StepRuns;
 use super::processes::is_result;
-use super::rounds::{Round, StepRecords, texts};
+use super::rounds::{PartRecords, Round, StepRecords, texts};
 use crate::check::violations::Judge;
 
 impl StepRuns {
@@ -50,6 +52,9 @@ impl StepRuns {
             let Some(run) = self.runs.get(&place.run) else { continue };
             let Some(round) = run.rounds.get(&place.round) else { continue };
             let Some((step, records)) = round.named(&place.name) else { continue };
+            if records.is_marked {
+                continue;
+            }
             let is_spared = step.run_on == StepRunOn::Always
                 && !round.is_cancelled_twice
                 && !self.cancelled.contains(&record.id);
@@ -93,6 +98,9 @@ impl StepRuns {
         if (record.time(), record.revision) != (run.time, round.revision) {
             return Err(format!("has another time or version than its round: {record:?}"));
         }
+        if step.is_marked && record.node.is_none() && record.outcome == Outcome::Succeeded {
+            return Ok(());
+        }
         if is_new {
             let part = step.parts.get(&place.part);
             if step.is_kept || part.is_some_and(|part| part.is_kept && record.outcome.is_open()) {
@@ -110,8 +118,38 @@ impl StepRuns {
                 return Err("runs its step or element a second time".to_owned());
             }
         }
-        step.parts.entry(place.part).or_default().add(record);
-        Ok(())
+        let earlier = step.unfinished.remove(&place.part);
+        let part = step.parts.entry(place.part).or_insert_with(|| PartRecords::after(earlier));
+        part.add(record);
+        let node = record.node.as_ref().filter(|it| part.done_on.contains(&it.name));
+        match node {
+            Some(node) if record.attempt == 1 => {
+                Err(format!("repeats its success on {}", node.name))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Counts the success of a lost execution for the newest round of its run.
+    pub(super) fn count_late_success(&mut self, record: &Arc<Execution>) -> Option<()> {
+        let (place, before) = (record.course.step.as_ref()?, self.records.get(&record.id)?);
+        if (before.outcome, record.outcome) == (Outcome::Lost, Outcome::Succeeded) {
+            let round = self.runs.get_mut(&place.run)?.rounds.values_mut().last()?;
+            round.steps.get_mut(&place.name)?.correct(place.part, record);
+        }
+        Some(())
+    }
+
+    /// Checks that a run is at least as late as its first process or approval.
+    pub(super) fn check_start(&mut self, judge: &mut Judge, record: &Execution) {
+        let round = self.runs.get(&record.id).and_then(|run| run.rounds.values().last());
+        let Some(round) = round.filter(|it| it.has_details && it.has_ended) else { return };
+        let parts = round.steps.values().flat_map(|it| it.parts.values()).filter(|it| !it.is_kept);
+        let all = parts.flat_map(|it| it.firsts.keys()).filter_map(|id| self.records.get(id));
+        let first = all.filter_map(|it| it.started_at).min();
+        let (delay, shown) = (first.map(|at| at.saturating_since(record.due)), record.lateness());
+        let wrong = (shown < delay).then(|| format!("is {shown:?} late, but its steps {delay:?}"));
+        self.report(judge, record, wrong);
     }
 
     /// A run that had begun has ended.
@@ -134,8 +172,15 @@ impl StepRuns {
             })
         });
         let bad = round.iter().find(|it| holds_back(*it)).map(|(step, _)| &step.name);
-        let is_good = bad.is_none() && !round.is_cancelled;
         let outcome = record.outcome;
+        // A step that may fail has failed: the cancel may have ended it.
+        let is_cut = round.is_cancelled
+            && (!round.has_details
+                || (outcome == Outcome::Cancelled && round.iter().any(|it| it.1.has_failed())));
+        let is_good = bad.is_none() && !is_cut;
+        let mut own = self.records.range(record.id..).filter(|it| it.1.run() == record.id).skip(1);
+        let is_unfounded = outcome == Outcome::Lost && own.all(|it| it.1.outcome != Outcome::Lost);
+        let wrong = wrong.or(is_unfounded.then(|| "is lost, but none of its steps".to_owned()));
         let wrong = wrong.or_else(|| {
             ((outcome == Outcome::Succeeded) != is_good).then(|| {
                 format!("ends as {outcome:?}, and the step that failed or was blocked is {bad:?}")
@@ -166,9 +211,10 @@ fn wrong_decision(round: &Round, step: &Step, records: &StepRecords) -> Option<S
     }
     let parents = || step.parents.iter().filter_map(|at| round.at(*at));
     let has_failure = parents().any(holds_back);
-    // A repeat also waits for steps that were undone, and their failure counts.
+    // In a repeat, a failure reaches through the steps that are kept.
     let may_have_failure = has_failure
-        || (round.iter().any(|(it, _)| !it.undoes.is_empty()) && round.iter().any(holds_back));
+        || round.iter().any(|(_, it)| it.is_corrected)
+        || (parents().any(|(_, it)| it.is_kept) && round.iter().any(holds_back));
     let is_cancelled = match step.run_on == StepRunOn::Always {
         true => round.is_cancelled_twice,
         false => round.is_cancelled,
@@ -220,7 +266,7 @@ fn wrong_element(
 }
 
 fn wrong_node(round: &Round, step: &Step, record: &Execution) -> Option<String> {
-    let (other, records) = round.at(step.same_node_as?)?;
+    let (other, records) = round.at(step.same_node_as?).filter(|it| !it.1.is_marked)?;
     let node = &record.node.as_ref()?.name;
     let mut nodes = records.successes().into_iter().filter_map(|it| it.node.as_ref());
     (!nodes.any(|it| it.name == *node))

@@ -143,7 +143,11 @@ fn wrong_for_step(round: &Round, place: &StepExecution, spec: &LaunchSpec) -> Op
 /// Returns whether `got` is the result `id` of a step, which names the process that gave it.
 pub(super) fn is_result(got: &str, records: &StepRecords) -> bool {
     let (all, ids) = (texts(got), records.results("id"));
-    match records.has_succeeded() {
+    let is_partial = records.is_tolerant && records.has_failed() && !ids.is_empty();
+    match records.has_succeeded() || is_partial {
+        // A person has given them.
+        _ if records.is_marked => true,
+        _ if records.is_corrected => got == NONE || all.iter().all(|it| ids.contains(it)),
         true if records.has_exact_results() => all == ids,
         true if got == NONE => records.is_of_other_version,
         true => {

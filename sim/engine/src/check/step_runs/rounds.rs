@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cronclave_core::id::{ExecutionId, Revision};
+use cronclave_core::id::{ExecutionId, NodeName, Revision};
 use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::options::steps::{Step, Steps};
 use cronclave_core::jobs::workflow_run::{StepStatus, WorkflowRun};
@@ -18,6 +18,8 @@ pub(super) struct Round {
     pub(super) steps: BTreeMap<String, StepRecords>,
     pub(super) is_cancelled: bool,
     pub(super) is_cancelled_twice: bool,
+    /// Whether it has begun at level 10.
+    pub(super) has_details: bool,
     pub(super) has_ended: bool,
 }
 
@@ -32,6 +34,14 @@ pub(super) struct StepRecords {
     /// The number of its elements, or 1.
     pub(super) part_count: usize,
     pub(super) parts: BTreeMap<usize, PartRecords>,
+    /// The parts that have failed in an earlier round, until they begin again.
+    pub(super) unfinished: BTreeMap<usize, PartRecords>,
+    /// Whether a person has marked it as done.
+    pub(super) is_marked: bool,
+    /// Whether a success has arrived after the end of its part, when others may have read it.
+    pub(super) is_corrected: bool,
+    /// Whether it gives the results of its good parts if others fail.
+    pub(super) is_tolerant: bool,
 }
 
 /// The executions of one element, or of a step without `for_each`.
@@ -39,13 +49,15 @@ pub(super) struct StepRecords {
 pub(super) struct PartRecords {
     /// Whether it has succeeded in an earlier round.
     pub(super) is_kept: bool,
-    /// Whether its last execution has ended. Results that arrive later count for nothing.
+    /// Whether its last execution has ended.
     pub(super) has_ended: bool,
     /// The first attempt of each attempt. A step has one first attempt for each of its nodes.
     pub(super) firsts: BTreeMap<ExecutionId, ExecutionId>,
     pub(super) open: BTreeSet<ExecutionId>,
     /// For each first attempt, the one whose success was recorded first.
     successes: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// The nodes on which a first attempt has succeeded in an earlier round.
+    pub(super) done_on: BTreeSet<NodeName>,
 }
 
 impl Round {
@@ -57,6 +69,7 @@ impl Round {
             revision,
             is_cancelled: false,
             is_cancelled_twice: false,
+            has_details: false,
             has_ended: false,
         }
     }
@@ -69,11 +82,24 @@ impl Round {
             kept.is_kept = progress.status.has_ended();
             if !kept.is_kept {
                 let stays = |at: usize| progress.parts.get(at).map(|it| it.status);
-                kept.parts.retain(|at, _| stays(*at) == Some(StepStatus::Succeeded));
+                kept.parts.append(&mut kept.unfinished);
+                let all =
+                    std::mem::take(&mut kept.parts).into_iter().filter(|it| stays(it.0).is_some());
+                (kept.parts, kept.unfinished) =
+                    all.partition(|it| stays(it.0) == Some(StepStatus::Succeeded));
+                for (at, part) in &mut kept.unfinished {
+                    if progress.parts[*at].results.is_empty() {
+                        part.successes.clear();
+                    }
+                }
                 kept.passed = None;
             }
-            kept.parts.values_mut().for_each(|part| part.is_kept = true);
-            kept.is_of_other_version = (kept.is_kept || !kept.parts.is_empty())
+            kept.is_marked = next.marks().any(|it| it.step == step.name);
+            kept.parts
+                .values_mut()
+                .chain(kept.unfinished.values_mut())
+                .for_each(|part| part.is_kept = true);
+            kept.is_of_other_version = (kept.is_kept || !kept.successes().is_empty())
                 && (kept.is_of_other_version || next.revision != self.revision);
             round.steps.insert(step.name.clone(), kept);
         }
@@ -84,8 +110,11 @@ impl Round {
     pub(super) fn on_progress(&mut self, record: &Execution, progress: &WorkflowRun) {
         self.is_cancelled = record.course.cancelled.is_some();
         self.has_ended = !record.outcome.is_open();
+        self.has_details = progress.start.is_some();
         for (step, progress) in progress.iter() {
-            if let Some(records) = self.steps.get_mut(&step.name).filter(|it| !it.is_kept) {
+            let Some(records) = self.steps.get_mut(&step.name) else { continue };
+            records.is_tolerant = step.may_fail && self.has_details;
+            if !records.is_kept {
                 records.part_count = progress.parts.len();
             }
         }
@@ -107,6 +136,18 @@ impl Round {
 }
 
 impl StepRecords {
+    /// A lost execution of the part `at` has succeeded.
+    pub(super) fn correct(&mut self, at: usize, record: &Arc<Execution>) -> Option<()> {
+        let part =
+            self.parts.get_mut(&at).or(self.unfinished.get_mut(&at)).filter(|it| it.has_ended)?;
+        part.successes.entry(*part.firsts.get(&record.id)?).or_insert_with(|| Arc::clone(record));
+        self.is_corrected = true;
+        if part.has_succeeded() {
+            self.parts.extend(self.unfinished.remove_entry(&at));
+        }
+        Some(())
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         let has_run = self.parts.values().any(|part| !part.is_kept);
         self.is_kept
@@ -117,6 +158,7 @@ impl StepRecords {
     pub(super) fn has_succeeded(&self) -> bool {
         let is_good = |at| self.parts.get(&at).is_some_and(PartRecords::has_succeeded);
         match &self.passed {
+            _ if self.is_marked => true,
             Some(record) => record.outcome == Outcome::Succeeded,
             None => self.has_ended() && (0..self.part_count).all(is_good),
         }
@@ -137,7 +179,7 @@ impl StepRecords {
 
     /// Returns the attempts that have succeeded, in the order of the elements and the nodes.
     pub(super) fn successes(&self) -> Vec<&Arc<Execution>> {
-        let all = self.parts.iter();
+        let all = self.parts.iter().chain(&self.unfinished);
         let all = all.flat_map(|(at, part)| part.successes.values().map(move |it| (*at, it)));
         let mut all: Vec<_> = all.collect();
         all.sort_by_key(|(at, it)| (*at, it.node.as_ref().map(|node| &node.name)));
@@ -158,11 +200,18 @@ impl StepRecords {
             let nodes = part.successes.values().map(|it| it.node.as_ref().map(|node| &node.name));
             nodes.collect::<BTreeSet<_>>().len() == part.successes.len()
         };
-        !self.is_of_other_version && self.parts.values().all(is_spread)
+        !self.is_of_other_version && !self.is_corrected && self.parts.values().all(is_spread)
     }
 }
 
 impl PartRecords {
+    /// Returns a part that begins, with the successes that an earlier round has left.
+    pub(super) fn after(earlier: Option<Self>) -> Self {
+        let successes = earlier.map(|it| it.successes).unwrap_or_default();
+        let nodes = successes.values().filter(|it| it.attempt == 1).flat_map(|it| &it.node);
+        Self { done_on: nodes.map(|it| it.name.clone()).collect(), successes, ..Self::default() }
+    }
+
     /// One of its records is new or has changed.
     pub(super) fn add(&mut self, record: &Arc<Execution>) {
         if self.has_ended {

@@ -20,6 +20,7 @@ use cronclave_core::jobs::access::{AccessChange, Rank, Role};
 use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
 use cronclave_core::jobs::job::{Concurrency, JobSpec};
 use cronclave_core::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
+use cronclave_core::jobs::notifications::Occasion;
 use cronclave_core::jobs::options::{RetryOn, Rules};
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::run_status::JobStatus;
@@ -196,21 +197,8 @@ pub(super) struct Bench {
 impl Bench {
     fn apply(&mut self, command: Command) -> Applied {
         let (answer, changes) = apply(&mut self.state, BEGIN + self.now, command);
-        // The end of a run follows that of its step.
-        for change in changes.into_iter().rev() {
+        for change in changes {
             if let Change::Put(record) = change {
-                if let Some(step) = &record.course.step {
-                    let run = self.state.open_execution(step.run).or(self.history.get(&step.run));
-                    let is_cancelled = run.is_some_and(|it| it.course.cancelled.is_some());
-                    let mut earlier = self
-                        .history
-                        .values()
-                        .filter(|it| it.group == record.group && it.node != record.node);
-                    let is_mixed = record.outcome == Outcome::Succeeded
-                        || earlier.any(|it| it.outcome != record.outcome);
-                    self.know(CancelledWorkflowHasOtherVerdict, is_cancelled && is_mixed);
-                    self.know(WorkflowHidesLostStep, record.outcome == Outcome::Lost);
-                }
                 self.history.insert(record.id, record);
             }
         }
@@ -371,36 +359,30 @@ impl Bench {
         if std::mem::replace(&mut self.status, status.clone()) != status {
             self.facts.insert((self.now, status));
         }
-        let (state, has_node) = (self.state.clone(), self.has_node());
-        let Some(spec) = state.jobs().next().map(|job| &job.spec) else { return };
-        let runs = state.open().filter(|it| it.course.step.is_none()).count();
-        let is_beside_forced = spec.concurrency != Concurrency::Allow
-            && runs > 1
-            && state.open().any(|it| it.course.is_forced);
+        let state = self.state.clone();
         for record in state.open() {
-            let (is_step, waits) =
-                (record.course.step.is_some(), record.attempt == 1 && record.started_at.is_none());
-            self.know(
-                WorkflowHidesWaitingStep,
-                spec.is_workflow() && (is_step && waits || !has_node),
-            );
+            let waits = record.attempt == 1 && record.started_at.is_none();
             let has_slots = state.known_nodes().any(|it| it.profile.max_runs < Some(SPARE));
             let competes = waits && (has_slots || record.claimed_at > record.due);
             self.know(SpareLimitReordersRuns, competes && state.limits().max_of("b").is_some());
-            let is_judged = is_beside_forced || spec.rules().expect.start_within.is_some();
-            self.know(RetryOfStepHasOtherRules, is_step && record.attempt > 1 && is_judged);
         }
     }
 
     /// Notes the first alert of each kind about each run, and the verdicts of the report.
     fn report(&mut self) {
         let mut alerts = BTreeSet::new();
+        // Each attempt or step that is overdue opens the alert again, so which success is the recovery
+        // depends on these repeated alerts.
+        let mut was_overdue = false;
         for notice in self.state.outlets().flat_map(|(_, queue)| &queue.waiting) {
             let id = notice.execution;
             let record = self.history.get(&id).or(self.state.open_execution(id));
             let time = record.map_or(notice.due, |it| it.time()).saturating_since(BEGIN);
-            if alerts.insert((notice.occasion, time)) {
-                let fact = format!("alert {} for {time:?}", notice.occasion);
+            was_overdue |= notice.occasion == Occasion::Overdue;
+            let is_success = notice.occasion == Occasion::Recovery && was_overdue;
+            let occasion = if is_success { Occasion::Success } else { notice.occasion };
+            if alerts.insert((occasion, time)) {
+                let fact = format!("alert {occasion} for {time:?}");
                 self.facts.insert((notice.at.saturating_since(BEGIN), fact));
             }
         }

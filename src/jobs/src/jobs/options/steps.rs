@@ -179,6 +179,31 @@ impl Steps {
         found
     }
 
+    /// Returns a step without whose nodes a run could do nothing but fail. There is none if the
+    /// first steps need different nodes or may need none, or if another step handles their failure.
+    pub(crate) fn first(&self, job: &Inherited) -> Option<&Step> {
+        let is_handler =
+            |it: &Step| matches!(it.run_on, StepRunOn::Failure | StepRunOn::Completion);
+        let mut roots = self.0.iter().filter(|it| it.is_root());
+        let first = roots.clone().next()?;
+        let nodes = |it: &Step| {
+            let Inherited { tags, node_wait, .. } = it.options(job);
+            (tags, node_wait)
+        };
+        let needs_same_nodes = |it: &Step| {
+            let has_work = it
+                .for_each
+                .as_ref()
+                .is_none_or(|it| matches!(it, Elements::Written(all) if !all.is_empty()));
+            has_work
+                && it.conditions.is_empty()
+                && it.approval().is_none()
+                && !it.may_fail
+                && nodes(it) == nodes(first)
+        };
+        (roots.all(needs_same_nodes) && !self.0.iter().any(is_handler)).then_some(first)
+    }
+
     /// Returns whether the step at `at` can run on several nodes.
     pub(crate) fn has_many_nodes(&self, mut at: usize, job: &Inherited) -> bool {
         for _ in 0..self.0.len() {
@@ -207,6 +232,12 @@ fn is_one_node(tags: &StringMap) -> bool {
 }
 
 impl Step {
+    /// Returns whether the step is decided when its run begins.
+    #[doc(hidden)]
+    pub fn is_root(&self) -> bool {
+        self.parents.is_empty() && self.run_on != StepRunOn::Always
+    }
+
     /// Returns the processors that the step has instead of those of its job.
     pub(crate) fn own_processors(&self) -> &[Named] {
         self.own.processors.as_deref().unwrap_or_default()

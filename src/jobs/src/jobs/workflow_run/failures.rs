@@ -29,6 +29,17 @@ pub enum FailureKind {
     Cancelled,
 }
 
+impl FailureKind {
+    /// Returns the name in the API.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Lost => "lost",
+            Self::Cancelled => "cancelled",
+        }
+    }
+}
+
 /// An ended execution of a step.
 #[derive(Clone, Debug)]
 pub struct Attempt {

@@ -1,5 +1,7 @@
 //! Tests of definitions of steps and parameters, and of all small graphs.
 
+mod repeats;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};

@@ -237,7 +237,7 @@ impl Leader {
         let (span, next) = self.schedules.span(state, job, first, until);
         let rule = self.rule(state, job);
         if let Some(reason) = too_late(now.wall, span, rule.grace) {
-            let reason = with_absence(reason, job, nodes);
+            let reason = with_absence(reason, &state.first_step_of(job), nodes);
             let Span { last, count, .. } = span;
             claims.push(claim(job, first, next, Plan::MissAll { last, count, reason }));
             return Some(span);
@@ -262,7 +262,7 @@ impl Leader {
             claims.push(claim(job, first, newest, put_off(job, late, String::new())));
             claims.push(claim(job, span.last, next, Plan::Run(targets)));
         } else {
-            let reason = no_node_for(&job.spec, nodes);
+            let reason = no_node_for(&state.first_step_of(job).spec, nodes);
             claims.push(claim(job, first, next, put_off(job, span, reason)));
         }
         Some(span)
@@ -319,7 +319,7 @@ impl Leader {
         if now.wall.saturating_since(oldest.first) > grace {
             let (span, next) = self.part(state, job, oldest, now.wall - grace - TICK);
             let (reason, Span { last, count, .. }) = (too_late(now.wall, span, grace)?, span);
-            let reason = with_absence(reason, job, nodes);
+            let reason = with_absence(reason, &state.first_step_of(job), nodes);
             return Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }));
         }
         // Only the newest scheduled time of all may still run, if it has waited for a node.
@@ -390,7 +390,8 @@ impl Leader {
         step: &mut Step,
     ) -> Option<Claim> {
         let oldest = *job.late.spans.first()?;
-        let wait = job.spec.rules().node_wait?;
+        let placed = &state.first_step_of(job).spec;
+        let wait = placed.rules().node_wait?;
         // If a node was available until now, the late times have not waited for one yet.
         let since = if job.late.reason.is_empty() { now.mono } else { self.since };
         let since = *self.unmatched.entry(job.spec.name.clone()).or_insert(since);
@@ -400,7 +401,7 @@ impl Leader {
             return None;
         }
         let (Span { last, count, .. }, next) = self.part(state, job, oldest, now.wall - wait);
-        let reason = node_wait_expired(wait, &no_node_for(&job.spec, nodes));
+        let reason = node_wait_expired(wait, &no_node_for(placed, nodes));
         Some(claim(job, oldest.first, next, Plan::MissAll { last, count, reason }))
     }
 

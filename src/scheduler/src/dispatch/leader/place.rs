@@ -22,7 +22,7 @@ use crate::jobs::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 use crate::state::admission::{
-    AdmissionView, Deadline, Hold, Reason, begins_workflow, needs_room_at_once,
+    AdmissionView, Deadline, Hold, Reason, begins_workflow, needs_room_at_once, placed_as,
 };
 use crate::state::command::Placement;
 use crate::state::level::Level;
@@ -201,6 +201,7 @@ impl Leader {
                 && !size.is_full(&step.placements)
                 && !placed.contains(&record.id)
                 && !state.waits_for_backfill(job, record)
+                && !state.waits_for_own_run(record)
                 && let Some(hold) = view.rule_hold(job, record).or(queued)
             {
                 step.placements.push(Placement::given_up(record.id, deadline.reason(&hold)));
@@ -234,33 +235,46 @@ impl Leader {
         let deadline = self.deadline_of(state, job, record);
         let queued = (!has_turn).then_some(Hold::QueuedBehindOthers);
         if let Some(hold) = pass.view.rule_hold(job, record).or(queued) {
-            let is_over = !state.waits_for_backfill(job, record) && deadline.has_passed(now, step);
+            let is_over = !state.waits_for_backfill(job, record)
+                && deadline.has_passed(now, step)
+                && !state.waits_for_own_run(record);
             return if is_over { give_up(deadline.reason(&hold)) } else { None };
         }
         let too_late = deadline
             .forbids_start(now.wall)
             .then(|| deadline.reason(&"its turn came too late"))
             .and_then(give_up);
-        if begins_workflow(job, record) {
-            let begins = Some(Box::new(self.schedules.run_times(state, job, record)));
-            return too_late.or(Some(Placement { begins, ..Placement::on(execution, Vec::new()) }));
-        }
+        let is_workflow = begins_workflow(job, record);
+        let start = |leader: &mut Self, targets| match is_workflow {
+            true => {
+                let begins = Some(Box::new(leader.schedules.run_times(state, job, record)));
+                Placement { begins, ..Placement::on(execution, Vec::new()) }
+            }
+            false => Placement::on(execution, targets),
+        };
+        let Some(job) = &placed_as(state, job, record) else {
+            return too_late.or_else(|| Some(start(self, Vec::new())));
+        };
+        let nodes = &*past_drains(state, record, nodes);
         let awaited = self.awaits_nodes(now, state, (&job.spec, deadline.at()), nodes);
         if let Some(until) = awaited.filter(|_| !record.is_retry()) {
             wake_at(step, until);
             return None;
         }
-        let found = self.find_room(now, state, (job, record), pass, step);
+        let found = self.find_room(now, state, (job, record), nodes, pass, step);
+        // The queue of a workflow has others with other tags, and a drain is not the same for all.
+        pass.is_queue_blocked &= !is_workflow
+            && (record.course.step.is_none() || pass.nodes.iter().all(|it| !it.limits.is_drained));
         let since = match found {
             Some(targets) if !targets.is_empty() => {
                 self.unplaced.remove(&execution);
-                return too_late.or(Some(Placement::on(execution, targets)));
+                return too_late.or_else(|| Some(start(self, targets)));
             }
             Some(_) => Some(*self.unplaced.entry(execution).or_insert(now.mono)),
             // It has nodes, so the time for `node_wait` begins anew when it has none.
             None => self.unplaced.remove(&execution).and(None),
         };
-        if deadline.has_passed(now, step) {
+        if deadline.has_passed(now, step) && (since.is_some() || !state.waits_for_own_run(record)) {
             return give_up(match since {
                 Some(_) => deadline.reason(&no_node(job, record, nodes)),
                 None => deadline.reason(&Hold::Slots { node: None }),
@@ -277,11 +291,12 @@ impl Leader {
         now: Now,
         state: &State,
         (job, record): (&Job, &Execution),
+        nodes: &[NodeView],
         pass: &mut Pass<'_>,
         step: &mut Step,
     ) -> Option<Vec<Target>> {
         debug_assert!(!begins_workflow(job, record), "a workflow needs no node");
-        let (fit, slots) = (fit_for(job, record, pass.nodes), job.spec.slots());
+        let (fit, slots) = (fit_for(job, record, nodes), job.spec.slots());
         if record.is_retry() {
             let node = self.choose_again(now, (state, &pass.room), job, record, &fit, step);
             return pass.take(state, node.as_slice(), slots);
@@ -313,7 +328,11 @@ impl Leader {
             deadline.forbids_start(now.wall)
                 || AdmissionView::new(state, now.wall).slots_hold(record).is_some()
         };
-        if record.course.in_turn.is_none() && deadline.has_passed(now, step) && cannot_start() {
+        if record.course.in_turn.is_none()
+            && deadline.has_passed(now, step)
+            && cannot_start()
+            && !state.waits_for_own_run(record)
+        {
             let node = record.node.as_ref().map(|node| node.name.clone());
             self.fail(record.id, deadline.reason(&Hold::Slots { node }), step);
         }
@@ -360,11 +379,16 @@ impl Leader {
         if !record.is_retry() {
             return None;
         }
+        // A step holds up what its whole run does.
+        let (own, job) = (job, &**state.job(&record.job)?);
+        let is_step = record.course.step.is_some();
         let is_alone =
             job.spec.concurrency != Concurrency::Allow && record.node_of_lost().is_some();
-        let holds_up_own = is_alone && state.open_of(job).any(|other| other.group > record.group);
-        let others = (holds_up_own || holds_up_others(state, job, record))
-            .then(|| since + self.patience.target_wait);
+        let holds_up_own = is_alone && state.open_of(job).any(|other| other.run() > record.run());
+        let others = (holds_up_own
+            || holds_up_others(state, own, record)
+            || (is_step && holds_up_others(state, job, record)))
+        .then(|| since + self.patience.target_wait);
         let next = job.next.filter(|next| is_alone && *next > job.cursor);
         let next = next.map(|next| now.mono + (next - GIVES_WAY_BEFORE).saturating_since(now.wall));
         others.into_iter().chain(next).min()
@@ -521,6 +545,21 @@ pub(super) fn node_wait_expired(after: Duration, why: &dyn Display) -> String {
 fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
     let (there, _) = with_tags(&StringMap::default(), nodes.iter());
     record.required_nodes().iter().find(|name| there.iter().all(|node| node.name != **name))
+}
+
+/// Returns the nodes without the drains that do not apply to an execution.
+fn past_drains<'a>(
+    state: &State,
+    record: &Execution,
+    nodes: &'a [NodeView],
+) -> Cow<'a, [NodeView]> {
+    let mut seen = Cow::Borrowed(nodes);
+    for (at, node) in nodes.iter().enumerate() {
+        if node.limits.is_drained && state.passes_drain(record, &node.name) {
+            seen.to_mut()[at].limits.is_drained = false;
+        }
+    }
+    seen
 }
 
 /// Returns the nodes among which those of a waiting execution are chosen by its tags.

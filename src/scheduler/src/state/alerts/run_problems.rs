@@ -192,9 +192,8 @@ impl JobProblem {
     /// Returns the problem of one execution.
     #[doc(hidden)]
     pub fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
-        // The output of a workflow lists its steps, of which the last one may have succeeded.
-        let line = record.course.workflow.is_none().then(|| last_line(&record.output));
-        let error = line.as_ref().and_then(|_| error_line(&record.output));
+        let output = record.process_output();
+        let (line, error) = (Some(last_line(output)), error_line(output));
         let [line, error] = [line, error].map(|it| it.filter(|line| *line != record.reason));
         Self {
             count: record.span.map_or(1, |span| span.count),

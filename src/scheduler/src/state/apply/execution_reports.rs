@@ -43,6 +43,10 @@ impl State {
                 record.course.marks = before.and(record.course.expect.marks(record, turn.stamp));
             });
             self.notice_start(turn.stamp, before, id);
+            if let Some(step) = self.open_execution(id).filter(|it| it.course.step.is_some()) {
+                let at = step.started_at.unwrap_or(turn.stamp);
+                self.start_in_step(turn.stamp, &Arc::clone(step), at);
+            }
         }
         Ok(Applied::Started)
     }
@@ -125,13 +129,15 @@ impl State {
         let again = record.attempt <= job.spec.retries && self.may_try_again(&job, &record);
         let retry = again.then(|| self.open_retry(turn, &job, &record));
         let ended = if retry.is_none() { self.leave_group(&record) } else { None };
-        if record.outcome == Outcome::Lost {
+        if record.course.workflow.is_some() {
+            self.await_lost_steps(&record);
+        } else if record.outcome == Outcome::Lost {
             self.remember_lost(&record, retry.is_some());
         } else if record.outcome == Outcome::Succeeded && record.course.recovery.is_some() {
             self.runs.spare_others(&job, record.first_lost());
         }
         match record.course.step {
-            Some(_) => self.end_in_step(turn, record, retry.is_none(), ended),
+            Some(_) => self.end_in_step(turn, record, retry, ended),
             None => self.end_in(turn, job, record, ended),
         }
         retry
@@ -162,7 +168,10 @@ pub(super) fn book(record: Arc<Execution>, result: &RunResult, stamp: Wall) -> E
     record.finished_at = Some(stamp);
     record.outcome = result.outcome;
     record.reason = head(&result.reason, REASON_LEN_MAX).to_owned();
-    if let (Outcome::Failed, Some(reason)) = (record.outcome, &record.course.cancelled) {
+    // The steps of a workflow show whether the cancel has caused its failure.
+    if let (Outcome::Failed, Some(reason)) = (record.outcome, &record.course.cancelled)
+        && record.course.workflow.is_none()
+    {
         record.outcome = Outcome::Cancelled;
         record.reason = head(reason, REASON_LEN_MAX).to_owned();
     }

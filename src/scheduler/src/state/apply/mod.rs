@@ -14,6 +14,7 @@
 //! | `execution_reports`, `retries` | what follows the end of an execution |
 //! | `run_ends`, `failing_jobs` | what follows the end of a run |
 //! | `child_runs`, [`step_runs`] | runs that follow from other runs |
+//! | `step_reports` | what the executions of steps mean for their run |
 //! | `backfills`, `backfill_children`, `reruns`, `done_marks` | runs for past times |
 //! | `absences` | executions whose nodes are or were away |
 //! | `notifications`, `problem_updates` | what is reported about runs |
@@ -40,6 +41,7 @@ mod renames;
 mod reruns;
 mod retries;
 mod run_ends;
+mod step_reports;
 pub mod step_runs;
 mod store;
 mod transactions;
@@ -92,6 +94,7 @@ impl State {
         self.count_ends(index, &turn.changes);
         self.record_problems(&turn);
         self.close_accounts(&mut turn);
+        turn.changes.extend(turn.amended.into_iter().map(Change::Put));
         (applied, turn.changes)
     }
 

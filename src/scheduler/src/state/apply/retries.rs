@@ -37,7 +37,7 @@ impl State {
             Outcome::Lost => {
                 let is_final =
                     job.spec.rules().retry.never_lost || record.course.cancelled.is_some();
-                !is_final && !record.is_spare()
+                !is_final && !record.is_spare() && record.course.workflow.is_none()
             }
             Outcome::Claimed
             | Outcome::Running
@@ -77,6 +77,13 @@ impl State {
             (before.course.step.clone(), before.course.in_turn);
         if record.course.step.is_some() {
             record.revision = before.revision;
+        }
+        if self.level >= Level::STEP_DETAILS {
+            record.course.is_forced = before.course.is_forced;
+            // Only the first start on a node can be late.
+            if before.started_at.is_some() || before.course.expect.start_within.is_none() {
+                record.course.expect.start_within = None;
+            }
         }
         let (on, is_lost) = (job.spec.rules().retry.on, before.outcome == Outcome::Lost);
         let may_move = self.level >= Level::MOVABLE_RETRIES

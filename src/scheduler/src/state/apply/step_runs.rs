@@ -11,7 +11,6 @@
 
 use std::sync::Arc;
 
-use super::execution_reports::book;
 use super::turn::Turn;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome, RunResult, Trigger};
@@ -19,10 +18,8 @@ use crate::jobs::job::Job;
 use crate::jobs::notifications::Occasion;
 use crate::jobs::options::Expect;
 use crate::jobs::run_details::{Mark, RunRequest, RunTimes, StepExecution};
-use crate::jobs::run_status::{Group, JobStatus};
-use crate::jobs::run_values;
-use crate::jobs::run_values::{Precision, Values};
-use crate::jobs::workflow_run::{DoneMark, Event, StepStatus, WorkflowRun};
+use crate::jobs::run_values::Precision;
+use crate::jobs::workflow_run::{DoneMark, Edition, Event, FailureKind, Start, WorkflowRun};
 use crate::state::State;
 use crate::state::admission::Admission;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
@@ -49,17 +46,25 @@ impl State {
                 Some(Arc::new(WorkflowRun::new(job.steps(), times.clone(), params)));
             record.revision = job.revision;
         }
+        let starts_later = self.level >= Level::STEP_DETAILS;
+        if starts_later && let Some(run) = record.course.workflow.as_mut().map(Arc::make_mut) {
+            (run.edition, run.start) = (Edition::Level10, Some(Start::default()));
+        }
         (record.outcome, record.started_at) = (Outcome::Running, Some(turn.stamp));
         let before = record.course.marks;
         record.course.marks = before.and(record.course.expect.marks(&record, turn.stamp));
         self.capacity.begin_run(&job.spec, id);
-        self.store_open(Arc::new(record));
-        self.notice_start(turn.stamp, before, id);
+        let record = Arc::new(record);
+        self.store_open(Arc::clone(&record));
+        match starts_later {
+            true => self.notice_marks(turn.stamp, before, &record),
+            false => self.notice_start(turn.stamp, before, id),
+        }
         turn.runs.insert(id);
     }
 
-    /// Changes the progress of an open run, which advances at the end of the entry.
-    fn edit_run<T>(
+    /// Changes the progress of an open run. If it has begun, it advances at the end of the entry.
+    pub(super) fn edit_run<T>(
         &mut self,
         turn: &mut Turn,
         id: ExecutionId,
@@ -67,7 +72,9 @@ impl State {
     ) -> Option<T> {
         let edit = |it: &mut Execution| it.course.workflow.as_mut().map(Arc::make_mut).map(edit);
         let result = self.runs.edit(id, edit)??;
-        turn.runs.insert(id);
+        if !self.runs.waiting().contains(&id) {
+            turn.runs.insert(id);
+        }
         Some(result)
     }
 
@@ -82,11 +89,11 @@ impl State {
                 self.carry_out_event(turn, id, event);
             }
             turn.runs.remove(&id);
-            if let Some(run) = self.workflow_run(id).filter(|run| run.has_ended()) {
-                let result = result_of(run);
-                if let Some(record) = self.remove_open(turn, id) {
-                    self.close(turn, record, &result);
-                }
+            if self.workflow_run(id).is_some_and(|run| run.has_ended())
+                && let Some(record) = self.remove_open(turn, id)
+            {
+                let result = result_of(&record);
+                self.close(turn, record, &result);
             }
         }
         self.advance_backfills(turn);
@@ -152,6 +159,7 @@ impl State {
         }
         next.course.request = Some(Arc::new(request));
         next.course.workflow = Some(Arc::clone(round));
+        self.remove_lost(id);
         self.store_open(Arc::new(next));
         self.runs.begin_group(id, 1);
         Ok(Applied::Claimed(vec![Ok(Rows { first: id, count: 1, fate: Fate::Waits })]))
@@ -159,24 +167,19 @@ impl State {
 }
 
 /// Returns the result of a run whose steps have ended.
-fn result_of(run: &WorkflowRun) -> RunResult {
-    let mut failures = run.failures();
-    let reason = match (failures.next(), failures.count()) {
-        // A repeat from another step keeps those that were blocked, for example by a cancel.
-        (None, _) if run.cancels == 0 => {
-            let blocked = run.iter().find(|(_, it)| it.status == StepStatus::Blocked);
-            let say = |name| format!("step {name} has not run: repeat the run from that step");
-            blocked.map(|(step, _)| say(&step.name)).unwrap_or_default()
-        }
-        (None, _) => String::new(),
-        (Some((step, it)), 0) => format!("step {} has failed: {}", step.name, it.reason),
-        (Some((step, it)), more) => {
-            format!("step {} and {more} more have failed: {}", step.name, it.reason)
+pub(super) fn result_of(record: &Execution) -> RunResult {
+    let run = record.course.workflow.as_deref();
+    let (outcome, reason) = match run.and_then(WorkflowRun::failure) {
+        None => (Outcome::Succeeded, String::new()),
+        Some((FailureKind::Failed, reason)) => (Outcome::Failed, reason),
+        Some((FailureKind::Lost, reason)) => (Outcome::Lost, reason),
+        Some((FailureKind::Cancelled, reason)) => {
+            (Outcome::Cancelled, record.course.cancelled.clone().unwrap_or(reason))
         }
     };
-    let is_good = reason.is_empty() && run.cancels == 0;
-    let outcome = if is_good { Outcome::Succeeded } else { Outcome::Failed };
-    RunResult { output: run.summary(), ..RunResult::new(outcome, reason) }
+    let exit_code = run.and_then(|run| run.failed_output()?.1.exit_code);
+    let output = run.map(WorkflowRun::summary).unwrap_or_default();
+    RunResult { exit_code, output, ..RunResult::new(outcome, reason) }
 }
 
 /// Executions of steps.
@@ -210,6 +213,9 @@ impl State {
             record.reason = format!("step {name} waits for an approval{question}");
         }
         drop(run);
+        if record.is_approval() {
+            self.start_in_step(turn.stamp, &record, turn.stamp);
+        }
         let first = record.id;
         self.store_open(Arc::new(record));
         self.runs.begin_group(first, 1);
@@ -235,113 +241,6 @@ impl State {
         record.course.request = Some(Arc::new(request));
         record.course.step = run.step_execution(id, position, part).map(Arc::new);
         Some(record)
-    }
-
-    /// Returns the result of an execution with the results that are kept of it. A success without
-    /// the results that its step has declared is a failure.
-    pub(super) fn with_kept_results(&self, record: &Execution, result: &RunResult) -> RunResult {
-        let kept = match &record.course.step {
-            _ if result.outcome != Outcome::Succeeded => Ok(Values::new()),
-            Some(step) if self.awaits_part(record) => {
-                let run = self.workflow_run(step.run);
-                run.map_or(Ok(Values::new()), |run| run.declared(step.position, &result.results))
-                    .map_err(String::from)
-            }
-            Some(_) | None => {
-                run_values::check_results(&result.results).map(|()| result.results.clone())
-            }
-        };
-        match kept {
-            Ok(results) => RunResult { results, ..result.clone() },
-            Err(reason) => RunResult {
-                outcome: Outcome::Failed,
-                reason,
-                results: Values::new(),
-                ..result.clone()
-            },
-        }
-    }
-
-    /// Returns whether the part of a step to which an execution belongs is still active.
-    pub(super) fn awaits_part(&self, record: &Execution) -> bool {
-        self.runs.groups().contains_key(&record.group)
-    }
-
-    /// Saves the end of an execution of a step. `is_last` says that no retry follows, and `ended`
-    /// is its part if that has ended with it.
-    pub(super) fn end_in_step(
-        &mut self,
-        turn: &mut Turn,
-        record: Execution,
-        is_last: bool,
-        ended: Option<Group>,
-    ) {
-        if let Some(step) = record.course.step.clone() {
-            let part = (step.position, step.part);
-            let results = record.course.results.as_deref().cloned().unwrap_or_default();
-            self.edit_run(turn, step.run, |run| {
-                match (&record.node, record.outcome) {
-                    // The attempt that has succeeded first has given the results.
-                    _ if record.is_spare() || record.is_left_out() => {}
-                    (Some(node), Outcome::Succeeded) => run.on_success(part, &node.name, &results),
-                    (_, outcome) if is_last && outcome != Outcome::Succeeded => {
-                        run.on_failure(part, &record.reason);
-                    }
-                    _ => {}
-                }
-                if let Some(group) = ended {
-                    run.on_ended(part, group.status() == JobStatus::Success);
-                }
-            });
-        }
-        turn.put_row(record);
-    }
-
-    /// Replaces the record of a lost execution of a step by its real result. A success counts if
-    /// its part is still active. A step that has ended is not decided again.
-    pub(super) fn correct_step(
-        &mut self,
-        turn: &mut Turn,
-        record: Arc<Execution>,
-        result: &RunResult,
-    ) {
-        let record = book(record, result, turn.stamp);
-        let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
-        let job = self.job_of(&record).filter(|_| is_success && self.awaits_part(&record));
-        let Some(job) = job else { return turn.put_row(record) };
-        let first = record.first_lost();
-        self.runs.spare_others(&job, first);
-        let later = self.open_of(&job).find(|other| other.first_lost() == first).cloned();
-        let ended = match later {
-            Some(later) if later.outcome == Outcome::Waiting => {
-                let reason = format!("attempt {} has succeeded after all", record.id);
-                self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
-            }
-            Some(_) => None,
-            None => {
-                self.runs.correct_group(record.group);
-                None
-            }
-        };
-        self.end_in_step(turn, record, true, ended);
-    }
-
-    /// Ends an execution of a step that never had a node.
-    pub(super) fn end_waiting_step(
-        &mut self,
-        turn: &mut Turn,
-        record: &Execution,
-        outcome: Outcome,
-        reason: &str,
-    ) {
-        self.remove_open(turn, record.id);
-        let mut record =
-            book(Arc::new(record.clone()), &RunResult::new(outcome, reason.to_owned()), turn.stamp);
-        if record.is_approval() {
-            record.started_at = Some(record.due.min(turn.stamp));
-        }
-        let ended = self.leave_group(&record);
-        self.end_in_step(turn, record, true, ended);
     }
 
     /// Decides an approval for the client of this entry.

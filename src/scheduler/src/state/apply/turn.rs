@@ -29,6 +29,8 @@ pub(crate) struct Turn {
     level: Level,
     slot: u32,
     pub(super) changes: Vec<Change>,
+    /// New details for records whose ends were counted by an earlier entry.
+    pub(super) amended: Vec<Arc<Execution>>,
     /// Ends of parents that have not yet reached their children, each with the child.
     pub(super) ends: VecDeque<(JobName, End)>,
     /// Runs by hand of jobs without parents that have ended before they got a node.

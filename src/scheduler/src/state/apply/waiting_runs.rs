@@ -112,7 +112,9 @@ impl State {
         if is_outdated
             || record.is_approval()
             || view.rule_hold(&job, &record).is_some()
-            || view.place_on(&placement.targets, starts.then(|| job.spec.slots())).is_some()
+            || view
+                .place_on(&record, &placement.targets, starts.then(|| job.spec.slots()))
+                .is_some()
         {
             return;
         }

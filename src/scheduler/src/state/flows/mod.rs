@@ -207,6 +207,11 @@ impl Flows {
         self.amended.get(job).is_some_and(|last| *last > index)
     }
 
+    /// Notes that the entry at `index` has changed the record of a workflow after its end.
+    pub(crate) fn note_changed_run(&mut self, index: LogIndex) {
+        self.repeat_ended = index;
+    }
+
     /// Saves a backfill in place of the last one of its job.
     pub(crate) fn store_backfill(&mut self, backfill: Arc<Backfill>) {
         self.backfills.insert(backfill.plan.job.clone(), backfill);

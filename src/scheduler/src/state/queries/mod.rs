@@ -5,6 +5,7 @@
 //! | `due_jobs`, `schedule_lag` | which job is due next, and how late the cluster is |
 //! | `runs`, [`workflows`] | open executions and backfills; the graph of the jobs |
 //! | [`placement_order`], [`quotas`] | which waiting run is next, and what its team may use |
+//! | `begun_runs` | what a workflow needs to finish: drained nodes, time, places in limits |
 //! | `known_nodes`, `node_slots` | the nodes that the cluster remembers, their drains and slots |
 //! | `absences` | lost executions that may still run; the nodes that a run waits for |
 //! | [`permissions`], `restricted_roles`, `teams` | who may change what |
@@ -13,6 +14,7 @@
 
 pub(super) mod absences;
 pub mod acknowledgements;
+mod begun_runs;
 mod due_jobs;
 mod edits;
 mod known_nodes;

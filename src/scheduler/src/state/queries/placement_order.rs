@@ -50,9 +50,13 @@ impl Ranking<'_> {
 
     fn of(&self, lane: &Lane, id: ExecutionId) -> Rank {
         let is_raised = lane.priority < self.highest && self.has_waited_long(id);
-        // A retry is as old as its run, so it does not get in line for slots a second time.
-        let is_retry = lane.are_retries && self.state.has_limited_nodes();
-        let run = is_retry.then(|| self.state.open_execution(id)).flatten().map(|it| it.group);
+        // A retry is as old as its run, so it does not get in line for slots a second time. Neither
+        // does the first step of a workflow.
+        let record =
+            self.state.has_limited_nodes().then(|| self.state.open_execution(id)).flatten();
+        let has_queued =
+            |it: &&Arc<Execution>| lane.are_retries || self.state.run_started_by(it).is_some();
+        let run = record.filter(has_queued).map(|it| it.run());
         (Reverse(if is_raised { self.highest } else { lane.priority }), run.unwrap_or(id), id)
     }
 }

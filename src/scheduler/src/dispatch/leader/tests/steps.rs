@@ -1,6 +1,7 @@
 //! Tests of workflows and backfills, with a leader, the state and the store of the history.
 
 mod backfills;
+mod bad_days;
 mod repeats;
 mod reruns;
 mod runs;

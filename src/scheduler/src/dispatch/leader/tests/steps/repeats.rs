@@ -5,7 +5,7 @@ use crate::dispatch::repeats::{RepeatError, Version, plan};
 use crate::jobs::workflow_run::RepeatFrom;
 
 impl Cluster {
-    fn plan(
+    pub(super) fn plan(
         &self,
         run: ExecutionId,
         from: RepeatFrom,
@@ -14,7 +14,7 @@ impl Cluster {
         plan(&self.bench.state, &self.row(run), &from, version).map(RunCommand::Repeat)
     }
 
-    fn repeat(&mut self, run: ExecutionId, from: RepeatFrom, version: Option<Version>) {
+    pub(super) fn repeat(&mut self, run: ExecutionId, from: RepeatFrom, version: Option<Version>) {
         self.command(self.plan(run, from, version).unwrap()).unwrap();
     }
 

@@ -1,0 +1,203 @@
+//! Tests of workflows beside lost nodes, drains and full limits.
+
+use super::*;
+use crate::jobs::nodes::{NodeChange, NodeNews, NodeProfile};
+use crate::jobs::workflow_run::{DoneMark, RepeatFrom};
+use crate::state::admission::AdmissionView;
+
+impl Cluster {
+    /// Records a process as lost. It can still report its result.
+    fn lose(&mut self, name: &str) {
+        let (execution, reason) = (self.order(name).0.execution, "no answer".to_owned());
+        self.apply(Command::Finished { execution, result: RunResult::new(Outcome::Lost, reason) });
+    }
+
+    fn limit_to_one(&mut self, label: &str) {
+        self.apply(Command::Rule(ClusterRule::Limit { label: label.to_owned(), max: Some(1) }));
+    }
+
+    fn drain(&mut self, name: &str) -> NodeName {
+        let (mut news, name) = (NodeNews::default(), NodeName::new(name).unwrap());
+        for node in &mut self.bench.nodes {
+            let mut profile = NodeProfile::new(node.name.clone(), node.id);
+            profile.tags = node.tags.clone();
+            news.described.push(Arc::new(profile));
+            node.limits.is_drained |= node.name == name;
+        }
+        self.record(Command::Nodes(Box::new(news)));
+        let drain = NodeChange::Drain { lasts: None, reason: String::new() };
+        self.apply(Command::Node(name.clone(), drain));
+        self.pass(MINUTE);
+        name
+    }
+}
+
+fn payment() -> Value {
+    let config = json!({ "command": "mail ${result:pay.id}" });
+    json!({ "steps": [
+        { "name": "pay", "results": "id" },
+        { "name": "mail", "parents": "pay", "same_node_as": "pay", "executor_config": config },
+    ] })
+}
+
+#[test]
+fn late_success_corrects_the_ended_run_and_a_repeat_continues_behind_it() {
+    let mut cluster = Cluster::new(payment());
+    let run = cluster.run();
+    cluster.lose("pay");
+    assert_eq!(cluster.outcome(run), "lost: failed blocked");
+    let stale = cluster.plan(run, RepeatFrom::Failures, None).unwrap();
+    cluster.give("pay", json!({ "id": 7 }));
+    assert_eq!(cluster.outcome(run), "failed: succeeded blocked");
+    assert_eq!(cluster.command(stale), Err(Reject::Changed), "it would pay twice");
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    assert_eq!(cluster.variable("mail", "IN_ID"), "7");
+    cluster.lose("mail");
+    cluster.succeed("mail");
+    assert_eq!(cluster.outcome(run), "succeeded: succeeded succeeded");
+    assert!(!cluster.bench.state.awaits_end(run), "the run is still remembered");
+}
+
+#[test]
+fn late_success_counts_for_a_repeat_that_has_not_reached_its_step() {
+    let mut cluster = Cluster::new(json!({ "steps": [
+        { "name": "up" }, { "name": "pay", "parents": "up" },
+        { "name": "down", "run_on": "always", "undoes": "up" },
+    ] }));
+    let run = cluster.run();
+    cluster.succeed("up");
+    cluster.lose("pay");
+    cluster.succeed("down");
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    cluster.succeed("pay up");
+    assert_eq!(cluster.active(), "down");
+}
+
+#[test]
+fn late_success_beside_a_real_failure_does_not_count_the_run_again() {
+    let mut cluster = Cluster::new(json!({ "steps": [{ "name": "a" }, { "name": "b" }] }));
+    let run = cluster.run();
+    cluster.lose("a");
+    cluster.fail("b");
+    let before = (cluster.job(), cluster.notices());
+    cluster.succeed("a");
+    assert_eq!(cluster.outcome(run), "failed: succeeded failed");
+    assert_eq!((cluster.job(), cluster.notices()), before);
+}
+
+#[test]
+fn late_success_does_not_hide_a_rollback() {
+    let refund =
+        json!({ "name": "refund", "parents": "pay", "run_on": "failure", "undoes": "pay" });
+    let mut cluster = Cluster::new(json!({ "steps": [{ "name": "pay" }, refund] }));
+    let run = cluster.run();
+    cluster.lose("pay");
+    cluster.succeed("refund pay");
+    assert_eq!(cluster.outcome(run), "failed: succeeded succeeded");
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    cluster.succeed("pay");
+    assert_eq!(cluster.outcome(run), "succeeded: succeeded left_out");
+}
+
+#[test]
+fn marked_step_passes_on_its_node_and_the_given_results() {
+    let mut cluster = Cluster::new(payment());
+    let run = cluster.run();
+    let node = cluster.order("pay").1.clone();
+    cluster.fail("pay");
+    let mark = |step: &str, results| {
+        RepeatFrom::Done(DoneMark::new(step.into(), "ann".into(), "cash".into(), values(&results)))
+    };
+    for (step, results, why) in [
+        ("pay", json!({}), "give it a value"),
+        ("pay", json!({ "other": 1 }), "no result \"other\""),
+        ("mail", json!({}), "it has not failed"),
+    ] {
+        let error = cluster.plan(run, mark(step, results), None).unwrap_err().to_string();
+        assert!(error.ends_with(why), "{error}");
+    }
+    cluster.repeat(run, mark("pay", json!({ "id": 7 })), None);
+    assert_eq!((cluster.variable("mail", "IN_ID"), &cluster.order("mail").1), ("7", &node));
+    cluster.fail("mail");
+    cluster.repeat(run, mark("mail", json!({})), None);
+    assert_eq!(cluster.outcome(run), "succeeded: succeeded succeeded");
+    let rows = cluster.page(Select::StepsOf { run, skip: 0, limit: 99 }).rows;
+    assert_eq!(rows.iter().filter(|it| it.reason == "marked as done by ann: cash").count(), 2);
+}
+
+#[test]
+fn repeat_runs_a_step_only_on_the_node_that_failed() {
+    let all = json!({ "name": "all", "tags": { "dc": "1" }, "results": "n" });
+    let mut cluster = Cluster::new(json!({ "steps": [all, { "name": "sum", "parents": "all" }] }));
+    let run = cluster.run();
+    cluster.give("all", json!({ "n": 1 }));
+    cluster.fail("all");
+    cluster.give("all", json!({ "n": 3 }));
+    cluster.repeat(run, RepeatFrom::Failures, None);
+    assert_eq!((&*cluster.active(), &*cluster.order("all").1), ("all", "b"));
+    cluster.give("all", json!({ "n": 2 }));
+    assert_eq!(cluster.variable("sum", "IN_N"), "[1,2,3]");
+}
+
+#[test]
+fn run_shows_the_error_of_its_step_from_far_up_in_the_output() {
+    let mut cluster = Cluster::new(payment());
+    let run = cluster.run();
+    let output = format!("error: quota exceeded\n{}", "cleaning up\n".repeat(500));
+    let failed = RunResult::new(Outcome::Failed, "exit code 3".to_owned());
+    cluster.end("pay", RunResult { output, exit_code: Some(3), ..failed });
+    let row = cluster.row(run);
+    assert_eq!((&*row.error_line(), row.exit_code), ("error: quota exceeded", Some(3)));
+    assert!(row.output.contains("quota exceeded") && row.output.len() < 2_500);
+}
+
+#[test]
+fn drained_node_serves_only_the_runs_that_had_begun_and_need_it() {
+    let mut cluster = Cluster::new(json!({ "steps": [
+        { "name": "stop", "tags": { "db": "yes:1" } },
+        { "name": "copy", "parents": "stop", "same_node_as": "stop" },
+        { "name": "start", "parents": "copy", "tags": { "db": "yes:1" } },
+        { "name": "mail", "parents": "start" },
+    ] }));
+    cluster.bench.nodes[0].tags.insert("db".to_owned(), "yes".to_owned());
+    let run = cluster.run();
+    let node = cluster.drain("a");
+    assert!(cluster.bench.state.run_needs_node(&cluster.row(run), &node));
+    let later = cluster.run();
+    cluster.succeed("stop copy start");
+    assert!(!cluster.bench.state.run_needs_node(&cluster.row(run), &node));
+    assert_ne!(cluster.order("mail").1, "a");
+    cluster.succeed("mail");
+    cluster.repeat(run, RepeatFrom::Step("copy".to_owned()), None);
+    assert_eq!((&*cluster.active(), cluster.row(later).outcome), ("", Outcome::Waiting));
+    let mut view = AdmissionView::new(&cluster.bench.state, cluster.bench.now.wall);
+    let reason = view.reason(&cluster.row(run)).unwrap();
+    assert!(reason.starts_with("step copy: it waits") && reason.contains("drained"), "{reason}");
+}
+
+#[test]
+fn items_wait_for_each_other_beyond_the_misfire_grace() {
+    let step = json!({ "name": "a", "for_each": [1, 2, 3], "metadata": { "db": "x" } });
+    let mut cluster = Cluster::new(json!({ "misfire_grace": "1m", "steps": [step] }));
+    cluster.limit_to_one("db");
+    let run = cluster.run();
+    for item in ["a[1]", "a[2]", "a[3]"] {
+        cluster.pass(MINUTE * 2);
+        cluster.succeed(item);
+    }
+    assert_eq!(cluster.outcome(run), "succeeded: succeeded");
+}
+
+#[test]
+fn workflow_that_would_close_a_cycle_of_limits_begins_later() {
+    let mut cluster = Cluster::new(json!({}));
+    for (holds, needs) in [("x", "y"), ("y", "z"), ("z", "x")] {
+        let late = json!({ "name": "late", "parents": holds, "metadata": { needs: "1" } });
+        cluster.limit_to_one(holds);
+        cluster.put(json!({ "metadata": { holds: "1" }, "steps": [{ "name": holds }, late] }));
+        cluster.run();
+    }
+    assert_eq!(cluster.active(), "x y");
+    cluster.succeed("x y late late z late");
+    assert_eq!(cluster.job().success_count, 3);
+}

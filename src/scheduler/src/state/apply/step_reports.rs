@@ -1,0 +1,297 @@
+//! What the start, the end and the late result of an execution of a step mean for its run.
+//!
+//! **Invariants**
+//! - The record of an ended run is remembered among the lost executions only while one of its
+//!   steps is, and never beside another round of it.
+
+use std::sync::Arc;
+
+use super::execution_reports::book;
+use super::step_runs::result_of;
+use super::turn::Turn;
+use crate::id::ExecutionId;
+use crate::jobs::execution::{Execution, ExecutionKind, Outcome, RunResult};
+use crate::jobs::run_status::{Group, JobStatus};
+use crate::jobs::run_values::{self, Values};
+use crate::jobs::workflow_run::{Attempt, Edition, FailureKind, Start, WorkflowRun};
+use crate::state::State;
+use crate::time::Wall;
+
+/// The most bytes of all ended runs that wait for the result of a lost step. Beyond it the oldest
+/// are forgotten: a late result then corrects only the record of its own execution.
+const AWAITING_LEN_MAX: usize = 32 << 20;
+
+/// Starts.
+impl State {
+    /// Notes that an execution has started at `at`. Returns `None` unless that counts for a run.
+    pub(super) fn start_in_step(&mut self, now: Wall, record: &Execution, at: Wall) -> Option<()> {
+        let id = record.course.step.as_ref()?.run;
+        let run = self.open_execution(id)?;
+        let start = run.work_start().filter(|start| start.depends_on(record.id))?;
+        let (mut start, before, is_first) =
+            (start.clone(), run.course.marks, start.latest.is_none());
+        if is_first {
+            let others = self.open_of(self.job(&record.job)?).filter(|it| it.group == record.group);
+            start.awaited = others.map(|it| it.id).collect();
+        }
+        start.awaited.remove(&record.id);
+        start.latest = start.latest.max(Some(at));
+        self.runs.edit(id, |run| {
+            replace_start(run, start);
+            run.course.marks = before.and(run.course.expect.marks(run, now));
+        });
+        if is_first {
+            self.notice_start(now, before, id);
+        } else {
+            self.notice_marks(now, before, &Arc::clone(self.open_execution(id)?));
+        }
+        Some(())
+    }
+
+    /// Lets the start of a run wait for the retry of an execution that has ended without a start.
+    fn end_unstarted(&mut self, record: &Execution, retry: Option<ExecutionId>) {
+        let start = self.open_execution(record.run()).and_then(|run| run.work_start());
+        if let Some(mut start) = start.filter(|it| it.awaited.contains(&record.id)).cloned() {
+            start.awaited.remove(&record.id);
+            start.awaited.extend(retry);
+            self.runs.edit(record.run(), |run| replace_start(run, start));
+        }
+    }
+}
+
+fn replace_start(record: &mut Execution, start: Start) {
+    if let Some(run) = &mut record.course.workflow {
+        Arc::make_mut(run).start = Some(start);
+    }
+}
+
+/// Ends.
+impl State {
+    /// Returns the result of an execution with the results that are kept of it. A success without
+    /// the results that its step has declared is a failure.
+    pub(super) fn with_kept_results(&self, record: &Execution, result: &RunResult) -> RunResult {
+        let reader = match &record.course.step {
+            Some(step) if self.awaits_part(record) => {
+                self.workflow_run(step.run).map(|run| (&**run, step.position))
+            }
+            Some(_) | None => self.part_of_lost(record).map(|(run, (at, _))| (run, at)),
+        };
+        let kept = match reader {
+            _ if result.outcome != Outcome::Succeeded => Ok(Values::new()),
+            Some((run, at)) => run.declared(at, &result.results).map_err(String::from),
+            None => run_values::check_results(&result.results).map(|()| result.results.clone()),
+        };
+        match kept {
+            Ok(results) => RunResult { results, ..result.clone() },
+            Err(reason) => RunResult {
+                outcome: Outcome::Failed,
+                reason,
+                results: Values::new(),
+                ..result.clone()
+            },
+        }
+    }
+
+    /// Returns whether the part of a step to which an execution belongs is still active.
+    fn awaits_part(&self, record: &Execution) -> bool {
+        self.runs.groups().contains_key(&record.group)
+    }
+
+    /// Saves the end of an execution of a step. `ended` is its part if that has ended with it.
+    pub(super) fn end_in_step(
+        &mut self,
+        turn: &mut Turn,
+        record: Execution,
+        retry: Option<ExecutionId>,
+        ended: Option<Group>,
+    ) {
+        match record.started_at {
+            // Its node may have reported only the end.
+            Some(at) => drop(self.start_in_step(turn.stamp, &record, at)),
+            None => self.end_unstarted(&record, retry),
+        }
+        if let Some(step) = record.course.step.clone() {
+            let (part, attempt, now) =
+                ((step.position, step.part), attempt_of(&record), turn.stamp);
+            // A node that is left out has no say in the result.
+            let attempt =
+                if record.is_left_out() { Attempt { failure: None, ..attempt } } else { attempt };
+            self.edit_run(turn, step.run, |run| {
+                run.on_attempt(part, &attempt);
+                note_results(run, part, &record);
+                if attempt.failure.is_some() && retry.is_none() {
+                    run.on_failure(part, &record.reason);
+                    run.on_output(part, record.exit_code, &record.output);
+                }
+                if let Some(group) = ended {
+                    run.on_ended(part, group.status() == JobStatus::Success);
+                    let had_nodes = record.node.is_some() || record.is_retry();
+                    if had_nodes && run.edition == Edition::Level10 {
+                        run.progressed_at = Some(now);
+                    }
+                }
+            });
+        }
+        turn.put_row(record);
+    }
+
+    /// Ends an execution of a step that never had a node.
+    pub(super) fn end_waiting_step(
+        &mut self,
+        turn: &mut Turn,
+        record: &Execution,
+        outcome: Outcome,
+        reason: &str,
+    ) {
+        self.remove_open(turn, record.id);
+        let mut record =
+            book(Arc::new(record.clone()), &RunResult::new(outcome, reason.to_owned()), turn.stamp);
+        if record.is_approval() {
+            record.started_at = Some(record.due.min(turn.stamp));
+        }
+        let ended = self.leave_group(&record);
+        self.end_in_step(turn, record, None, ended);
+    }
+}
+
+/// Late results.
+impl State {
+    /// Remembers the record of a run that has ended, if the result of a lost step can change it.
+    pub(super) fn await_lost_steps(&mut self, record: &Execution) {
+        let Some(run) = &record.course.workflow else { return };
+        let lost =
+            self.runs.lost_by_job().of(&record.job).filter_map(|id| self.runs.lost().get(&id));
+        if !lost.filter(|it| it.run() == record.id).any(|it| lacking_part(run, it).is_some()) {
+            return;
+        }
+        let (outcome, reason, output) = (Outcome::Lost, String::new(), Arc::from(""));
+        self.store_lost(Arc::new(Execution { outcome, reason, output, ..record.clone() }));
+        let mut len = 0;
+        let runs =
+            self.runs.lost().values().rev().filter(|it| it.kind() == ExecutionKind::Workflow);
+        let beyond = runs.skip_while(|it| {
+            len += it.values_len();
+            len <= AWAITING_LEN_MAX
+        });
+        for id in beyond.map(|it| it.id).collect::<Vec<_>>() {
+            self.remove_lost(id);
+        }
+    }
+
+    /// Returns the run of a lost execution, open or ended, and its part that still lacks that work.
+    fn part_of_lost(&self, record: &Execution) -> Option<(&WorkflowRun, (usize, usize))> {
+        let run = self.open_execution(record.run()).or_else(|| self.runs.lost().get(&record.run()));
+        let run = run?.course.workflow.as_deref()?;
+        Some((run, lacking_part(run, record)?))
+    }
+
+    /// Replaces the record of a lost execution of a step by its real result.
+    pub(super) fn correct_step(
+        &mut self,
+        turn: &mut Turn,
+        record: Arc<Execution>,
+        result: &RunResult,
+    ) {
+        let record = book(record, result, turn.stamp);
+        let (id, now, is_active) = (record.run(), turn.stamp, self.awaits_part(&record));
+        let is_success = record.outcome == Outcome::Succeeded && !record.is_spare();
+        let part = self.part_of_lost(&record).map(|(_, part)| part);
+        let job = self.job(&record.job).cloned();
+        let Some(job) = job.filter(|_| part.is_some() || (is_success && is_active)) else {
+            return turn.put_row(record);
+        };
+        if is_success {
+            self.runs.spare_others(&job, record.first_lost());
+        }
+        let attempt = attempt_of(&record);
+        let amend = |run: &mut WorkflowRun| {
+            let Some(part) = part else { return };
+            if !is_active {
+                note_results(run, part, &record);
+            }
+            if attempt.failure.is_some() {
+                run.on_output(part, record.exit_code, &record.output);
+            }
+            if !is_active && let Some(start) = &mut run.start {
+                start.latest = start.latest.or(record.started_at);
+            }
+            run.on_late_result(part, (&attempt, &record.reason), now);
+        };
+        if let Some(ended) = self.remove_lost(id) {
+            turn.put_row(record.clone());
+            return self.amend_ended_run(turn, ended, amend);
+        }
+        self.edit_run(turn, id, amend);
+        if !(is_success && is_active) {
+            return turn.put_row(record);
+        }
+        let later = self.open_of(&job).find(|it| it.first_lost() == record.first_lost()).cloned();
+        let ended = match later {
+            Some(later) if later.outcome == Outcome::Waiting => {
+                let reason = format!("attempt {} has succeeded after all", record.id);
+                self.end_unstarted(&later, None);
+                self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
+            }
+            Some(_) => None,
+            None => {
+                self.runs.correct_group(record.group);
+                None
+            }
+        };
+        self.end_in_step(turn, record, None, ended);
+    }
+
+    /// Changes the progress of a run that has ended. If it was lost and no longer is, it is
+    /// corrected like a job without steps. Otherwise only its record changes.
+    fn amend_ended_run(
+        &mut self,
+        turn: &mut Turn,
+        record: Arc<Execution>,
+        amend: impl FnOnce(&mut WorkflowRun),
+    ) {
+        let mut record = Arc::unwrap_or_clone(record);
+        let before = result_of(&record).outcome;
+        if let Some(run) = &mut record.course.workflow {
+            amend(Arc::make_mut(run));
+        }
+        let result = result_of(&record);
+        self.await_lost_steps(&record);
+        self.flows.note_changed_run(turn.index);
+        if result.outcome != before {
+            return self.correct(turn, Arc::new(record), &result);
+        }
+        let end = record.finished_at.unwrap_or(turn.stamp);
+        turn.amended.push(Arc::new(book(Arc::new(record), &result, end)));
+    }
+}
+
+fn lacking_part(run: &WorkflowRun, lost: &Execution) -> Option<(usize, usize)> {
+    let step = lost.course.step.as_ref()?;
+    run.part_that_lacks((&step.name, step.part), lost.first_lost())
+}
+
+/// Stores the results of a success. Of linked attempts, the first that succeeds gives them.
+fn note_results(run: &mut WorkflowRun, part: (usize, usize), record: &Execution) {
+    let is_first = !record.is_spare();
+    if let (Some(node), Outcome::Succeeded, true) = (&record.node, record.outcome, is_first) {
+        let results = record.course.results.as_deref().cloned().unwrap_or_default();
+        run.on_success(part, &node.name, &results);
+    }
+}
+
+fn attempt_of(record: &Execution) -> Attempt {
+    let failure = match record.outcome {
+        _ if record.is_spare() => None,
+        Outcome::Succeeded => None,
+        Outcome::Lost => Some(FailureKind::Lost),
+        Outcome::Cancelled => Some(FailureKind::Cancelled),
+        Outcome::Failed
+        | Outcome::Missed
+        | Outcome::Skipped
+        | Outcome::Claimed
+        | Outcome::Running
+        | Outcome::Waiting => Some(FailureKind::Failed),
+    };
+    let (id, after, first_lost) = (record.id, record.course.after, record.first_lost());
+    Attempt { id, after, first_lost, node: record.node.as_ref().map(|it| it.name.clone()), failure }
+}

@@ -1,0 +1,189 @@
+//! The facts by which [`admission`](crate::state::admission) lets a workflow finish once it has
+//! begun: in spite of a drain, of its own steps, and of the limits that other workflows hold.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::id::NodeName;
+use crate::jobs::execution::{Execution, ExecutionKind, Phase};
+use crate::jobs::job::{Job, JobSpec};
+use crate::jobs::node_tags::node_count;
+use crate::jobs::nodes::KnownNode;
+use crate::jobs::options::steps::Step;
+use crate::jobs::workflow_run::WorkflowRun;
+use crate::state::State;
+use crate::state::level::Level;
+use crate::state::limits::Reached;
+
+/// The start of a run, and its steps among themselves.
+impl State {
+    /// Returns the job whose nodes a new run of `job` waits for: its first step, or else itself.
+    pub(crate) fn first_step_of<'a>(&self, job: &'a Job) -> Cow<'a, Job> {
+        match job.spec.of_first_step() {
+            Some(spec) if self.level >= Level::STEP_DETAILS => {
+                Cow::Owned(Job { spec: Arc::new(spec), ..job.clone() })
+            }
+            Some(_) | None => Cow::Borrowed(job),
+        }
+    }
+
+    /// Returns the run of a step whose start would be the start of that run.
+    pub(crate) fn run_started_by(&self, record: &Execution) -> Option<&Execution> {
+        let place = record.course.step.as_ref()?;
+        let run = self.open_execution(place.run)?;
+        let (step, _) = run.course.workflow.as_ref()?.step(place.position)?;
+        let is_first = place.round == 1 && step.is_root() && !record.is_retry();
+        (is_first && run.work_start()?.depends_on(record.id)).then_some(run)
+    }
+
+    /// Returns the open executions of the steps in the run of `record`, oldest first.
+    pub(crate) fn open_steps_of<'a>(
+        &'a self,
+        record: &Execution,
+    ) -> impl Iterator<Item = &'a Execution> + use<'a> {
+        let (job, run) = (self.job(&record.job), record.run());
+        let open = job.into_iter().flat_map(|job| self.open_of(job)).map(|it| &**it);
+        open.filter(move |it| it.course.step.as_ref().is_some_and(|step| step.run == run))
+    }
+
+    /// Returns whether another part of its run takes room that a step may be waiting for. A part
+    /// that waits itself excuses only those that have had no node yet, so no two excuse each other.
+    pub(crate) fn waits_for_own_run(&self, record: &Execution) -> bool {
+        let holds_limits = |it: &Execution| it.node.is_some() || it.is_retry();
+        let takes_room = |other: &Execution| {
+            matches!(other.phase(), Phase::Ordered | Phase::Running)
+                || (holds_limits(other) && !holds_limits(record))
+        };
+        self.level >= Level::STEP_DETAILS
+            && record.kind() == ExecutionKind::Step
+            && self.open_steps_of(record).any(|it| it.group != record.group && takes_room(it))
+    }
+}
+
+/// Drains.
+impl State {
+    /// Returns whether a step may start on a drained node.
+    pub(crate) fn passes_drain(&self, record: &Execution, node: &NodeName) -> bool {
+        record.course.step.as_ref().is_some_and(|step| {
+            let run = self.open_execution(step.run);
+            run.is_some_and(|run| self.steps_need(run, node, |at| at == step.position))
+        })
+    }
+
+    /// Returns whether `run` is a workflow that gets a node for further steps if that is drained.
+    #[doc(hidden)]
+    pub fn run_needs_node(&self, run: &Execution, node: &NodeName) -> bool {
+        self.steps_need(run, node, |_| true)
+    }
+
+    /// Returns whether a run has begun before the drain of a node, and an unfinished step among
+    /// `chosen` needs that node. A workflow of one part waits like a job without steps.
+    fn steps_need(
+        &self,
+        record: &Execution,
+        name: &NodeName,
+        chosen: impl Fn(usize) -> bool,
+    ) -> bool {
+        let Some((run, began)) = record.course.workflow.as_ref().zip(record.started_at) else {
+            return false;
+        };
+        let Some((node, job)) = self.known_node(name).zip(self.job(&record.job)) else {
+            return false;
+        };
+        if self.level < Level::STEP_DETAILS
+            || matches!(run.definition.all(), [only] if only.for_each.is_none())
+            || node.drain.as_ref().is_some_and(|drain| drain.since < began)
+        {
+            return false;
+        }
+        let has_worked_there = || run.steps.iter().any(|it| it.nodes().any(|it| it == name));
+        let mut open = run.iter().enumerate().filter(|(at, (step, it))| {
+            chosen(*at) && !it.status.has_ended() && step.approval().is_none()
+        });
+        open.any(|(_, (step, progress))| {
+            let missing = progress.parts.first().map(|it| it.missing_nodes()).unwrap_or_default();
+            if step.same_node_as.is_some() || !missing.is_empty() {
+                return missing.contains(name) || run.nodes_for(step).contains(name);
+            }
+            let spec = job.of_step(step, &run.inherited).spec;
+            let count = node_count(&spec.tags);
+            self.can_run(node, &spec)
+                && ((count.is_none() && has_worked_there())
+                    || self.substitutes(node, &spec).nth(count.unwrap_or(1).max(1) - 1).is_none())
+        })
+    }
+
+    /// Returns the other nodes that could run a step when `node` was drained. Later drains and
+    /// failures do not count, because its maintenance may have begun by then.
+    fn substitutes(
+        &self,
+        node: &KnownNode,
+        spec: &JobSpec,
+    ) -> impl Iterator<Item = &Arc<KnownNode>> {
+        let since = node.drain.as_ref().map_or(self.last_stamp, |drain| drain.since);
+        self.known_nodes().filter(move |other| {
+            let drained = other.drain.as_ref().map(|drain| drain.since);
+            let mut then = KnownNode::clone(other);
+            then.gone_since = other.gone_since.filter(|gone| *gone <= since);
+            other.profile.name != node.profile.name
+                && drained.is_none_or(|drained| drained > since)
+                && other.profile.max_runs.is_none_or(|max| spec.slots() <= max)
+                && self.can_run(&then, spec)
+        })
+    }
+}
+
+/// A workflow with the limited labels that it holds to its end, and those that its steps need.
+struct Holder<'a> {
+    holds: Vec<&'a str>,
+    needs: BTreeSet<&'a str>,
+}
+
+/// Limits.
+impl State {
+    /// Returns a limit that a step could never get if the workflow `record` began now.
+    ///
+    /// This is the banker's algorithm. Only a workflow holds places while it waits for others; all
+    /// other runs end by themselves. It can finish if each label of its steps has one place that no
+    /// workflow holds, and then its own places are free for the next.
+    pub(crate) fn deadlocking_limit(&self, job: &Job, record: &Execution) -> Option<Reached<'_>> {
+        let limits = self.limits();
+        let holds: Vec<&str> = limits.of(&job.spec).into_keys().collect();
+        if holds.is_empty() || self.level < Level::STEP_DETAILS {
+            return None;
+        }
+        let new =
+            Holder { holds, needs: self.limits_of_steps(job, record.course.workflow.as_ref()) };
+        new.needs.first()?;
+        let holders = limits.held().iter().filter_map(|(id, labels)| {
+            let (job, run) = (self.job(&self.open_execution(*id)?.job)?, self.workflow_run(*id)?);
+            let holds = labels.iter().map(String::as_str).collect();
+            Some(Holder { holds, needs: self.limits_of_steps(job, Some(run)) })
+        });
+        let mut others: Vec<Holder<'_>> = holders.collect();
+        loop {
+            let mut held = BTreeMap::<&str, u32>::new();
+            for label in others.iter().chain([&new]).flat_map(|it| &it.holds) {
+                *held.entry(label).or_default() += 1;
+            }
+            let is_full = |label: &str| held.get(label).copied() >= limits.max_of(label);
+            let label = new.needs.iter().copied().find(|label| is_full(label))?;
+            let before = others.len();
+            others.retain(|it| it.needs.iter().any(|label| is_full(label)));
+            if others.len() == before {
+                return Some(Reached { label, max: limits.max_of(label)? });
+            }
+        }
+    }
+
+    /// Returns the limited labels of the unfinished steps of a run, or of all steps of its job.
+    fn limits_of_steps(&self, job: &Job, run: Option<&Arc<WorkflowRun>>) -> BTreeSet<&str> {
+        let steps: Vec<&Step> = match run {
+            Some(run) => run.iter().filter(|it| !it.1.status.has_ended()).map(|it| it.0).collect(),
+            None => job.spec.rules().steps.all().iter().collect(),
+        };
+        let labelled = steps.into_iter().filter(|step| !step.metadata.is_empty());
+        labelled.flat_map(|step| self.limits().of(&job.spec.of_step(step)).into_keys()).collect()
+    }
+}
