@@ -45,7 +45,7 @@ const SWEPT: [(Trigger, &[Strike], u64); 4] = [
 
 impl Script {
     fn strikes(&self) -> Vec<Strike> {
-        Strike::allowed(["wipe", "set-back"].iter().any(|it| self.lines.contains(it)))
+        Strike::allowed(["wipe", "set-back", "lose"].iter().any(|it| self.lines.contains(it)))
     }
 
     /// Returns the plan without aimed faults.
