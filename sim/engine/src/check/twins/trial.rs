@@ -171,6 +171,10 @@ impl Trial {
             bench.meet(*incident);
         }
         bench.run_until(LENGTH);
+        // After a late success, a plain job has its verdict while the spare retry still runs.
+        while bench.state.open().any(|it| it.is_spare()) && bench.now < LENGTH * 2 {
+            bench.run_until(bench.now + EVERY);
+        }
         bench.report();
         bench
     }
