@@ -105,7 +105,7 @@ impl Model {
                 || (self.rules.is_limited(spec) && !self.knows_queue_of(spec)))
     }
 
-    /// Returns whether a workflow would hold a limit, and a step of it needs one that a workflow holds.
+    /// Returns whether a workflow would hold one limit, and need another that workflows hold.
     pub(crate) fn may_deadlock(&self, row: &ExpectedExecution) -> bool {
         let Some(spec) = self.spec_of(row).filter(|it| self.rules.is_limited(it)) else {
             return false;

@@ -375,8 +375,8 @@ impl Bench {
     /// Notes the first alert of each kind about each run, and the verdicts of the report.
     fn report(&mut self) {
         let mut alerts = BTreeSet::new();
-        // Each attempt or step that is overdue opens the alert again, so which success is the recovery
-        // depends on these repeated alerts.
+        // Each attempt or step that is overdue opens the alert again, so which success is the
+        // recovery depends on these repeated alerts.
         let mut was_overdue = false;
         for notice in self.state.outlets().flat_map(|(_, queue)| &queue.waiting) {
             let id = notice.execution;
