@@ -28,6 +28,10 @@ pub struct Lineage {
     #[doc(hidden)]
     #[serde(default, rename = "also_for@2")]
     pub also_for: Vec<Wall>,
+    /// Whether a run before it had other parameters or settings than its scheduled time needs.
+    #[doc(hidden)]
+    #[serde(default, rename = "is_variant@2")]
+    pub is_variant: bool,
 }
 
 /// Why a run exists.

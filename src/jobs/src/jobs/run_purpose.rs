@@ -53,6 +53,11 @@ impl Execution {
         std::iter::once(self.time()).chain(others.filter(|time| *time != self.time()))
     }
 
+    /// Returns whether its run follows one that does not count for its scheduled time.
+    pub fn follows_variant(&self) -> bool {
+        self.course.lineage.as_ref().is_some_and(|lineage| lineage.is_variant)
+    }
+
     /// Returns the decision of a person that its scheduled time is done.
     pub fn mark(&self) -> Option<&Mark> {
         self.course.request.as_ref()?.mark.as_ref()

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Verdict;
 use super::run::{NodeResult, RunResults, decisive};
 use crate::id::{ExecutionId, NodeName};
+use crate::jobs::execution::Execution;
 use crate::jobs::run_values::Values;
 use crate::time::Wall;
 
@@ -102,10 +103,18 @@ impl Account {
         self.counted().any(|run| run.has_run && run.decisive().is_some())
     }
 
+    /// Returns whether the run of `record` counts for this time.
+    pub(crate) fn counts(&self, record: &Execution) -> bool {
+        self.difference(&RunResults::new(record, false)).is_none()
+    }
+
     /// Returns why a run does not count for this time; `None` if it does.
     pub(crate) fn difference(&self, run: &RunResults) -> Option<String> {
         if run.has_own_settings {
             return Some("other settings".to_owned());
+        }
+        if run.follows_variant {
+            return Some("a parent run with other parameters or settings".to_owned());
         }
         // A parameter that only one of them has was added to the job since, or removed.
         let differs = |name, value| self.params.get(name).is_some_and(|own| own != value);

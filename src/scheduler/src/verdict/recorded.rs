@@ -68,6 +68,7 @@ impl Accounts {
                 || first.is_manual()
                 || !first.earlier_rounds().is_empty();
             let is_regular = !is_requested
+                && !first.follows_variant()
                 && (decided.insert(first.time()) || first.trigger == Trigger::Schedule);
             accounts.add(records, is_regular);
         }
@@ -77,8 +78,9 @@ impl Accounts {
     fn add(&mut self, records: Vec<Arc<Execution>>, is_regular: bool) {
         let (first, at) = (&records[0], self.runs.len());
         let mut results = RunResults::new(first, is_regular);
-        results.is_incomplete =
-            first.id != first.group || Some(first.claimed_at) < self.scan.complete_from;
+        let is_single = first.course.workflow.is_some() || first.mark().is_some();
+        results.is_incomplete = !is_single
+            && (first.id != first.group || Some(first.claimed_at) < self.scan.complete_from);
         let mut delays = BTreeMap::new();
         for record in &records {
             let delay = delays.entry(results.add(record)).or_insert(None);

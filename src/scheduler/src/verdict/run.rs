@@ -47,6 +47,8 @@ pub(crate) struct RunResults {
     pub(crate) params: Values,
     /// Whether a client has given it other settings, such as another command.
     pub(super) has_own_settings: bool,
+    /// See [`Execution::follows_variant`].
+    pub(super) follows_variant: bool,
     /// The only nodes that it was meant for; empty for a whole run.
     pub(super) only: Vec<NodeName>,
     /// Whether it got a node, or began its steps.
@@ -68,6 +70,7 @@ impl RunResults {
             params: started.map(|it| it.params.clone()).unwrap_or_default(),
             has_own_settings: record.course.with.is_some(),
             only: request.map(|it| it.nodes.clone()).unwrap_or_default(),
+            follows_variant: record.follows_variant(),
             has_run: false,
             is_incomplete: false,
             nodes: Vec::new(),

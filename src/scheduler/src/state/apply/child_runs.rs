@@ -120,6 +120,7 @@ impl State {
         };
         let mut lineage = Lineage::new(time, self.firsts_of(job).iter().map(origin).collect());
         lineage.purpose = self.purpose_for_children(turn, row);
+        lineage.is_variant = self.is_variant(row);
         lineage.also_for = row.times().skip(1).collect();
         Some(self.flows.end(job, run, ending, Arc::new(lineage)))
     }

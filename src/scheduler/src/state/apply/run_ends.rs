@@ -10,7 +10,7 @@ use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::run_status::{Group, JobStatus};
 use crate::state::State;
 use crate::state::level::Level;
-use crate::verdict::Verdict;
+use crate::verdict::{Account, Verdict};
 
 /// The end of a run, as notifications need it.
 #[derive(Clone, Copy, Debug)]
@@ -75,8 +75,21 @@ impl State {
 
     /// Returns whether the scheduled time of a run is known to be undone.
     fn is_left_undone(&self, record: &Execution) -> bool {
-        let account = self.alerts.accounts().get(&record.job).and_then(|it| it.at(record.time()));
-        account.is_some_and(|account| !account.verdict().is_success())
+        self.account_of(record)
+            .map_or(record.follows_variant(), |account| !account.verdict().is_success())
+    }
+
+    /// Returns whether a rerun is known not to count for its time. Then neither do its children.
+    pub(super) fn is_variant(&self, record: &Execution) -> bool {
+        let differs = || {
+            self.account_of(record)
+                .is_some_and(|account| !account.counts(record) && !account.verdict().is_success())
+        };
+        record.follows_variant() || (record.is_rerun() && differs())
+    }
+
+    fn account_of(&self, record: &Execution) -> Option<&Account> {
+        self.alerts.accounts().get(&record.job)?.at(record.time())
     }
 
     /// Adds the run that `last` has ended to its account. Returns its result on all nodes.

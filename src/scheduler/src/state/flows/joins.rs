@@ -121,6 +121,7 @@ impl Decision {
         for end in ends.iter().filter(|end| end.lineage != cause.lineage) {
             let lineage = Arc::make_mut(&mut lineage);
             lineage.time = lineage.time.max(end.lineage.time);
+            lineage.is_variant |= end.lineage.is_variant;
             lineage.purpose = lineage.purpose.max(end.lineage.purpose);
             add_newer(&mut lineage.origins, &end.lineage.origins);
         }

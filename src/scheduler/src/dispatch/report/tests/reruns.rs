@@ -94,12 +94,14 @@ fn only_a_rerun_of_the_latest_time_changes_the_status() {
 #[test]
 fn run_with_other_parameters_makes_up_for_nothing() {
     let mut world = world(json!({ "params": { "dry": false } }));
+    world.put("b", &json!({ "parents": ["a"] }));
     world.end_at(10, Failed);
     let params = [("dry".to_owned(), Datum::from(&json!(true)))].into();
     world.ask("a", 10, changed!(RunRequest::default(), params = params));
     world.end_at(11, Succeeded);
     assert_eq!(world.shown(), "failed 1; 1 undone; failure");
     assert!(lines(&world.report(0, 11).jobs[0])[0].ends_with("another value of the parameter dry"));
+    assert_eq!(counts(&world.report(0, 11).jobs[1]), "skipped 1");
 }
 
 #[test]
