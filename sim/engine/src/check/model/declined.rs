@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::{Execution, Outcome, RunResult};
+use cronclave_core::jobs::job::Concurrency;
 use cronclave_core::state::State;
 use cronclave_core::state::command::Command;
 use cronclave_core::state::level::Level;
@@ -46,6 +47,14 @@ fn relatives(state: &State, job: &JobName) -> Vec<JobName> {
     parents.chain(state.children_of(job)).cloned().collect()
 }
 
+/// Returns whether a new manual run is for an older time than a run that it would replace.
+fn is_for_older_time(before: &State, new: &Execution) -> bool {
+    let job = before.job(&new.job).filter(|it| it.spec.concurrency == Concurrency::Replace);
+    new.is_manual()
+        && before.open_execution(new.id).is_none()
+        && job.is_some_and(|job| before.open_of(job).any(|it| it.time() > new.time()))
+}
+
 impl Model {
     /// Returns whether an execution is copied from the product.
     pub(crate) fn is_copied(&self, id: ExecutionId) -> bool {
@@ -61,7 +70,8 @@ impl Model {
         });
         let is_beyond = |it: &&Arc<Execution>| {
             let is_rerun = it.course.workflow.as_ref().is_some_and(|run| run.round > 1)
-                || (it.is_rerun() && before.level() >= Level::VERDICTS);
+                || ((it.is_rerun() || is_for_older_time(before, it))
+                    && before.level() >= Level::VERDICTS);
             it.course.step.is_none()
                 && (is_rerun || it.backfill().is_some() || self.is_copied(it.id))
         };

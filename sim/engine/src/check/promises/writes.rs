@@ -27,6 +27,7 @@ use cronclave_core::schedule::Replaces;
 use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::command_result::{Applied, Fate, Reject};
+use cronclave_core::state::level::Level;
 use cronclave_core::state::limits::OPEN_PER_JOB_MAX;
 use cronclave_core::state::run_command::{BackfillChange, RunCommand};
 use cronclave_core::time::Wall;
@@ -452,7 +453,13 @@ impl<'a> Promise<'a> {
                 .extend((asked.is_hook && has_cause).then_some((reject, asked.id.is_empty())));
         }
         let is_active = self.state.open_of(job).any(|it| it.backfill().is_none());
-        let is_forbidden = is_active && job.spec.concurrency == Concurrency::Forbid;
+        // A run for the present waits for reruns.
+        let open = self.state.open_of(job).filter(|it| it.course.step.is_none());
+        let mut runs = open.chain(self.state.found_of(job));
+        let waits = asked.time.is_empty()
+            && self.state.level() >= Level::VERDICTS
+            && runs.all(|it| it.is_rerun());
+        let is_forbidden = is_active && !waits && job.spec.concurrency == Concurrency::Forbid;
         let is_skipped = !asked.is_forced && (self.is_paused() || is_forbidden);
         // Quotas and the limit of open executions also hold for a forced run.
         let quotas = self.state.teams().of_job(name).map(|it| it.1.quotas).unwrap_or_default();

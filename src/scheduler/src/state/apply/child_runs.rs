@@ -15,7 +15,7 @@ use super::turn::{Cause, Turn};
 use crate::history::change::Change;
 use crate::id::{ExecutionId, JobName};
 use crate::jobs::execution::{Execution, Outcome, Trigger};
-use crate::jobs::job::Job;
+use crate::jobs::job::{Concurrency, Job};
 use crate::jobs::lineage::{Lineage, Origins, Purpose};
 use crate::jobs::options::RunOn;
 use crate::jobs::run_details::RunRequest;
@@ -99,6 +99,18 @@ impl State {
         rows.ids().for_each(|id| self.runs.set_lineage(id, Arc::clone(&lineage)));
         let children: Vec<JobName> = self.children_of(job).cloned().collect();
         self.flows.reopen(job, &children, &lineage.origins, &self.catalog);
+    }
+
+    /// Returns the time of a child's run by hand, if it could replace a run for a later one.
+    pub(super) fn time_of_manual_child(
+        &self,
+        turn: &Turn,
+        job: &Job,
+        trigger: Trigger,
+    ) -> Option<Wall> {
+        let replaces = trigger == Trigger::Manual && job.spec.concurrency == Concurrency::Replace;
+        (replaces && job.spec.is_child())
+            .then(|| self.newest_lineage(&job.spec.name, turn.stamp).time)
     }
 
     /// Returns the end of a run for the children of its job; `None` if no job ever needed it.

@@ -50,7 +50,7 @@ impl State {
         };
         let scope = Scope::Job(job.spec.name.clone());
         if !matches!(job.status, JobStatus::Failed | JobStatus::PartiallyFailed)
-            || record.outcome == Outcome::Cancelled
+            || outcome == Outcome::Cancelled
             || record.backfill().is_some()
             || self.pauses().get(&scope).is_some()
         {

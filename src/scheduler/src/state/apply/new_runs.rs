@@ -125,7 +125,9 @@ impl State {
         };
         let rows = match &claim.plan {
             Plan::Run(targets) => {
-                let admission = self.admit_run(turn, &job, rerun_for);
+                let time =
+                    rerun_for.or_else(|| self.time_of_manual_child(turn, &job, claim.trigger));
+                let admission = self.admit_run(turn, &job, time);
                 let waits = admission != Admission::Start && !targets.is_empty();
                 let rows = if let Admission::Skip(hold) = admission {
                     not_run(turn, &job, claim, Outcome::Skipped, &hold.to_string())
