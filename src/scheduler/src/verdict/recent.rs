@@ -14,6 +14,7 @@ use super::account::Account;
 use super::run::RunResults;
 use crate::id::ExecutionId;
 use crate::jobs::execution::{Execution, Outcome};
+use crate::jobs::job::Job;
 use crate::jobs::late_times::Span;
 use crate::jobs::lineage::Purpose;
 use crate::jobs::run_values::{Values, len_of};
@@ -97,7 +98,7 @@ impl RecentAccounts {
     }
 
     /// Takes the record of an execution that has ended, or its late result.
-    pub(crate) fn add(&mut self, record: &Execution) {
+    pub(crate) fn add(&mut self, job: &Job, record: &Execution) {
         let mut is_late = false;
         for entry in &mut self.entries {
             if let Some(at) = entry.account.runs.iter().position(|run| run.has(record)) {
@@ -109,8 +110,10 @@ impl RecentAccounts {
         if let Some(run) = self.active.iter_mut().find(|it| it.results.has(record)) {
             run.results.add(record);
         } else if !is_late && (has_entry || Self::begins_with(record)) {
-            // The parents of a child can decide it again, after a late result.
-            let is_again = has_entry && record.course.lineage.is_some();
+            // The parents of a child can decide it again, after a late result. And its own schedule
+            // may have run the time before it became a child.
+            let was_own = record.time() <= job.cursor && job.revision.0 != job.created.0;
+            let is_again = (has_entry || was_own) && record.course.lineage.is_some();
             let is_regular = record.purpose() == Purpose::Scheduled && !is_again;
             let mut results = RunResults::new(record, is_regular);
             results.add(record);

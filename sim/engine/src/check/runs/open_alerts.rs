@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{ExecutionId, JobName};
+use cronclave_core::id::{ExecutionId, JobName, LogIndex};
 use cronclave_core::jobs::execution::{Outcome, Trigger};
 use cronclave_core::jobs::notifications::{Notice, Occasion};
 use cronclave_core::jobs::run_status::JobStatus;
@@ -81,9 +81,7 @@ impl OpenAlerts {
                     continue;
                 }
                 Change::Rename { from, .. } => self.0.remove(from),
-                Change::Forget(job)
-                    if after.state.job(job).is_none_or(|it| it.created == after.index) =>
-                {
+                Change::Forget(job) if created(before, job) != created(after.state, job) => {
                     self.0.remove(job).filter(|_| is_pager)
                 }
                 Change::Put(_) | Change::Forget(_) | Change::Did(_) => continue,
@@ -98,6 +96,10 @@ impl OpenAlerts {
         }
         resolving
     }
+}
+
+fn created(state: &State, job: &JobName) -> Option<LogIndex> {
+    state.job(job).map(|job| job.created)
 }
 
 fn loses_name(change: &Change, job: &JobName) -> bool {

@@ -16,6 +16,7 @@ use crate::id::JobName;
 use crate::jobs::definitions::Definition;
 use crate::jobs::execution::Execution;
 use crate::jobs::execution_totals::Totals;
+use crate::jobs::job::Job;
 use crate::jobs::lineage::Rename;
 use crate::jobs::notifications::{Notice, Notify};
 use crate::jobs::recent::Acknowledgement;
@@ -190,12 +191,12 @@ impl Alerts {
     }
 
     /// Adds an ended execution to the accounts of its job. Returns whether that can matter.
-    pub(crate) fn book(&mut self, record: &Execution, now: Wall) -> bool {
+    pub(crate) fn book(&mut self, job: &Job, record: &Execution, now: Wall) -> bool {
         let known = self.accounts.get(&record.job);
         let matters = RecentAccounts::begins_with(record)
             || known.is_some_and(|it| it.concerns(record) || it.has_old(now));
         if matters {
-            Arc::make_mut(self.accounts.entry(record.job.clone()).or_default()).add(record);
+            Arc::make_mut(self.accounts.entry(record.job.clone()).or_default()).add(job, record);
         }
         matters
     }

@@ -117,8 +117,9 @@ impl State {
         for change in turn.changes.iter().skip(turn.booked) {
             match change {
                 Change::Put(record) if record.course.step.is_none() => {
-                    if self.job(&record.job).is_some_and(|job| job.created == record.job_created)
-                        && self.alerts.book(record, turn.stamp)
+                    if let Some(job) = self.catalog.jobs().get(&record.job)
+                        && job.created == record.job_created
+                        && self.alerts.book(job, record, turn.stamp)
                     {
                         turn.accounts.insert(record.job.clone());
                     }
