@@ -133,13 +133,7 @@ impl Notifications {
         (model, applied): (&Model, &AppliedEntry<'_>),
         (command, happenings): (&Command, &[Happening]),
     ) {
-        // A rule may report the events of the change that saves it.
-        for (name, new) in applied.state.outlets() {
-            if model.actual.before.outlet(name).is_none_or(|old| old.rule != new.rule) {
-                let keys = queued(new).filter(|(id, _)| model.actual.records.contains_key(id));
-                self.rules.entry(name.clone()).or_default().optional.extend(keys);
-            }
-        }
+        self.on_saved_rules(model, applied);
         for (name, old) in model.actual.before.outlets() {
             let deliveries = self.rules.entry(name.clone()).or_default();
             let new = applied.state.outlet(name).map(Arc::as_ref);
@@ -205,6 +199,21 @@ impl Notifications {
                         applied.index
                     )
                 });
+            }
+        }
+    }
+
+    /// A rule may report the events of the change that saves it.
+    fn on_saved_rules(&mut self, model: &Model, applied: &AppliedEntry<'_>) {
+        for (name, new) in applied.state.outlets() {
+            if model.actual.before.outlet(name).is_none_or(|old| old.rule != new.rule) {
+                let keys = queued(new).filter(|(id, _)| {
+                    id.claim == applied.index || model.actual.records.contains_key(id)
+                });
+                self.rules.entry(name.clone()).or_default().optional.extend(keys);
+            }
+            if model.actual.before.outlet(name).is_none() {
+                self.rules.entry(name.clone()).or_default().alerts = OpenAlerts::of(new);
             }
         }
     }

@@ -25,6 +25,11 @@ use crate::check::violations::{Count, Judge};
 pub(super) struct OpenAlerts(BTreeMap<JobName, (ExecutionId, Option<Wall>)>);
 
 impl OpenAlerts {
+    /// Takes the alerts from the product, if their notifications could not be watched.
+    pub(super) fn of(queue: &NotificationQueue) -> Self {
+        Self(queue.alerts.keys().map(|job| (job.clone(), Default::default())).collect())
+    }
+
     /// An entry has `added` notifications to a queue, the newest first. Returns those that resolve
     /// an alert. A full queue can drop notifications before anybody has seen them.
     pub(super) fn on_entry<'a>(
@@ -59,7 +64,7 @@ impl OpenAlerts {
             }
         }
         if is_full {
-            self.0 = queue.alerts.keys().map(|job| (job.clone(), Default::default())).collect();
+            *self = Self::of(queue);
             return resolving;
         }
         for change in after.changes {
