@@ -85,8 +85,10 @@ pub(super) fn after_reruns(
             ..regular.clone()
         },
         _ => {
-            let last = reruns.last().map(|run| shortfall(account, run)).unwrap_or_default();
-            Finding { verdict, reason: format!("{}; {last}", regular.reason), ..regular.clone() }
+            // A child has a record for each parent that has kept it from running.
+            let last = reruns.iter().rfind(|run| run.results.verdict() != Verdict::Skipped);
+            let last = last.map(|run| format!("; {}", shortfall(account, run))).unwrap_or_default();
+            Finding { verdict, reason: format!("{}{last}", regular.reason), ..regular.clone() }
         }
     }
 }
