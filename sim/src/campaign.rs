@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use cronclave_sim_engine::check::KnownFailure;
 use cronclave_sim_engine::check::coverage::{Coverage, Situation};
 use cronclave_sim_engine::plan::Options;
 use cronclave_sim_engine::run::{Report, all_features};
@@ -76,8 +75,6 @@ pub struct Campaign {
     pub costs: Vec<Duration>,
     /// Runs that failed.
     pub failures: Vec<Failure>,
-    /// For each known failure, the number of runs with it and the arguments that repeat one.
-    pub known: BTreeMap<KnownFailure, (u64, String)>,
     /// Number of runs that were repeated in another process, with the same result.
     pub repeated: u64,
     /// Number of runs by a build with debug assertions.
@@ -121,9 +118,6 @@ impl Campaign {
         self.turns += report.counts.turns;
         self.acked += report.counts.acked;
         self.starts += report.counts.starts;
-        for known in report.known.keys() {
-            self.known.entry(*known).or_insert((0, again.to_owned())).0 += 1;
-        }
         if let Some(found) = report.violation() {
             let (checker, text) = (found.checker.clone(), found.text.clone());
             self.failures.push(Failure { again: again.to_owned(), checker, text });
@@ -143,9 +137,6 @@ impl Campaign {
             *self.comparisons.entry(checker.clone()).or_default() += count;
         }
         self.failures.extend(other.failures.iter().cloned());
-        for (known, (runs, again)) in &other.known {
-            self.known.entry(*known).or_insert((0, again.clone())).0 += runs;
-        }
         for (feature, others) in &other.met {
             self.met.entry(feature).or_default().extend(others);
         }
@@ -230,10 +221,6 @@ impl fmt::Display for Campaign {
         writeln!(f, "\nsituations")?;
         for &situation in Situation::ALL {
             writeln!(f, "{:>14}  {}", self.coverage.count(situation), situation.as_str())?;
-        }
-        writeln!(f, "\nruns with known failures")?;
-        for (known, (runs, again)) in &self.known {
-            writeln!(f, "{runs:>14}  {known:?}, as in: {again}")?;
         }
         let (unmet, count) = (self.unmet_pairs(), all_features().count());
         let pairs = count * (count - 1) / 2;

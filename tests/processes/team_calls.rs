@@ -95,11 +95,14 @@ fn an_admin_learns_what_a_team_gains_and_loses() {
     admin.apply(&job("web-a", ""), false, "quota of 1 jobs");
     admin.says("team set web --max-jobs none", "jobs: 1\n");
     admin.apply(&job("web-a", ""), true, "no node may run it");
+    admin.says("team set web --account www --dry-run", "web-a: runs on");
+    admin.says("team show web", "account: none");
     admin.fails("team set web --max-runs many", "must be a number, or none");
     admin.fails("team set web --node ,", "only empty entries");
     admin.fails("team set data --prefix web-x", "the team web already has");
     admin.fails("team set web --prefix web-", "the team loses job shop-a");
     admin.apply("teams: [{ name: web, prefixes: web- }]", true, "the team loses job shop-a");
+    admin.says("export -", "confined: true");
     admin.ok("undo --yes");
     admin.says("team show web", "prefixes: shop-, web-\n  nodes: w*\n");
     admin.ok("export files");
@@ -183,6 +186,13 @@ fn files_and_backups_of_a_member_have_nothing_of_other_teams() {
     web.apply(&job("web-b", "parents: [data-a]"), true, "saved");
     data.ok("job delete data-a --cascade");
     web.says("job history web-b", "was deleted");
+    assert!(!data.ok("undo --yes --json").contains("web-b"));
+    web.apply(&job("web-b", "parents: [data-a]"), true, "up to date");
+    admin.fails("pause --team wbe", "not found");
+    admin.ok("pause --team web");
+    web.says("pauses", "team web");
+    web.fails("resume --team web", "an operator of the cluster has set");
+    data.fails("resume --team web", "(403)");
 
     admin.ok("role set old --rank editor --job old-*");
     let old = admin.invite("old --role old");

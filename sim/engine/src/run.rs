@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use cronclave_core::time::Mono;
 
-use crate::check::KnownFailure;
 use crate::check::coverage::Coverage;
 use crate::cluster::Sim;
 pub use crate::cluster::workload::usage::all_features;
@@ -92,8 +91,6 @@ pub struct Violation {
 pub struct Report {
     /// All violations, the first one first.
     pub violations: Vec<Violation>,
-    /// The known failures that occurred, each with its first violation.
-    pub known: BTreeMap<KnownFailure, String>,
     /// Number of comparisons of each checker.
     pub comparisons: Vec<(String, u64)>,
     /// How often each situation occurred.
@@ -191,7 +188,6 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     let (counts, hash) = (sim.counts(), sim.hash());
     let features = sim.features_used();
     let (coverage, jobs) = (sim.checkers.coverage().clone(), sim.checkers.declined_jobs());
-    let known = sim.checkers.known_failures().clone();
     let (names, states) = (sim.names(), sim.take_states_reached());
     for found in &mut violations {
         let text = words::with_entries(&found.text, |index| sim.checkers.describe_entry(index));
@@ -215,7 +211,7 @@ pub(crate) fn finish(mut sim: Sim) -> Report {
     let branches = BTreeMap::new();
     Report {
         violations,
-        known,
+
         comparisons,
         coverage,
         states,

@@ -299,6 +299,7 @@ fn policy(config: &AgentConfig, data: &DataDir) -> Policy {
     policy.dials_out = sockets::dials_out(config);
     policy.holds_level = config.upgrade_hold;
     policy.runs_jobs = runs_jobs(config);
+    confinement::report_restrictions(config, &mut policy);
     // Also without `live-restore`, since the last start may have had it.
     policy.takes_over = true;
     policy.max_runs = config.settings().max_runs.get().ok().filter(|slots| *slots > 0);

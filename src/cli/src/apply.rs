@@ -15,7 +15,7 @@
 mod export;
 mod files;
 mod job_parts;
-mod plan_text;
+pub(crate) mod plan_text;
 pub(crate) mod trial;
 mod yaml_edit;
 mod yaml_outline;

@@ -196,7 +196,7 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
     let fail = |cause: io::Error| ExitError::Environment(format!("cannot read {shown}: {cause}"));
     // Finds a server that accepts the caller first, because a pipe can be read only once.
     asking.get(&["v1", "whoami"], &[])?;
-    if !args.job.is_empty() && !knows_selection(asking)? {
+    if !args.job.is_empty() && !asking.knows_parameter(("post", "/v1/restore"), "job")? {
         let text =
             "the server would restore the whole file: --job needs version 0.5 or later there";
         return Err(ExitError::Environment(text.to_owned()));
@@ -256,13 +256,6 @@ pub(crate) fn restore(args: &RestoreArgs, asking: &ClusterClient) -> Result<(), 
     }
 }
 
-/// Returns whether the server can restore single jobs. Older ones ignore the parameter.
-fn knows_selection(asking: &ClusterClient) -> Result<bool, ExitError> {
-    let api = asking.get(&["v1", "openapi.json"], &[])?;
-    let parameters = api["paths"]["/v1/restore"]["post"]["parameters"].as_array();
-    Ok(parameters.into_iter().flatten().any(|parameter| parameter["name"] == "job"))
-}
-
 /// Lists what was not restored.
 fn left_out(report: &Value) -> String {
     let mut said = String::new();
@@ -273,6 +266,9 @@ fn left_out(report: &Value) -> String {
     for what in report["missing"].as_array().into_iter().flatten() {
         let what = plain(what.as_str().unwrap_or_default());
         said.push_str(&format!("not in the backup: {what}\n"));
+    }
+    for what in report["not_restored"].as_array().into_iter().flatten() {
+        said.push_str(&format!("not restored: {}\n", plain(what.as_str().unwrap_or_default())));
     }
     for (field, one, many) in [
         ("executions_left_out", "execution", "executions"),

@@ -156,13 +156,20 @@ pub(crate) struct Scope {
     #[arg(long, value_name = "LABEL", conflicts_with = "job")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     label: Option<String>,
+    /// Only the jobs of this team, not the whole cluster
+    #[arg(long, value_name = "TEAM", conflicts_with_all = ["job", "label"])]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    team: Option<String>,
 }
 
 impl Scope {
-    fn query(&self) -> Vec<(&'static str, &str)> {
-        let job = self.job.as_deref().map(|job| ("job", job));
-        let label = self.label.as_deref().map(|label| ("label", label));
-        job.into_iter().chain(label).collect()
+    fn query(&self, asking: &ClusterClient) -> Result<Vec<(&'static str, &str)>, ExitError> {
+        if self.team.is_some() && !asking.knows_parameter(("post", "/v1/pause"), "team")? {
+            let text = "the server would take the whole cluster: --team needs version 0.6 there";
+            return Err(ExitError::Environment(text.to_owned()));
+        }
+        let all = [("job", &self.job), ("label", &self.label), ("team", &self.team)];
+        Ok(all.into_iter().filter_map(|(key, value)| Some((key, value.as_deref()?))).collect())
     }
 }
 
@@ -189,7 +196,8 @@ pub(crate) struct PauseArgs {
 
 /// Starts a pause.
 pub(crate) fn pause(args: &PauseArgs, asking: &ClusterClient) -> Result<(), ExitError> {
-    let mut query = args.scope.query();
+    let mut query = args.scope.query(asking)?;
+    query.push(("report", "true"));
     query.extend(args.reason.as_deref().map(|reason| ("reason", reason)));
     query.extend(args.duration.as_deref().map(|duration| ("for", duration)));
     query.extend(args.until.as_deref().map(|time| ("until", time)));
@@ -206,14 +214,23 @@ pub(crate) fn pause(args: &PauseArgs, asking: &ClusterClient) -> Result<(), Exit
         return Err(ExitError::Environment(text.to_owned()));
     }
     let until = until.map_or_else(String::new, |time| format!(" until {}", in_seconds(time)));
-    asking.show(&answer, || format!("paused{until}: no new runs start\n"));
+    asking.show(&answer, || format!("paused{until}: no new runs start\n{}", not_stopped(&answer)));
     Ok(())
+}
+
+/// Returns a line about the runs that go on in spite of a pause, if there are any.
+fn not_stopped(answer: &Value) -> String {
+    let Some(runs) = answer["not_stopped"]["runs"].as_u64() else { return String::new() };
+    let jobs =
+        Vec::from_iter(entries(&answer["not_stopped"]["jobs"]).iter().flat_map(Value::as_str));
+    let (runs, jobs) = (counted(runs, "active run", "active runs"), plain(&jobs.join(", ")));
+    format!("not stopped: {runs}, with retries and remaining steps: {jobs}\n")
 }
 
 /// Ends a pause.
 pub(crate) fn resume(scope: &Scope, asking: &ClusterClient) -> Result<(), ExitError> {
     let path = ["v1", "unpause"];
-    let answer = asking.call(&Method::POST, &path, &scope.query(), None, ANSWER_TIMEOUT)?;
+    let answer = asking.call(&Method::POST, &path, &scope.query(asking)?, None, ANSWER_TIMEOUT)?;
     let answer = answer.good()?.body;
     crate::cluster_client::warn(&answer);
     let said = if answer["warning"].is_null() { "the pause has ended" } else { "nothing changed" };

@@ -147,6 +147,16 @@ impl Unanswered {
 }
 
 impl ClusterClient {
+    /// Returns whether the server has a parameter of a call. An older one would ignore it.
+    pub(super) fn knows_parameter(
+        &self,
+        (method, path): (&str, &str),
+        name: &str,
+    ) -> Result<bool, ExitError> {
+        let api = self.get(&["v1", "openapi.json"], &[])?;
+        Ok(list(&api["paths"][path][method]["parameters"]).iter().any(|it| it["name"] == name))
+    }
+
     /// The chosen output format.
     pub(super) fn is_stale(&self) -> bool {
         self.stale

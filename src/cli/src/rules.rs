@@ -219,7 +219,10 @@ fn pauses(asking: &ClusterClient) -> Result<(), ExitError> {
     let all = asking.get(&["v1", "pauses"], &[])?;
     let rows = all.as_array().into_iter().flatten().map(|pause| {
         let named = |kind: &str| Some(format!("{kind} {}", pause[kind].as_str()?));
-        let scope = named("job").or_else(|| named("label")).unwrap_or_else(|| "cluster".to_owned());
+        let scope = ["job", "label", "team"]
+            .into_iter()
+            .find_map(named)
+            .unwrap_or_else(|| "cluster".to_owned());
         vec![scope, text(pause, "since"), text(pause, "until"), text(pause, "reason")]
     });
     asking.show(&all, || table(&["PAUSED", "SINCE", "UNTIL", "REASON"], rows));

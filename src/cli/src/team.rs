@@ -6,6 +6,7 @@ use cronclave_process::exit::ExitError;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use crate::apply::plan_text::placements;
 use crate::cluster_client::{ANSWER_TIMEOUT, ClusterClient, list, plain, table, text, warn};
 
 /// The subcommands of `cronclave team`.
@@ -67,6 +68,9 @@ pub(crate) struct SetArgs {
     /// Also if it loses jobs or settings. Such jobs get the rights of their nodes
     #[arg(long)]
     force: bool,
+    /// Show on which nodes and as whom jobs would run, and save nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl SetArgs {
@@ -97,8 +101,14 @@ impl SetArgs {
 
 /// Runs a subcommand of `cronclave team`.
 pub(crate) fn run(command: &TeamCommand, asking: &ClusterClient) -> Result<(), ExitError> {
+    let is_dry = matches!(command, TeamCommand::Set(args) if args.dry_run);
+    if is_dry && !asking.knows_parameter(("put", "/v1/teams/{name}"), "dry_run")? {
+        let text = "the server would save the team: --dry-run needs version 0.6 or later there";
+        return Err(ExitError::Environment(text.to_owned()));
+    }
     let change = |method: Method, name: &str, force: bool, body: Option<&Value>| {
-        let query = Vec::from_iter(force.then_some(("force", "true")));
+        let mut query = Vec::from_iter(force.then_some(("force", "true")));
+        query.extend(is_dry.then_some(("dry_run", "true")));
         let answer = asking.call(&method, &["v1", "teams", name], &query, body, ANSWER_TIMEOUT)?;
         answer.good().map(|answer| answer.body)
     };
@@ -106,7 +116,10 @@ pub(crate) fn run(command: &TeamCommand, asking: &ClusterClient) -> Result<(), E
         TeamCommand::Set(args) => {
             let team = change(Method::PUT, &args.name, args.force, Some(&args.body()))?;
             warn(&team);
-            asking.show(&team, || format!("team {} is saved\n{}", text(&team, "name"), all(&team)));
+            let (name, is) = (text(&team, "name"), if is_dry { "would be" } else { "is" });
+            asking.show(&team, || {
+                format!("team {name} {is} saved\n{}{}", all(&team), placements(&team))
+            });
         }
         TeamCommand::List => {
             let teams = asking.get(&["v1", "teams"], &[])?;

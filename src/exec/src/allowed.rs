@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cronclave_core::executors::{Executor, Quoted, ShellSettings};
 use cronclave_core::jobs::wildcard::matches;
+use cronclave_jobs::jobs::restrictions::Restrictions;
 use nix::unistd::{Uid, User};
 
 /// Restrictions for jobs on a node. An empty list allows everything.
@@ -18,31 +19,22 @@ pub struct Allowed {
 }
 
 impl Allowed {
+    /// Returns these lists and the rights of this process, as the leader gets to know them.
+    #[doc(hidden)]
+    pub fn restrictions(&self) -> Restrictions {
+        let mut it = Restrictions::default();
+        it.is_unprivileged = !Uid::effective().is_root();
+        (it.users, it.executors) = (self.users.to_vec(), self.executors.to_vec());
+        it.restricts_commands = !self.commands.is_empty();
+        it
+    }
+
     /// Checks whether jobs with this executor may run here.
     ///
     /// # Errors
     /// If they may not, with the reason.
     pub(super) fn check_executor(&self, executor: Executor) -> Result<(), String> {
-        let name = executor.name();
-        if self.executors.iter().any(|allowed| allowed == name) {
-            return Ok(());
-        }
-        if self.executors.is_empty() {
-            // A container can see any directory and run as any user, and the other two lists do not
-            // apply to it.
-            let is_bound = !self.users.is_empty() || !self.commands.is_empty();
-            return match executor.is_container() && is_bound {
-                true => Err(format!(
-                    "this node restricts accounts or commands, which containers can bypass: to \
-                     allow them, add {name} to allow-executors"
-                )),
-                false => Ok(()),
-            };
-        }
-        let (name, allowed) = (Quoted::new(name), self.executors.join(", "));
-        Err(format!(
-            "the executor {name} is not allowed on this node: allow-executors is {allowed}"
-        ))
+        self.restrictions().check_executor(executor)
     }
 
     /// Checks whether jobs may use this plugin. It runs under the account of the agent and can
@@ -51,12 +43,7 @@ impl Allowed {
     /// # Errors
     /// If they may not, with the reason.
     pub(super) fn check_plugin(&self, name: &str) -> Result<(), String> {
-        let is_free =
-            self.users.is_empty() && self.commands.is_empty() && self.executors.is_empty();
-        if is_free || self.executors.iter().any(|allowed| allowed == name) {
-            return Ok(());
-        }
-        Err(format!("the plugin {name} is not allowed on this node: add it to allow-executors"))
+        self.restrictions().check_plugin(name)
     }
 
     /// Checks whether jobs may run under this account.

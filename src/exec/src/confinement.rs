@@ -23,8 +23,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cronclave_core::dispatch::launch::{Confinement, LaunchSpec};
-use cronclave_core::executors::{Account, Executor, Named, Quoted, Service};
+use cronclave_core::executors::{Account, Quoted};
 use cronclave_core::jobs::execution::{Outcome, RunResult};
+use cronclave_jobs::jobs::restrictions::{check_closed_api, check_confined, uses_rights};
 use nix::unistd::{Gid, Uid, User};
 
 pub(super) use self::files::SHARED;
@@ -101,36 +102,18 @@ impl Confiner {
     /// If it would get rights of this node, with the reason.
     pub(super) fn of(self: &Arc<Self>, spec: &LaunchSpec) -> Result<Option<Confined>, String> {
         let Some(job) = spec.confinement.clone() else { return Ok(None) };
-        if self.is_api_open {
-            return Err("a confined job could call this server as an admin, because it has \
-                        http-open: remove that setting"
-                .to_owned());
-        }
+        check_closed_api(self.is_api_open)?;
         if job.lacks_tokens {
             return Err("a confined job could call a server as an admin, because the cluster has \
                         no tokens: run cronclave token create"
                 .to_owned());
         }
-        if uses_rights(Executor::of(&spec.executor)) {
-            self.check("executor", &spec.executor)?;
-        }
-        let mut processors = spec.processors.iter().filter(|it| processor_uses_rights(it));
-        processors.try_for_each(|it| self.check("processor", &it.name))?;
+        check_confined(&self.allowed, &spec.executor, &spec.processors)?;
         Ok(Some(Confined { node: Arc::clone(self), job }))
     }
 
     fn allows(&self, entry: &str) -> bool {
         self.allowed.iter().any(|allowed| allowed == entry)
-    }
-
-    fn check(&self, kind: &str, name: &str) -> Result<(), String> {
-        if self.allows(name) {
-            return Ok(());
-        }
-        Err(format!(
-            "the {kind} {name} would give a confined job the rights of this node: to accept that, \
-             add {name} to allow-confined on the node"
-        ))
     }
 }
 
@@ -160,32 +143,6 @@ pub(super) fn explain(result: &mut RunResult) {
         "it cannot use the files of its node, and writes only to TMPDIR and paths in allow-confined"
     };
     result.reason += &format!(" (the job is confined: {rule}; see /docs/security#confined-jobs)");
-}
-
-/// Returns whether an executor acts with credentials or files of the agent.
-fn uses_rights(executor: Executor) -> bool {
-    match executor {
-        Executor::Shell
-        | Executor::Exec
-        | Executor::Http
-        | Executor::Message(Service::Grpc | Service::Kafka | Service::Nats | Service::RabbitMq) => {
-            false
-        }
-        Executor::Docker
-        | Executor::Ecs
-        | Executor::Kubernetes
-        | Executor::Plugin
-        | Executor::Message(Service::PubSub) => true,
-    }
-}
-
-/// Returns whether a processor uses files of the agent. Unknown ones do.
-fn processor_uses_rights(processor: &Named) -> bool {
-    match processor.name.as_str() {
-        "log" | "elasticsearch" | "fluent" => false,
-        "syslog" => processor.config.contains_key("socket"),
-        _ => true,
-    }
 }
 
 /// The confinement of one execution on this node.

@@ -136,6 +136,8 @@ pub struct PauseEntry {
     pub job: Option<String>,
     /// Label of the paused jobs, as `key` or `key=value`.
     pub label: Option<String>,
+    /// The team whose jobs are paused.
+    pub team: Option<String>,
     /// Whether all jobs are paused.
     #[schemars(with = "Option<bool>")]
     pub cluster: Option<String>,
@@ -217,7 +219,10 @@ pub fn entry_name(section: &str, entry: &Value) -> String {
     match section {
         "limits" => field("label").unwrap_or_default(),
         "teams" => field("name").unwrap_or_default().to_lowercase(),
-        "pauses" => scope("job").or_else(|| scope("label")).unwrap_or_else(|| "cluster".to_owned()),
+        "pauses" => ["job", "label", "team"]
+            .into_iter()
+            .find_map(scope)
+            .unwrap_or_else(|| "cluster".to_owned()),
         _ => field("name").unwrap_or_default(),
     }
 }

@@ -13,7 +13,7 @@
 //! - Data that belongs to this cluster only: the current runs, and the number of executions that
 //!   ended on each day. Its nodes are listed for rehearsals, and are not restored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use cronclave_core::history::query::{Page, Select, Subject};
 use cronclave_core::id::{ExecutionId, JobName};
 use cronclave_core::jobs::access::{Rank, Role, Token};
 use cronclave_core::jobs::definitions::{DefinitionKind, Key};
-use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::job::{Job, JobSpec};
 use cronclave_core::jobs::notifications::Notify;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::view::{ExecutionView, JobView, MisfireView};
@@ -157,6 +157,13 @@ enum Line<'a> {
         /// The time from which `@every` counts.
         anchor: String,
     },
+    /// What a job has in progress, so that a restore can name it.
+    Unfinished {
+        job: &'a str,
+        runs: Option<usize>,
+        /// The number of times that its backfill has not begun.
+        backfill_times: Option<usize>,
+    },
     Execution(Box<ExecutionView<'a>>),
     /// An entry of the audit log.
     Change(Box<AuditEntryView<'a>>),
@@ -176,6 +183,15 @@ impl<'a> Line<'a> {
             labels: &rule.labels,
             gap: format_go_duration(rule.gap),
         }
+    }
+
+    fn unfinished(state: &State, job: &'a Job) -> Option<Self> {
+        let runs: BTreeSet<ExecutionId> = state.open_of(job).map(|it| it.run()).collect();
+        let runs = Some(runs.len()).filter(|count| *count > 0);
+        let backfill = state.backfill_of(&job.spec.name).filter(|it| !it.status.has_ended());
+        let (job, backfill_times) =
+            (job.spec.name.as_str(), backfill.map(|it| it.remaining().len()));
+        runs.or(backfill_times).is_some().then_some(Self::Unfinished { job, runs, backfill_times })
     }
 
     fn token(name: &'a str, token: &'a Token) -> Self {
@@ -291,6 +307,9 @@ async fn write_all(asked: &ApiCall, view: &View, to: &mut Writer) -> Result<(), 
         let shown = Box::new(JobView::within(job, state));
         let (cursor, anchor) = (job.cursor.to_string(), job.anchor.to_string());
         to.line(&Line::Job { job: shown, cursor, anchor }).await?;
+        if let Some(line) = Line::unfinished(state, job) {
+            to.line(&line).await?;
+        }
     }
     if has_history {
         missing.extend(write_executions(asked, view, to).await?);
@@ -324,7 +343,9 @@ async fn write_settings(state: &State, role: &Role, to: &mut Writer) -> Result<(
         }
     }
     for pause in state.pauses().open() {
-        if pause.scope == Scope::Cluster || is_used(&|job| pause.scope.covers(job)) {
+        if pause.scope == Scope::Cluster
+            || is_used(&|job| pause.scope.covers_in(state.teams(), job))
+        {
             to.line(&Line::Pause { pause: pause.into(), edits: pause.allows_edits }).await?;
         }
     }

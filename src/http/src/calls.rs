@@ -558,20 +558,23 @@ fn of_reruns() -> Vec<Call> {
 }
 
 fn of_rules() -> Vec<Call> {
-    const SCOPE: &[Param] = &[JOB, LABEL];
+    const TEAM: Param = Param::text("team", "Only the jobs of this team.");
+    const SCOPE: &[Param] = &[JOB, LABEL, TEAM];
     vec![
         get("/v1/pause", rules::paused, "Check whether the cluster, a job or a label is paused")
             .asks(&[JOB, LABEL, STALE])
             .gives::<rules::Paused>(),
-        post("/v1/pause", rules::pause, "Pause the cluster, a job or a label")
+        post("/v1/pause", rules::pause, "Pause the cluster, a team, a job or a label")
             .by(Rank::Operator)
             .asks(&[
                 JOB,
                 LABEL,
+                TEAM,
                 REASON,
                 Param::duration("for", "End the pause after this time, such as 1h."),
                 Param::text("until", "End the pause at this time, such as tomorrow 06:00."),
                 Param::flag("edits", "Allow changes to jobs while the whole cluster is paused."),
+                Param::flag("report", "Also name the runs that go on."),
             ])
             .gives::<Matched<rules::Paused>>(),
         post("/v1/unpause", rules::resume, "End a pause")
@@ -644,7 +647,7 @@ fn of_teams() -> Vec<Call> {
             .asks(&[STALE])
             .gives::<teams::TeamView>(),
         put("/v1/teams/{name}", teams::put, "Create or change a team")
-            .asks(&[LOSES])
+            .asks(&[LOSES, Param::flag("dry_run", "Show the effects, and save nothing.")])
             .takes::<teams::TeamBody>()
             .gives::<teams::TeamView>(),
         delete("/v1/teams/{name}", teams::delete, "Delete a team in which no token has a role")

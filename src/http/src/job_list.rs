@@ -9,7 +9,6 @@ use std::sync::Arc;
 use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
-use cronclave_core::dispatch::leader::fits;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::execution::Outcome;
 use cronclave_core::jobs::job::{Job, JobSpec};
@@ -23,7 +22,6 @@ use serde::{Serialize, Serializer};
 
 use super::computing::compute;
 use super::error::ApiError;
-use super::job_warnings::steps_of;
 use super::query::{Order, Page, Params, invalid};
 use super::{ApiCall, X_NEXT, with_total};
 
@@ -145,13 +143,7 @@ impl Narrow {
             && (self.owner.is_empty() || owns(&spec.owner) || owns(&spec.owner_email))
             && mentions(spec, &self.text)
             && self.condition.is_none_or(|holds| holds(state, job))
-            && self.node.as_ref().is_none_or(|Member { tags, audience, .. }| {
-                match spec.is_workflow() {
-                    _ if !audience.takes(&spec.name) => false,
-                    true => steps_of(spec).any(|(_, step)| fits(&step.tags, tags)),
-                    false => fits(&spec.tags, tags),
-                }
-            })
+            && self.node.as_ref().is_none_or(|node| spec.tasks().any(|(_, task)| node.suits(&task)))
     }
 }
 

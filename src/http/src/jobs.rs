@@ -165,15 +165,16 @@ pub(super) fn parse(
 /// Keeps a job confined unless its entry says otherwise. The cluster sets that option, so the
 /// files of a restricted role lack it, also when somebody else applies them.
 pub(super) fn keep_confined(state: &State, spec: &mut JobSpec, entry: &Value) {
-    let mut fields = entry.as_object().into_iter().flatten();
     let was_confined = state.job(&spec.name).is_some_and(|job| job.spec.rules().confined);
-    if was_confined
-        && !fields.any(|(key, it)| key.eq_ignore_ascii_case("confined") && !it.is_null())
-    {
-        let mut rules = spec.rules().clone();
-        rules.confined = true;
-        spec.set_rules(rules);
+    if was_confined && !sets_confined(entry) {
+        *spec = spec.confined();
     }
+}
+
+/// Returns whether the entry of a job has a value for `confined`.
+pub(super) fn sets_confined(entry: &Value) -> bool {
+    let mut fields = entry.as_object().into_iter().flatten();
+    fields.any(|(key, it)| key.eq_ignore_ascii_case("confined") && !it.is_null())
 }
 
 /// Adds the name to a `body` without one. A body that is not an object is returned unchanged.

@@ -64,6 +64,7 @@ mod open_calls;
 mod openapi;
 mod output;
 mod page;
+mod placements;
 mod plan;
 mod problem_groups;
 mod problems;

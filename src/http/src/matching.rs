@@ -35,6 +35,8 @@ pub(super) struct Selector {
     pub(super) name: String,
     pub(super) jobs: Vec<String>,
     pub(super) labels: Vec<String>,
+    /// Whether the labels of steps count too, as for a pause or a limit.
+    pub(super) has_steps: bool,
 }
 
 /// The jobs that a setting selects.
@@ -71,7 +73,7 @@ pub(super) struct Matched<T> {
 
 impl Selector {
     pub(super) fn of_label(label: &str) -> Self {
-        Self { labels: vec![label.to_owned()], ..Self::default() }
+        Self { labels: vec![label.to_owned()], has_steps: true, ..Self::default() }
     }
 
     /// Returns the selection of a setting; `None` if it names no labels and no patterns.
@@ -80,6 +82,7 @@ impl Selector {
             name: name.to_owned(),
             jobs: jobs.to_vec(),
             labels: labels.to_vec(),
+            has_steps: false,
         };
         let selector = match setting {
             Definition::Limit(label, max) => {
@@ -95,7 +98,7 @@ impl Selector {
             Definition::Secret(name, it) => {
                 it.as_ref().filter(|it| it.is_for_jobs()).map(|it| new(name, &it.jobs, &[]))
             }
-            Definition::Pause(Scope::Cluster | Scope::Job(_), _)
+            Definition::Pause(Scope::Cluster | Scope::Job(_) | Scope::Team(_), _)
             | Definition::Timezone(_)
             | Definition::Misfire(_)
             | Definition::Calendar(..)
@@ -114,11 +117,15 @@ impl Selector {
         })
     }
 
+    fn has_label(&self, spec: &JobSpec, label: &str) -> bool {
+        spec.has_label(label) || (self.has_steps && spec.tasks().any(|(_, it)| it.has_label(label)))
+    }
+
     /// Returns the number of selected jobs that `role` may see.
     pub(super) fn count(&self, state: &State, role: &Role) -> usize {
         let selects = |spec: &&JobSpec| {
             (self.jobs.is_empty() || self.jobs.iter().any(|it| matches(it, spec.name.as_str())))
-                && (self.labels.is_empty() || self.labels.iter().any(|it| spec.has_label(it)))
+                && (self.labels.is_empty() || self.labels.iter().any(|it| self.has_label(spec, it)))
         };
         self.candidates(state, role).filter(selects).count()
     }
@@ -131,7 +138,7 @@ impl Selector {
             None if role.is_narrow() => "no job that you may see".to_owned(),
             None => "no job".to_owned(),
         };
-        let labels = self.labels.iter().filter(|it| !all().any(|spec| spec.has_label(it)));
+        let labels = self.labels.iter().filter(|it| !all().any(|spec| self.has_label(spec, it)));
         let labels = labels
             .map(|it| (it, "has the label", similar(it, all().flat_map(|spec| spec.labels()))));
         let is_used = |pattern: &str| all().any(|spec| matches(pattern, spec.name.as_str()));

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::executors::Quoted;
 use cronclave_core::id::NodeName;
-use cronclave_core::jobs::access::{Rank, Role};
+use cronclave_core::jobs::access::{Denial, Rank, Role};
 use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::nodes::NodeChange;
 use cronclave_core::jobs::view::ExecutionView;
@@ -65,6 +65,11 @@ pub(super) fn check_role(role: &Role, member: &Member, rank: Rank) -> Result<(),
         false => Some(role.rank),
     };
     match own {
+        Some(_)
+            if role.is_narrow() && member.work.drain.as_ref().is_some_and(|it| it.is_locked) =>
+        {
+            Err(Denial::Locked.to_string())
+        }
         Some(own) if own >= rank => Ok(()),
         Some(own) => Err(format!("{name} needs the role {wanted}; yours is {}", own.as_str())),
         None => Err(format!(

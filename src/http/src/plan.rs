@@ -27,6 +27,7 @@ use cronclave_core::codec::text_encoding;
 use cronclave_core::dispatch::plan::edits::{Plan, old_names};
 use cronclave_core::dispatch::plan::owners::belongs_in_files;
 use cronclave_core::dispatch::plan::runs::Durations;
+use cronclave_core::dispatch::plan::undo::Past;
 use cronclave_core::dispatch::plan::{collisions, runs};
 use cronclave_core::history::query::Select;
 use cronclave_core::id::JobName;
@@ -114,7 +115,7 @@ pub(super) async fn plan(asked: ApiCall, body: Body) -> Result<Response, ApiErro
     }
     let (days, layout) = (days(&asked)?, asked.params.layout());
     let (slot, consistency) = (Slot::of(&READING).await?, asked.params.consistency());
-    let (context, plan, report) = prepare(&asked, &slot, body, (writer, consistency)).await?;
+    let (context, plan, report, _) = prepare(&asked, &slot, body, (writer, consistency)).await?;
     let report =
         with_runs(&asked, &slot, (plan, report), live_nodes(context.members), days).await?;
     slot.run(move || super::json(layout, StatusCode::OK, &report)).await
@@ -173,9 +174,15 @@ pub(super) async fn with_runs(
 pub(super) async fn apply(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let (slot, layout) = (Slot::of(&SAVING).await?, asked.params.layout());
     let how = (Role::clone(&asked.caller.role), Consistency::Linearizable);
-    let (_, plan, mut report) = prepare(&asked, &slot, body, how).await?;
+    let (_, mut plan, mut report, past) = prepare(&asked, &slot, body, how).await?;
     if report.errors.is_empty() && !plan.edits.is_empty() {
-        let transaction = slot.run(move || Transaction::of(&plan)).await?;
+        let complete = move || {
+            if let Some(past) = past {
+                past.return_foreign_children(&mut plan);
+            }
+            Transaction::of(&plan)
+        };
+        let transaction = slot.run(complete).await?;
         match asked.commit(transaction.map_err(ApiError::BadRequest)?).await? {
             Ok(change) => (report.saved, report.change) = (true, change),
             Err(reject) => {
@@ -212,7 +219,7 @@ async fn prepare(
     slot: &Slot,
     body: Body,
     (writer, consistency): (Role, Consistency),
-) -> Result<(Context, Plan, Report), ApiError> {
+) -> Result<(Context, Plan, Report, Option<Past>), ApiError> {
     let (reader, is_yaml) = (Role::clone(&asked.caller.role), asked.is_yaml);
     let len_max = if reader.rank >= Rank::Editor { BODY_LEN_MAX } else { READER_BODY_LEN_MAX };
     let bytes = timeout(PATIENCE, read_body(body, len_max)).await;
@@ -237,7 +244,7 @@ async fn prepare(
     let plan = move || {
         let (plan, mut report) = request::plan(&context, body, past.as_ref())?;
         report.warnings.extend(warnings.into_iter().map(|it| Remark::general("warning", it)));
-        Ok((context, plan, report))
+        Ok((context, plan, report, past))
     };
     slot.run(plan).await?
 }

@@ -25,6 +25,7 @@ use cronclave_core::state::State;
 use cronclave_core::state::command_result::Reject;
 use cronclave_core::state::saved_rules::zone_rules;
 use cronclave_core::state::workflows::in_levels;
+use cronclave_scheduler::dispatch::plan::placements::{self, PlacementChange};
 use futures_util::{StreamExt, stream};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -67,6 +68,9 @@ pub(super) struct Report {
     jobs: Vec<JobResult>,
     /// Settings that were not restored and have to be set by hand.
     set_again: Vec<SetAgain>,
+    /// What was in progress at the time of the backup, and is not brought back: drains, backfills
+    /// and runs.
+    not_restored: Vec<String>,
     /// Data that the backup does not contain, according to the file itself.
     missing: Vec<String>,
     /// Number of executions in the file. They are not restored.
@@ -131,9 +135,11 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
             let restore = content.backup.plan(&state, now, &role, catches_up);
             let restore = restore.map_err(ApiError::BadRequest)?;
             report.describe(&state, &content, &restore);
+            let placements = placements::compare(&state, &restore.plan, &role);
+            report.warn_of(&placements);
             // Scripts for Dkron often look only at the status.
             report.refusal(&content, strict, !is_report).map_or(Ok(()), Err)?;
-            report.plan = is_dry.then(|| plan::Report::of(&state, &restore.plan));
+            report.plan = is_dry.then(|| plan::Report::of(&state, &restore.plan, &placements));
             let transaction = Transaction::of(&restore.plan).map_err(ApiError::BadRequest)?;
             Ok::<_, ApiError>((report, restore.plan, transaction))
         };
@@ -220,6 +226,7 @@ async fn read(
     let mut content = slot.run(parse).await??;
     if !selected.is_empty() {
         content.unusable.clear();
+        content.unfinished.retain(|it| selected.iter().any(|job| it.job() == Some(job)));
         content.invalid_jobs.retain(|it| selected.iter().any(|job| job.as_str() == it.job));
         if let Some(InvalidJob { reason, .. }) = content.invalid_jobs.first() {
             return Err(ApiError::Job(reason.clone()));
@@ -323,6 +330,20 @@ impl Report {
             reason: reason.clone(),
         });
         (self.set_again, self.settings) = (set_again.collect(), *settings);
+        let is_same = state.cluster().is_some_and(|id| id.to_string() == content.backup.cluster);
+        self.not_restored =
+            content.unfinished.iter().filter_map(|it| it.loss(state, is_same)).collect();
+    }
+
+    /// Adds the warnings about the nodes and the rights of the restored jobs.
+    fn warn_of(&mut self, placements: &[PlacementChange]) {
+        let mut jobs: BTreeMap<_, _> =
+            self.jobs.iter_mut().map(|it| (it.job.as_str(), &mut it.warnings)).collect();
+        for change in placements {
+            if let Some(warnings) = jobs.get_mut(change.job.as_str()) {
+                warnings.extend(change.warnings());
+            }
+        }
     }
 
     /// Returns the error for a file of which nothing is saved: with `is_strict` because a job has

@@ -1,6 +1,6 @@
 //! Calls for the rules of the cluster: pauses, limits, calendars, and the handling of late runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,13 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use cronclave_core::jobs::calendars::{Calendar, DAYS_MAX, Days};
 use cronclave_core::jobs::definitions::Definition;
+use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::json::parse_misfire;
 use cronclave_core::jobs::options::Misfire;
 use cronclave_core::jobs::pause_scope::{PauseEnd, Scope};
 use cronclave_core::jobs::view::MisfireView;
 use cronclave_core::node::request::Write;
+use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
@@ -28,16 +30,21 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::ApiCall;
+use super::computing::compute;
 use super::error::ApiError;
 use super::job_in_path::named;
 use super::matching::{Selector, question, similar};
 use super::query::{Params, invalid};
+use super::teams;
 
 /// Maximum length of the reason for a pause, in bytes.
 pub(super) const REASON_LEN_MAX: usize = 1_024;
 
 /// Maximum length of a pause with an end. A longer one is more likely a typing error.
 const PAUSE_MAX: Duration = Duration::from_secs(366 * 86_400);
+
+/// Maximum number of jobs that the answer to a pause names.
+const NOT_STOPPED_MAX: usize = 20;
 
 /// Changes a rule.
 pub(super) async fn set(asked: &ApiCall, rule: ClusterRule) -> Result<(), ApiError> {
@@ -69,6 +76,42 @@ fn scope(params: &Params) -> Result<Scope, ApiError> {
     }
 }
 
+/// Returns the scope of a pause that begins or ends. Here `?team=` selects one, and is no filter.
+async fn changed_scope(asked: &ApiCall) -> Result<Scope, ApiError> {
+    let (params, scope) = (&asked.params, scope(&asked.params)?);
+    let team = match (
+        params.keys().filter(|it| matches!(*it, "team" | "teams")).count(),
+        params.value("team"),
+    ) {
+        (0, _) => return Ok(scope),
+        // The name of a job already says whose it is.
+        _ if matches!(scope, Scope::Job(_)) => return Ok(scope),
+        (1, Some(team)) if scope == Scope::Cluster => team,
+        _ => {
+            return Err(ApiError::BadRequest(
+                "expected one team with a value, and no label".to_owned(),
+            ));
+        }
+    };
+    let (scope, view) = (team_scope(team)?, asked.view(ApiCall::deadline()).await?);
+    // A leader of an older version could not even read the request.
+    if view.state.level() < Level::TEAM_PAUSES {
+        let text = "nothing was changed: a team can be paused once all servers run version 0.6 or \
+                    later, and none has upgrade-hold set";
+        return Err(ApiError::BadRequest(text.to_owned()));
+    }
+    asked.may_save(&view.state, Definition::Pause(scope.clone(), None))?;
+    let name = teams::stored_name(team);
+    let is_known =
+        view.state.teams().get(&name).is_some() || view.state.pauses().get(&scope).is_some();
+    if is_known { Ok(scope) } else { Err(teams::missing(&name)) }
+}
+
+pub(super) fn team_scope(text: &str) -> Result<Scope, ApiError> {
+    let name = Some(teams::stored_name(text)).filter(|it| (1..=LABEL_LEN_MAX).contains(&it.len()));
+    name.map(Scope::Team).ok_or_else(|| invalid("team", text, "the name of a team"))
+}
+
 pub(super) fn label(text: &str) -> Result<String, ApiError> {
     let text = text.trim();
     if text.is_empty() || text.len() > LABEL_LEN_MAX || text.starts_with('=') {
@@ -88,6 +131,32 @@ pub(super) struct Paused {
     /// End of the pause, if it ends by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     until: Option<String>,
+    /// With `?report`: what goes on in spite of a pause that was just set, if anything does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    not_stopped: Option<NotStopped>,
+}
+
+/// The runs of paused jobs that have begun. They go on with their retries and remaining steps.
+#[derive(JsonSchema, Serialize)]
+struct NotStopped {
+    /// Number of these runs.
+    runs: usize,
+    /// The first 20 of their jobs.
+    jobs: Vec<String>,
+}
+
+impl NotStopped {
+    fn by(scope: &Scope, state: &State) -> Option<Self> {
+        let goes_on = |it: &&Arc<Execution>| {
+            let waits = it.outcome == Outcome::Waiting || it.course.awaits_slots;
+            (!waits || it.attempt > 1 || it.course.is_forced)
+                && state.job_of(it).is_some_and(|job| scope.covers_in(state.teams(), &job.spec))
+        };
+        let (runs, jobs): (BTreeSet<_>, BTreeSet<_>) =
+            state.open().filter(goes_on).map(|it| (it.run(), &it.job)).unzip();
+        let jobs = jobs.into_iter().take(NOT_STOPPED_MAX).map(ToString::to_string).collect();
+        (!runs.is_empty()).then_some(Self { runs: runs.len(), jobs })
+    }
 }
 
 /// The current value of a limit.
@@ -112,32 +181,42 @@ pub(super) struct CalendarSet {
 pub(super) async fn paused(asked: ApiCall) -> Result<Response, ApiError> {
     let scope = scope(&asked.params)?;
     let view = asked.view(ApiCall::deadline()).await?;
-    let pause = view.state.pauses().get(&scope);
+    let pauses = view.state.pauses();
+    let pause = match (pauses.get(&scope), &asked.team) {
+        (None, Some(team)) if scope == Scope::Cluster => pauses.get(&Scope::Team(team.clone())),
+        (pause, _) => pause,
+    };
     let until = pause.and_then(|pause| pause.until).map(|end| end.to_string());
-    Ok(asked.answer_read(&Paused { paused: pause.is_some(), until }))
+    Ok(asked.answer_read(&Paused { paused: pause.is_some(), until, not_stopped: None }))
 }
 
 /// `POST /v1/pause`: starts a pause. No new runs start, and while the whole cluster is paused, jobs
 /// cannot be changed without `?edits`. `?reason=` is saved with the skipped runs. With `?for=` or
 /// `?until=` the pause ends by itself.
 pub(super) async fn pause(asked: ApiCall) -> Result<Response, ApiError> {
-    let scope = scope(&asked.params)?;
+    let scope = changed_scope(&asked).await?;
     let reason = asked.params.value("reason").unwrap_or_default();
     let reason = reason[..reason.floor_char_boundary(REASON_LEN_MAX)].to_owned();
     let allows_edits = asked.params.flag("edits");
     let selector = if let Scope::Label(it) = &scope { Some(Selector::of_label(it)) } else { None };
-    let Some(end) = pause_end(&asked).await? else {
-        set(&asked, ClusterRule::Pause { scope, reason, allows_edits }).await?;
-        let answer = asked.matched(Paused { paused: true, until: None }, selector).await;
-        return Ok(asked.answer(StatusCode::OK, &answer));
+    let end = pause_end(&asked).await?;
+    let rule = match end {
+        Some(end) => ClusterRule::PauseUntil { scope: scope.clone(), reason, allows_edits, end },
+        None => ClusterRule::Pause { scope: scope.clone(), reason, allows_edits },
     };
-    set(&asked, ClusterRule::PauseUntil { scope: scope.clone(), reason, allows_edits, end })
-        .await?;
+    set(&asked, rule).await?;
     // The pause has begun, so a read that fails is no error: this server's clock gives the end.
     let view = asked.view(ApiCall::deadline()).await.ok();
-    let stored = view.and_then(|view| view.state.pauses().get(&scope)?.until);
-    let until = Some(stored.unwrap_or_else(|| end.time(asked.api.now())).to_string());
-    let answer = asked.matched(Paused { paused: true, until }, selector).await;
+    let stored = view.as_ref().and_then(|view| view.state.pauses().get(&scope)?.until);
+    let until = end.map(|end| stored.unwrap_or_else(|| end.time(asked.api.now())).to_string());
+    // Clients of Dkron expect no further field.
+    let not_stopped = match view {
+        Some(view) if asked.params.flag("report") => {
+            compute(move || NotStopped::by(&scope, &view.state)).await.ok().flatten()
+        }
+        _ => None,
+    };
+    let answer = asked.matched(Paused { paused: true, until, not_stopped }, selector).await;
     Ok(asked.answer(StatusCode::OK, &answer))
 }
 
@@ -186,7 +265,7 @@ pub(super) struct Resumed {
 
 /// `POST /v1/unpause`: ends a pause. Without a pause nothing changes.
 pub(super) async fn resume(asked: ApiCall) -> Result<Response, ApiError> {
-    let scope = scope(&asked.params)?;
+    let scope = changed_scope(&asked).await?;
     let warning = match (set(&asked, ClusterRule::Resume { scope: scope.clone() }).await, scope) {
         (Err(ApiError::NotFound(_)), Scope::Label(label)) => {
             let view = asked.view(ApiCall::deadline()).await.ok();
@@ -197,11 +276,11 @@ pub(super) async fn resume(asked: ApiCall) -> Result<Response, ApiError> {
         (Ok(()) | Err(ApiError::NotFound(_)), _) => None,
         (Err(error), _) => return Err(error),
     };
-    let state = Paused { paused: false, until: None };
+    let state = Paused { paused: false, until: None, not_stopped: None };
     Ok(asked.answer(StatusCode::OK, &Resumed { state, warning }))
 }
 
-/// A pause of a job, of the jobs with a label, or without both of the whole cluster.
+/// A pause of a job, of the jobs with a label, of a team, or without these of the whole cluster.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Pause")]
 pub(super) struct PauseView<'a> {
@@ -211,6 +290,9 @@ pub(super) struct PauseView<'a> {
     /// The label of the paused jobs, as `key` or `key=value`.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<&'a str>,
+    /// The team of the paused jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    team: Option<&'a str>,
     /// Start of the pause.
     since: String,
     /// End of the pause, if it ends by itself.
@@ -223,17 +305,18 @@ pub(super) struct PauseView<'a> {
 impl<'a> From<&'a Pause> for PauseView<'a> {
     fn from(pause: &'a Pause) -> Self {
         let (job, label) = match &pause.scope {
-            Scope::Cluster => (None, None),
+            Scope::Cluster | Scope::Team(_) => (None, None),
             Scope::Label(label) => (None, Some(label.as_str())),
             Scope::Job(job) => (Some(job.as_str()), None),
         };
+        let team = if let Scope::Team(it) = &pause.scope { Some(it.as_str()) } else { None };
         let since: Wall = pause.from;
         let until = pause.until.map(|end| end.to_string());
-        Self { job, label, since: since.to_string(), until, reason: &pause.reason }
+        Self { job, label, team, since: since.to_string(), until, reason: &pause.reason }
     }
 }
 
-/// `GET /v1/pauses`: lists all pauses. One without a job and a label is for the whole cluster.
+/// `GET /v1/pauses`: lists all pauses. One without a job, label or team is for the whole cluster.
 pub(super) async fn pauses(asked: ApiCall) -> Result<Response, ApiError> {
     let view = asked.view(ApiCall::deadline()).await?;
     let pauses: Vec<_> = view.state.pauses().open().map(PauseView::from).collect();

@@ -7,24 +7,28 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use axum::response::Response;
+use cronclave_core::dispatch::plan::edits::Plan;
 use cronclave_core::id::JobName;
 use cronclave_core::jobs::access::Role;
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Key};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::teams::{Audience, Quotas, Team, Teams};
-use cronclave_core::node::request::{Member, MemberStatus};
+use cronclave_core::node::request::{Consistency, Member, MemberStatus};
 use cronclave_core::state::State;
 use cronclave_core::state::quotas::Usage;
 use cronclave_core::values;
 use cronclave_formats::cluster_file::{QuotasEntry, TeamEntry};
 use cronclave_formats::wording::counted;
+use cronclave_scheduler::dispatch::plan::placements;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::ApiCall;
 use super::cluster::fetch_members;
+use super::computing::compute;
 use super::error::ApiError;
+use super::placements::PlacementsView;
 use super::query::invalid;
 use super::selection::typed;
 use super::tokens::{Gone, read};
@@ -49,6 +53,9 @@ pub(super) struct TeamView {
     /// Side effects of the change, if the team was just saved and there are any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The jobs that get other nodes, accounts or rights, if the team was just saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    placements: Option<PlacementsView>,
 }
 
 /// How much a team may use; `null` for no limit.
@@ -93,7 +100,18 @@ impl TeamView {
         let Team { prefixes, nodes, account, quotas, .. } = team.clone();
         let usage = UsageView { jobs, runs, waiting, runs_this_minute, output_today };
         let (name, quotas, warnings) = (name.to_owned(), quotas.into(), Vec::new());
-        Self { name, prefixes, nodes, account, quotas, usage, warnings }
+        Self { name, prefixes, nodes, account, quotas, usage, warnings, placements: None }
+    }
+
+    /// Adds where jobs run after the team is saved in `state`.
+    fn with_placements(mut self, state: &State, team: Definition, reader: &Role) -> Self {
+        let plan = Plan::new(state, vec![team.into()], state.last_stamp(), reader);
+        let changes = plan.map(|it| placements::compare(state, &it, reader)).unwrap_or_default();
+        let warnings = changes
+            .iter()
+            .flat_map(|it| it.warnings().into_iter().map(|text| format!("job {}: {text}", it.job)));
+        self.warnings.extend(warnings.take(NAMED_MAX));
+        Self { placements: (!changes.is_empty()).then(|| PlacementsView::new(&changes)), ..self }
     }
 }
 
@@ -115,7 +133,9 @@ impl TeamBody {
     fn parse(mut body: Value) -> Result<Self, ApiError> {
         if let Some(fields) = body.as_object_mut() {
             // So an answer can be sent back.
-            fields.retain(|key, _| !["name", "usage", "warnings"].contains(&key.as_str()));
+            fields.retain(|key, _| {
+                !["name", "usage", "warnings", "placements"].contains(&key.as_str())
+            });
         }
         let quotas = body.get_mut("quotas").and_then(Value::as_object_mut);
         for quota in quotas.into_iter().flat_map(|it| it.values_mut()).filter(|it| it.is_null()) {
@@ -249,9 +269,16 @@ pub(super) async fn put(
         view.usage.jobs = state.jobs_under(&team.prefixes).count().try_into().unwrap_or(u32::MAX);
         let teams = state.teams().with(&name, Some(&team));
         view.warnings = warnings(state, (state, &teams), &name, &members);
-        Ok((vec![Definition::Team(name.clone(), Some(team))], view))
+        let team = Definition::Team(name.clone(), Some(team));
+        Ok((vec![team.clone()], (view, state.clone(), team)))
     };
-    let view = asked.update(change).await?;
+    let (view, state, team) = match asked.params.flag("dry_run") {
+        true => change(&asked.own_state(Consistency::Linearizable).await?)?.1,
+        false => asked.update(change).await?,
+    };
+    let role = Arc::clone(&asked.caller.role);
+    let view = compute(move || view.with_placements(&state, team, &role)).await;
+    let view = view.map_err(|_| ApiError::Mismatch)?;
     Ok(asked.answer(StatusCode::OK, &view))
 }
 
@@ -284,7 +311,7 @@ fn name(path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
     Ok(stored_name(&name))
 }
 
-fn missing(name: &str) -> ApiError {
+pub(super) fn missing(name: &str) -> ApiError {
     ApiError::NotFound(format!("team {name:?} not found"))
 }
 
@@ -306,8 +333,9 @@ fn check_loss(
 /// Describes what it means that a team loses these jobs and settings, if there are any.
 pub(super) fn loss(keys: &[Key]) -> Option<String> {
     Some(format!(
-        "the team loses {}: without a team, jobs run with the rights of their nodes, and secrets, \
-         rules, calendars and limits are for the jobs of all teams",
+        "the team loses {}: without a team, jobs run with the rights of their nodes unless they \
+         have confined: true, and secrets, rules, calendars and limits are for the jobs of all \
+         teams",
         some_of(keys.iter())?
     ))
 }
@@ -335,6 +363,10 @@ pub(super) fn warnings(
     let lost: Vec<Key> = had.filter(|key| teams.owner_of(&key.name).is_none()).collect();
     let mut warnings = Vec::from_iter(loss(&lost));
     let Some(team) = teams.get(name) else { return warnings };
+    let count = after.jobs_under(&team.prefixes).count();
+    warnings.extend(team.quotas.jobs.filter(|most| count > *most as usize).map(|most| {
+        format!("the team has {}, more than its quota of {most}", counted(count, "job", "jobs"))
+    }));
     let gained = before.keys_under(&team.prefixes);
     let (jobs, settings): (Vec<Key>, Vec<Key>) = gained
         .filter(|key| old.is_none_or(|old| !old.owns(&key.name)))
@@ -380,6 +412,7 @@ pub(super) fn audience(member: &Member, before: &Teams, after: &Teams) -> Audien
     let by_name = Audience::new(before, &member.name, None, true);
     let by_token = member.audience.team().filter(|team| by_name.team() != Some(*team));
     Audience::new(after, &member.name, by_token, member.audience.runs_jobs())
+        .restricted(member.audience.restrictions())
 }
 
 /// Returns the members that have not left. For a role in teams, these are only those that can run

@@ -24,7 +24,6 @@ use cronclave_core::time::{Mono, Wall};
 
 use super::clients::access::AccessRules;
 use super::coverage::{Coverage, Situation};
-use super::known_failures::KnownFailure;
 use super::observations::{Answer, FinalState, Loss, NodeProfile, Observation, OpId, Start};
 use super::promises::Requests;
 use super::promises::runs::Runs;
@@ -287,11 +286,6 @@ impl Checkers {
     /// Returns all violations so far.
     pub fn violations(&self) -> &[Violation] {
         &self.judge.violations
-    }
-
-    /// Returns the known failures so far, each with its first violation.
-    pub fn known_failures(&self) -> &BTreeMap<KnownFailure, String> {
-        &self.judge.known
     }
 
     /// Returns how often each situation has occurred.

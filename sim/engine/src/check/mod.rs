@@ -51,7 +51,6 @@
 //! | `clients` | checkers of the answers that clients get |
 //! | `promises` | what each request promises |
 //! | `nodes` | checkers of single nodes, and which nodes are available |
-//! | `known_failures` | bugs that checkers find, and that are not fixed yet |
 //! | [`coverage`] | situations that a campaign must have met |
 //!
 //! Expectations of a plan are checked by the simulated cluster itself, and so are `settles`,
@@ -64,10 +63,10 @@ mod checkers;
 pub(crate) mod clients;
 pub mod coverage;
 pub(crate) mod fleet;
-mod known_failures;
 mod model;
 pub(crate) mod nodes;
 pub mod observations;
+mod placements;
 mod promises;
 mod raft;
 pub(crate) mod runs;
@@ -83,6 +82,5 @@ mod violations;
 
 pub use self::checkers::Checkers;
 pub(crate) use self::checkers::run_records::RunKey;
-pub use self::known_failures::KnownFailure;
 pub use self::setup::Setup;
 pub use self::violations::{Verdict, Violation};

@@ -4,26 +4,32 @@
 //! - A job runs on its team's nodes, without the rights of the node, and with no other team's
 //!   secret.
 //! - A member lets a job follow one of another team only if that is shared with it.
+//! - A member neither ends nor changes a pause or a drain that the cluster's admin has set.
 //! - No team exceeds its quotas of runs, and teams take turns at a limit that they share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::dispatch::launch::LaunchSpec;
 use cronclave_core::history::change::Change;
-use cronclave_core::id::{JobName, LogIndex};
+use cronclave_core::id::{JobName, LogIndex, NodeName};
 use cronclave_core::jobs::definitions::{Definition, Edit, Item};
 use cronclave_core::jobs::execution::Execution;
+use cronclave_core::jobs::nodes::Drain;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::Teams;
-use cronclave_core::state::command::Stamped;
+use cronclave_core::state::State;
+use cronclave_core::state::command::{ClusterRule, Command, Stamped};
+use cronclave_core::state::level::Level;
+use cronclave_core::state::pauses::Pause;
 
-use crate::check::clients::transactions::differences;
+use crate::check::clients::transactions::{differences, is_reattached};
 use crate::check::model::actual::Actual;
 use crate::check::model::cluster_rules::is_under;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::run_lifecycle::Blocker;
 use crate::check::model::state::Model;
 use crate::check::model::teams::{is_for, owner, owner_of_node, reaches, team_of};
+use crate::check::placements::Placements;
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// How often another team may get a shared limit while a run waits for it. The leader may have
@@ -33,6 +39,10 @@ const TURNS_MAX: u32 = 2;
 #[derive(Debug)]
 pub(crate) struct TeamRules {
     count: Count,
+    placements: Placements,
+    /// The pauses and the drains as the cluster's admin has set them.
+    pauses: BTreeMap<Scope, Pause>,
+    drains: BTreeMap<NodeName, Drain>,
     /// The teams from each entry on that has changed them.
     versions: Vec<(LogIndex, Teams)>,
     /// The number of runs that have begun, by team and minute.
@@ -43,8 +53,16 @@ pub(crate) struct TeamRules {
 
 impl TeamRules {
     pub(crate) fn new() -> Self {
-        let (first, starts, overtaken) = Default::default();
-        Self { count: Count::new("teams"), versions: vec![first], starts, overtaken }
+        let (first, starts, overtaken, placements, pauses, drains) = Default::default();
+        Self {
+            count: Count::new("teams"),
+            versions: vec![first],
+            starts,
+            overtaken,
+            placements,
+            pauses,
+            drains,
+        }
     }
 
     /// A log entry was applied. `has_node` says whether a node is free for an execution.
@@ -56,6 +74,7 @@ impl TeamRules {
         has_node: impl Fn(&ExpectedExecution) -> bool,
     ) {
         let (teams, Actual { before, records, .. }) = (&model.rules.teams, &*model.actual);
+        self.placements.on_entry(judge, &mut self.count, entry, &model.actual);
         if before.teams() != teams {
             self.versions.push((index, teams.clone()));
             self.starts.retain(|(team, _), _| teams.get(team).is_some());
@@ -71,6 +90,12 @@ impl TeamRules {
         if let Some((team, _)) = token.and_then(|token| token.role.split_once(':')) {
             self.check_member(judge, &model.actual, team);
         }
+        self.check_locks(
+            judge,
+            entry,
+            &model.actual,
+            token.is_some_and(|it| it.role.contains(':')),
+        );
         for record in records.values().filter(|it| it.id == it.group && it.outcome.is_open()) {
             let had_node = before.open_execution(record.id).is_some_and(|it| it.node.is_some());
             if record.node.is_some() && !had_node {
@@ -80,17 +105,62 @@ impl TeamRules {
         }
     }
 
+    /// Checks that the pauses and drains of the cluster's admin outlast the write of a member.
+    fn check_locks(
+        &mut self,
+        judge: &mut Judge,
+        entry: &Stamped,
+        actual: &Actual,
+        is_member: bool,
+    ) {
+        let Actual { before, after, changes, .. } = actual;
+        let drain = |it: &State, node: &NodeName| it.known_node(node)?.drain.clone();
+        self.pauses.retain(|scope, it| before.pauses().get(scope) == Some(it));
+        self.drains.retain(|node, it| drain(before, node).as_ref() == Some(it));
+        // The checker `rename` follows a pause to its new name.
+        if is_member && !changes.iter().any(|it| matches!(it, Change::Rename { .. })) {
+            let ends_itself = |job: &JobName| before.job(job).is_some_and(|it| it.spec.ephemeral);
+            let is_lasting = |scope: &Scope| !matches!(scope, Scope::Job(job) if ends_itself(job));
+            let pause = self
+                .pauses
+                .values()
+                .find(|it| after.pauses().get(&it.scope) != Some(it) && is_lasting(&it.scope));
+            let node =
+                self.drains.iter().find(|(node, it)| drain(after, node).as_ref() != Some(it));
+            self.count.check(judge, pause.is_none() && node.is_none(), || {
+                format!("a member has changed what the admin has set: {pause:?}, {node:?}")
+            });
+        } else if entry.by.iter().all(|by| by.credential.is_none()) && before.level() >= Level(10) {
+            if let Command::Rule(
+                ClusterRule::Pause { scope, .. } | ClusterRule::PauseUntil { scope, .. },
+            ) = &entry.command
+            {
+                let set =
+                    after.pauses().get(scope).filter(|it| before.pauses().get(scope) != Some(it));
+                self.pauses.extend(set.map(|it| (scope.clone(), it.clone())));
+            } else if let Command::Node(node, _) = &entry.command
+                && drain(before, node) != drain(after, node)
+            {
+                self.drains.extend(drain(after, node).map(|it| (node.clone(), it)));
+            }
+        }
+    }
+
     /// Checks what the write of a member of `team` has done.
     fn check_member(&mut self, judge: &mut Judge, actual: &Actual, team: &str) {
         let Actual { before, after, .. } = actual;
         let is_own = |name: &str| owner(before.teams(), name) == Some(team);
         let parents = |it: &Item| it.job().map(|it| it.rules().parents.clone()).unwrap_or_default();
-        for Edit { before: old, after: new, .. } in differences(before, after) {
-            let (key, had, has) = (new.key(), parents(&old), parents(&new));
-            // The job of another team follows a rename or the loss of its parent.
-            let is_child = had.iter().any(|it| is_own(it.as_str()) && !has.contains(it));
+        for edit @ Edit { before: old, after: new, .. } in &differences(before, after) {
+            let (key, had, has) = (new.key(), parents(old), parents(new));
+            // The job of another team follows a rename, the loss or the return of its parent.
+            let is_child = had.iter().any(|it| is_own(it.as_str()) && !has.contains(it))
+                || (is_reattached(edit)
+                    && has.iter().all(|it| had.contains(it) || is_own(it.as_str())));
             let may = if let Definition::Pause(Scope::Job(job), _) = &new.definition {
                 is_own(job.as_str())
+            } else if let Definition::Pause(Scope::Team(paused), _) = &new.definition {
+                paused == team
             } else {
                 is_own(&key.name) && !matches!(new.definition, Definition::Team(..))
             };

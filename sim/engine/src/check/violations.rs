@@ -1,11 +1,8 @@
 //! Violations, and how each checker counts its comparisons.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use cronclave_core::time::{Mono, Wall};
-
-use super::known_failures::KnownFailure;
 
 /// The most violations that are stored for one checker. Further ones are only counted.
 const KEPT_MAX: usize = 32;
@@ -45,8 +42,6 @@ pub(crate) struct Judge {
     pub(crate) at: Mono,
     pub(crate) wall: Wall,
     pub(crate) violations: Vec<Violation>,
-    /// The first violation of each known failure.
-    pub(crate) known: BTreeMap<KnownFailure, String>,
 }
 
 /// Formats a value that may be missing.
@@ -86,21 +81,6 @@ impl Count {
         holds
     }
 
-    /// Like [`Self::check`]. A violation in the circumstances of a `known` failure is stored apart,
-    /// and does not end the run.
-    pub(crate) fn check_known(
-        &mut self,
-        judge: &mut Judge,
-        holds: bool,
-        known: Option<KnownFailure>,
-        text: impl FnOnce() -> String,
-    ) -> bool {
-        let (false, Some(known)) = (holds, known) else { return self.check(judge, holds, text) };
-        self.comparisons += 1;
-        judge.known.entry(known).or_insert_with(|| format!("{} (at {} s)", text(), judge.at));
-        false
-    }
-
     /// Returns the result of this checker.
     pub(crate) fn verdict(&self, judge: &Judge) -> Verdict {
         let mine = judge.violations.iter().filter(|violation| violation.checker == self.checker);
@@ -128,16 +108,5 @@ mod tests {
         assert_eq!(verdict.comparisons, KEPT_MAX + 3);
         assert_eq!(verdict.violations.first().unwrap(), "at 0.000000: 0");
         assert_eq!(verdict.violations.last().unwrap(), "and 2 more");
-    }
-
-    #[test]
-    fn known_failure_is_stored_apart_and_excuses_no_other_violation() {
-        let (mut judge, mut count) = (Judge::default(), Count::new("test"));
-        let known = Some(KnownFailure::TeamStarvesAtLimitAndSlots);
-        for (holds, known, text) in [(true, known, "a"), (false, known, "b"), (false, None, "c")] {
-            assert_eq!(count.check_known(&mut judge, holds, known, || text.to_owned()), holds);
-        }
-        assert_eq!(Vec::from_iter(judge.known.values()), ["b (at 0.000000 s)"]);
-        assert_eq!(count.verdict(&judge).violations, ["at 0.000000: c"]);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::codec::memory_disk::MemoryDisk;
@@ -190,6 +191,10 @@ impl Machine {
         policy.max_runs = self.max_runs;
         policy.takes_over = options.live_restore;
         policy.dials_out = options.dials_out(host);
+        let end = options.servers + options.agents;
+        if (end.saturating_sub(options.unprivileged)..end).contains(&host) {
+            Arc::make_mut(policy.restrictions.get_or_insert_default()).is_unprivileged = true;
+        }
         policy
     }
 

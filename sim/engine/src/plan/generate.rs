@@ -17,6 +17,7 @@ use super::{
     ALERTS_MAX, Action, Disk, Expect, Features, Options, Plan, Range, RequestKind, Setting, Step,
     Target, Way,
 };
+use crate::random::RandomStream;
 
 /// Time for a cluster to bootstrap, or to recognise a disk that was copied or set back.
 const SETTLED: Duration = Duration::from_secs(3);
@@ -37,6 +38,9 @@ pub fn generate(seed: u64) -> Plan {
     let span = wide(rng, from * 1_000, to * 1_000) + if options.servers == 1 { 6_000 } else { 0 };
     add_load(&mut options, rng, density, span);
     options.draw_stress(rng, density);
+    if options.level == Level::KNOWN.0 && options.features.get("team") > 0 {
+        options.unprivileged = RandomStream::new(seed, "unprivileged").index(options.agents.max(1));
+    }
 
     // If the server that proposed to bootstrap loses its disk, there is never a cluster.
     let is_early = options.bootstrap_expect == 0 && rng.random_ratio(1, 10);

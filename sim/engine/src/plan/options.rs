@@ -112,6 +112,8 @@ pub struct Options {
     pub max_runs: Vec<u32>,
     /// Number of agents that listen on no port. They are the first ones.
     pub dial_out: usize,
+    /// Number of agents that do not run as root. They are the last ones.
+    pub unprivileged: usize,
     /// Whether a node takes over the processes and results that its last start has left.
     pub live_restore: bool,
     /// Number of recipients in a hundred that a mail server defers. With 0, notifications go to a
@@ -176,6 +178,7 @@ impl Default for Options {
             features: Features::default(),
             workflows: 0,
             max_runs: Vec::new(),
+            unprivileged: 0,
             dial_out: 0,
             live_restore: false,
             deferrals: 0,

@@ -57,6 +57,7 @@ impl Options {
         let counts = [
             ("workflows", self.workflows.to_string()),
             ("dial-out", self.dial_out.to_string()),
+            ("unprivileged", self.unprivileged.to_string()),
             ("deferrals", self.deferrals.to_string()),
             ("alerts", self.alerts.to_string()),
             ("slow-receivers", self.slow_receivers.to_string()),
@@ -124,6 +125,7 @@ impl Options {
                 self.max_runs = each.map_err(told)?;
             }
             "dial-out" => self.dial_out = number(value).map_err(told)?,
+            "unprivileged" => self.unprivileged = number(value).map_err(told)?,
             "live-restore" => self.live_restore = number(value).map_err(told)?,
             "deferrals" => self.deferrals = number(value).map_err(told)?,
             "alerts" => self.alerts = number(value).map_err(told)?,

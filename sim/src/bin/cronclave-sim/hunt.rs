@@ -195,8 +195,8 @@ impl Hunt {
             {
                 println!("{}: {error}\n{plan}", file.display());
             }
-            let Campaign { coverage, failures, known, .. } = own;
-            all.merge(&Campaign { coverage, failures, known, aimed: 1, ..Campaign::default() });
+            let Campaign { coverage, failures, .. } = own;
+            all.merge(&Campaign { coverage, failures, aimed: 1, ..Campaign::default() });
         }
         begun.elapsed()
     }

@@ -116,9 +116,6 @@ fn tell(mut report: Report, show: &Show, replay: &str) -> u8 {
     for (situation, count) in report.coverage.counts().filter(|(_, count)| *count > 0) {
         println!("{count:>10} times: {}", situation.as_str());
     }
-    for (known, text) in &report.known {
-        println!("known failure {known:?}: {text}");
-    }
     for found in &report.violations {
         println!("violated {}: {} (at {:.6} s)", found.checker, found.text, found.at.as_secs_f64());
     }

@@ -4,6 +4,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use cronclave_config::{AgentConfig, settings};
+use cronclave_core::node::policy::Policy;
 use cronclave_core::node::request::{Consistency, Reply, Request};
 use cronclave_exec::Confiner;
 use cronclave_handle::client::Backend;
@@ -45,6 +46,14 @@ pub(super) fn confiner(config: &AgentConfig) -> Confiner {
     confiner.allowed = settings.allow_confined.get().unwrap_or_default();
     confiner.is_api_open = config.server && config.http_open;
     confiner
+}
+
+/// Lets the node report what its executor refuses.
+pub(super) fn report_restrictions(config: &AgentConfig, policy: &mut Policy) {
+    let (mut restrictions, confiner) = (config.allowed.restrictions(), confiner(config));
+    restrictions.confined = confiner.allowed.into_iter().filter(|it| !it.contains('/')).collect();
+    restrictions.is_api_open = confiner.is_api_open;
+    policy.restrictions = Some(Arc::new(restrictions));
 }
 
 /// Searches for the jobs of the problem `jobs_unconfined` for as long as a server runs. Comparing

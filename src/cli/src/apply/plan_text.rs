@@ -22,7 +22,7 @@ pub(super) fn plan(plan: &Value) -> String {
         let kept = number_of(count, kind);
         all += &format!("{kept} {is} in none of the files, but {has} another owner: kept\n");
     }
-    let of_job = |it: &Value| format!("    {}: {}", text(it, "job"), text(it, "text"));
+    all += &placements(plan);
     let runs = lines(&plan["runs"]["jobs"], of_job);
     let collisions = lines(&plan["collisions"], |it| format!("  ! {}", text(it, "text")));
     for (title, lines) in [("Runs", runs), ("Collisions", collisions)] {
@@ -34,6 +34,16 @@ pub(super) fn plan(plan: &Value) -> String {
         all += &format!("\nPlan: {}\n", plain(summary));
     }
     all
+}
+
+/// Returns where and as whom the new and the moved jobs of an answer run.
+pub(crate) fn placements(answer: &Value) -> String {
+    let lines = lines(&answer["placements"]["jobs"], of_job);
+    if lines.is_empty() { lines } else { format!("\nNodes and accounts:\n{lines}") }
+}
+
+fn of_job(entry: &Value) -> String {
+    format!("    {}: {}", text(entry, "job"), text(entry, "text"))
 }
 
 /// Returns each job and setting that changes. `deleted` is said of those that are deleted.

@@ -1,10 +1,25 @@
 //! What a drain would mean for the jobs: [`stranded_by`].
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use cronclave_jobs::jobs::placement::{Demand, Host};
+
 use crate::id::{JobName, NodeName};
 use crate::jobs::job::JobSpec;
-use crate::jobs::node_tags::fits;
+use crate::jobs::teams::Audience;
 use crate::node::request::{Member, MemberStatus};
 use crate::state::State;
+
+impl Host for &Member {
+    fn tags(&self) -> &BTreeMap<String, String> {
+        &self.tags
+    }
+
+    fn audience(&self) -> Cow<'_, Audience> {
+        Cow::Borrowed(&self.audience)
+    }
+}
 
 impl Member {
     /// Returns whether the node gets new runs now.
@@ -12,10 +27,11 @@ impl Member {
         self.status == MemberStatus::Alive && !self.work.is_stopping && self.work.drain.is_none()
     }
 
-    /// Returns whether the node can run a job or a step, by its tags, team and size.
+    /// Returns whether the node can run a job or a step, by its tags, team, restrictions and size.
     pub fn suits(&self, spec: &JobSpec) -> bool {
-        self.audience.takes(&spec.name)
-            && fits(&spec.tags, &self.tags)
+        let demand = Demand::of(spec);
+        demand.matches(&self)
+            && demand.check(&self).is_ok()
             && self.work.max_runs.is_none_or(|max| spec.slots() <= max)
     }
 }
@@ -28,11 +44,7 @@ pub fn stranded_by<'a>(state: &'a State, members: &[Member], name: &NodeName) ->
     let others = members.iter().filter(|it| it.name != *name && it.takes_runs()).filter(is_near);
     let others: Vec<&Member> = others.collect();
     let needs_it = |spec: &JobSpec| node.suits(spec) && !others.iter().any(|it| it.suits(spec));
-    let is_stranded = |spec: &&JobSpec| match spec.is_workflow() {
-        true => (spec.rules().steps.all().iter())
-            .any(|step| step.approval().is_none() && needs_it(&spec.of_step(step))),
-        false => needs_it(spec),
-    };
+    let is_stranded = |spec: &&JobSpec| spec.tasks().any(|(_, task)| needs_it(&task));
     let enabled = state.jobs().map(|job| &*job.spec).filter(|spec| !spec.disabled);
     enabled.filter(is_stranded).map(|spec| &spec.name).collect()
 }

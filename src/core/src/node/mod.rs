@@ -212,6 +212,7 @@ impl Node {
             me.holds_level = policy.holds_level;
             me.refuses_jobs = !policy.runs_jobs;
             me.max_runs = policy.max_runs;
+            me.restrictions.clone_from(&policy.restrictions);
             me.dials_out = policy.dials_out && !me.server;
         });
         self.agent.set_policy(policy.max_runs, policy.takes_over);

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cronclave_jobs::jobs::restrictions::Restrictions;
+
 use crate::jobs::notifications::Notify;
 use crate::schedule::ZoneUpdate;
 use crate::state::level::Level;
@@ -40,6 +42,9 @@ pub struct Policy {
     pub dials_out: bool,
     /// The last result of [`Node::other_voters`](super::Node::other_voters) before this start.
     pub last_peers: Vec<SocketAddr>,
+    /// What the driver refuses to run, so that the leader chooses other nodes for that.
+    #[doc(hidden)]
+    pub restrictions: Option<Arc<Restrictions>>,
 }
 
 /// The origin of the time zone that a cluster gets when a node founds it.
@@ -68,6 +73,7 @@ impl Default for Policy {
             takes_over: false,
             dials_out: false,
             last_peers: Vec::new(),
+            restrictions: None,
         }
     }
 }

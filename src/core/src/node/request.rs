@@ -21,6 +21,7 @@ use crate::jobs::access::{AccessChange, Denial, Rank, Role};
 use crate::jobs::definitions::Edit;
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::nodes::{Avoidance, Drain, NodeChange};
+use crate::jobs::pause_scope::Scope;
 use crate::jobs::run_values::Values;
 use crate::jobs::teams::Audience;
 use crate::jobs::valid;
@@ -366,6 +367,8 @@ impl Write {
                 Action::Save(JobSpec { name, .. })
                 | Action::OnJob(_, name)
                 | Action::RunWith(name, _)
+                | Action::OnPause(Scope::Job(name))
+                | Action::Delete(name)
                 | Action::DeleteTree(name)
                 | Action::Approve(name, _),
             ) => RequestError::JobNotFound(name.clone()),

@@ -66,6 +66,6 @@ struct Typed {
 pub(super) async fn matches(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
     let Typed { name, jobs, labels } = read(&asked, body).await?;
     let (jobs, labels) = (all_checked("jobs", jobs)?, all_checked("labels", labels)?);
-    let matches = asked.matches(Selector { name, jobs, labels }).await;
+    let matches = asked.matches(Selector { name, jobs, labels, has_steps: false }).await;
     Ok(asked.answer(StatusCode::OK, &matches))
 }

@@ -79,7 +79,8 @@ pub(super) struct Paused {
     pub(super) subject: String,
     /// The URL of the call that ends the pause.
     pub(super) resume: String,
-    pub(super) is_of_job: bool,
+    /// Whether it is for one job or team, so that a restricted role may be enough to end it.
+    pub(super) is_own: bool,
     pub(super) since: Moment,
     pub(super) until: Option<Moment>,
     pub(super) reason: String,
@@ -91,11 +92,12 @@ impl Paused {
             Scope::Cluster => ("All jobs are".to_owned(), ("", "")),
             Scope::Label(it) => (format!("Jobs with the label {it} are"), ("label", it.as_str())),
             Scope::Job(job) => (format!("Job {job} is"), ("job", job.as_str())),
+            Scope::Team(it) => (format!("Jobs of the team {it} are"), ("team", it.as_str())),
         };
         Self {
             subject,
             resume: address("v1/unpause", &[param]),
-            is_of_job: matches!(pause.scope, Scope::Job(_)),
+            is_own: matches!(pause.scope, Scope::Job(_) | Scope::Team(_)),
             since: Moment(pause.from),
             until: pause.until.map(Moment),
             reason: pause.reason.clone(),

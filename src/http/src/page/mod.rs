@@ -296,7 +296,7 @@ impl Look {
     /// Returns the pauses in force, without those of jobs that the user cannot see.
     fn pauses(&self) -> impl Iterator<Item = &Pause> {
         self.view.state.pauses().open().filter(|pause| match &pause.scope {
-            Scope::Cluster | Scope::Label(_) => true,
+            Scope::Cluster | Scope::Label(_) | Scope::Team(_) => true,
             Scope::Job(job) => self.view.state.job(job).is_some(),
         })
     }

@@ -155,7 +155,7 @@ impl Reader<'_> {
     }
 
     fn pause(&self, entry: PauseEntry) -> Result<(Definition, Option<String>), ApiError> {
-        let PauseEntry { job, label, cluster, mut reason, edits, until, managed_by } = entry;
+        let PauseEntry { job, label, team, cluster, mut reason, edits, until, managed_by } = entry;
         let set = |text: Option<String>| text.filter(|text| !text.trim().is_empty());
         let not_valid = |key: &str, text: &str, error: values::ValueError| {
             wrong(format!("{key} {text:?} is not valid: {error}"))
@@ -164,11 +164,12 @@ impl Reader<'_> {
             Some(text) => values::boolean(&text).map_err(|error| not_valid(key, &text, error)),
             None => Ok(false),
         };
-        let scope = match (set(job), set(label), flag("cluster", cluster)?) {
-            (Some(job), None, false) => Scope::Job(JobName::new(job.trim()).map_err(wrong)?),
-            (None, Some(label), false) => Scope::Label(rules::label(&label)?),
-            (None, None, true) => Scope::Cluster,
-            _ => return Err(wrong("expected exactly one of job, label and cluster: true")),
+        let scope = match (set(job), set(label), set(team), flag("cluster", cluster)?) {
+            (Some(job), None, None, false) => Scope::Job(JobName::new(job.trim()).map_err(wrong)?),
+            (None, Some(label), None, false) => Scope::Label(rules::label(&label)?),
+            (None, None, Some(team), false) => rules::team_scope(&team)?,
+            (None, None, None, true) => Scope::Cluster,
+            _ => return Err(wrong("expected exactly one of job, label, team and cluster: true")),
         };
         let until = set(until).map(|text| {
             values::time_in(&text, Some(&self.zone))
@@ -201,8 +202,11 @@ pub(super) fn deletion(kind: DefinitionKind, name: &str) -> Result<Item, ApiErro
         (DefinitionKind::Pause, Some(("label", it))) => {
             Definition::Pause(Scope::Label(it.to_owned()), None)
         }
+        (DefinitionKind::Pause, Some(("team", it))) => {
+            Definition::Pause(rules::team_scope(it)?, None)
+        }
         (DefinitionKind::Pause, _) => {
-            return Err(invalid("pause", name, "cluster, job NAME or label LABEL"));
+            return Err(invalid("pause", name, "cluster, job NAME, label LABEL or team NAME"));
         }
         (DefinitionKind::Timezone | DefinitionKind::Misfire, _) => {
             return Err(wrong("a default cannot be deleted"));
@@ -250,6 +254,7 @@ pub(crate) fn entry(item: &Item) -> Option<Value> {
             let (key, value) = match scope {
                 Scope::Cluster => ("cluster", json!(true)),
                 Scope::Label(label) => ("label", json!(label)),
+                Scope::Team(team) => ("team", json!(team)),
                 Scope::Job(job) => ("job", json!(job.as_str())),
             };
             let until = until.map(|at| at.to_string());

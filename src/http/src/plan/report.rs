@@ -16,11 +16,13 @@ use cronclave_core::schedule::{Zone, format_go_duration};
 use cronclave_core::state::State;
 use cronclave_core::time::Wall;
 use cronclave_formats::wording::counted;
+use cronclave_scheduler::dispatch::plan::placements::PlacementChange;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::entries::entry;
+use crate::placements::PlacementsView;
 
 /// Maximum number of jobs whose runs are listed, and of collisions.
 const LISTED_MAX: usize = 1_000;
@@ -54,6 +56,7 @@ pub(crate) struct Report {
     /// The jobs and settings that change.
     pub(super) changes: Vec<ChangeView>,
     runs: RunsView,
+    pub(super) placements: PlacementsView,
     /// The collisions of the new runs; at most 1,000.
     collisions: Vec<CollisionView>,
     /// The first error, if an apply was refused.
@@ -228,10 +231,11 @@ struct CollisionView {
 
 impl Report {
     /// Returns the report of a plan that has nothing but its changes.
-    pub(crate) fn of(state: &State, plan: &Plan) -> Self {
+    pub(crate) fn of(state: &State, plan: &Plan, placements: &[PlacementChange]) -> Self {
         let edits = plan.edits.iter().filter(|edit| edit.before != edit.after);
         let changes = edits.map(|edit| ChangeView::new(state, edit, None)).collect();
-        let mut report = Self { changes, ..Self::default() };
+        let mut report =
+            Self { changes, placements: PlacementsView::new(placements), ..Self::default() };
         report.sum_up();
         report
     }
@@ -246,6 +250,10 @@ impl Report {
             0 => format!("{create} to create, {change} to change, {delete} to delete"),
             errors => format!("{}, so nothing can be saved", counted(errors, "error", "errors")),
         };
+        if let (moved @ 1.., []) = (self.placements.moved, &self.errors[..]) {
+            self.summary +=
+                &format!("; {} other nodes or rights", counted(moved, "job gets", "jobs get"));
+        }
     }
 
     /// Adds the runs up to `until` and their collisions, also to the summary.

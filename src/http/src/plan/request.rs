@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::codec::encode;
 use cronclave_core::collections::string_map::StringMap;
-use cronclave_core::dispatch::leader::fits;
 use cronclave_core::dispatch::plan::edits::{Plan, searches_jobs};
 use cronclave_core::dispatch::plan::owners::Owner;
 use cronclave_core::dispatch::plan::restore::ended_pause;
@@ -16,6 +15,7 @@ use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::access::{Rank, Role};
 use cronclave_core::jobs::definitions::{Definition, DefinitionKind, Item, Key};
 use cronclave_core::jobs::job::JobSpec;
+use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::jobs::teams::Audience;
 use cronclave_core::node::request::{Member, MemberStatus, Transaction};
 use cronclave_core::state::State;
@@ -23,6 +23,8 @@ use cronclave_core::time::Wall;
 use cronclave_core::values::text_of;
 use cronclave_formats::cluster_file::{ClusterFile, RENAMED_FROM, SecretEntry, entry_name};
 use cronclave_formats::wording::counted;
+use cronclave_jobs::jobs::placement::Demand;
+use cronclave_scheduler::dispatch::plan::placements;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -33,8 +35,9 @@ use super::history::Undo;
 use super::report::{ChangeView, Remark, Report};
 use crate::error::ApiError;
 use crate::job_warnings::steps_of;
-use crate::jobs::never_due;
+use crate::jobs::{never_due, sets_confined};
 use crate::matching::Selector;
+use crate::placements::PlacementsView;
 use crate::query::invalid;
 use crate::selection::typed;
 use crate::{failure_pauses, secrets, teams};
@@ -56,8 +59,8 @@ const REMARKS_MAX: usize = 10_000;
 pub(crate) struct PlanBody {
     #[serde(flatten)]
     file: ClusterFile,
-    /// The names to delete, under keys such as `jobs`. A pause is named `cluster`, `job NAME` or
-    /// `label LABEL`.
+    /// The names to delete, under keys such as `jobs`. A pause is named `cluster`, `job NAME`,
+    /// `label LABEL` or `team NAME`.
     #[serde(default)]
     delete: BTreeMap<String, Vec<String>>,
     /// The new name of each of these jobs.
@@ -131,12 +134,13 @@ pub(super) fn plan(
         return Err(wrong(format!("more than {SEARCHES_MAX} calendars and pauses of labels")));
     }
     let mut plan = std::mem::replace(&mut draft.plan, Plan::empty(state, *now));
+    draft.confine_leavers(&plan, &body.file, past);
     plan.save(std::mem::take(&mut draft.wanted), reader).map_err(wrong)?;
     plan.forbidden(writer).for_each(|(key, text)| draft.remark(&key, "forbidden", text));
     let implied = plan.implied.iter().filter(|edit| plan.before.shows(reader, &edit.after));
     let audience = |member| teams::audience(member, state.teams(), plan.after.teams());
     let nodes: Vec<_> = context.members.iter().map(|member| (member, audience(member))).collect();
-    for edit in plan.edits.iter().chain(implied) {
+    for edit in plan.edits.iter().filter(|it| it.before != it.after).chain(implied) {
         let key = edit.after.key();
         for text in warnings(context, (&plan.after, &nodes), &edit.after) {
             draft.remark(&key, "warning", text);
@@ -145,6 +149,7 @@ pub(super) fn plan(
         draft.report.changes.push(ChangeView::new(state, edit, last));
     }
     draft.check_selectors(&plan);
+    draft.add_placements(&plan);
     losses(&plan, reader).into_iter().for_each(|(key, text)| draft.remark(&key, "warning", text));
     for (key, text) in &plan.rejected {
         draft.remark(key, "invalid", text.clone());
@@ -411,6 +416,25 @@ impl Draft<'_> {
         Ok(())
     }
 
+    /// Keeps the jobs confined that lose their team, unless the request says otherwise.
+    fn confine_leavers(&mut self, plan: &Plan, file: &ClusterFile, past: Option<&Past>) {
+        let explicit = file.jobs.iter().flatten().filter(|job| sets_confined(job));
+        let explicit: BTreeSet<String> = explicit.map(|job| entry_name("jobs", job)).collect();
+        // An undo gives a job its earlier rights, unless its team may have written it since.
+        plan.confine_leavers(&mut self.wanted, |job| {
+            explicit.contains(&job.name) || past.is_some_and(|past| !past.was_changed_again(job))
+        });
+    }
+
+    fn add_placements(&mut self, plan: &Plan) {
+        let changes = placements::compare(&self.context.state, plan, &self.context.reader);
+        for change in &changes {
+            let key = Key { kind: DefinitionKind::Job, name: change.job.to_string() };
+            change.warnings().into_iter().for_each(|text| self.remark(&key, "warning", text));
+        }
+        self.report.placements = PlacementsView::new(&changes);
+    }
+
     /// Warns of labels and names in the saved settings that select no job after the change.
     fn check_selectors(&mut self, plan: &Plan) {
         let saved = plan.edits.iter().map(|edit| &edit.after);
@@ -456,6 +480,11 @@ fn warnings(context: &Context, (after, nodes): After<'_>, item: &Item) -> Vec<St
     if let Definition::Team(name, _) = &item.definition {
         return teams::warnings(&context.state, (after, after.teams()), name, &context.members);
     }
+    if let Definition::Pause(Scope::Team(team), Some(_)) = &item.definition
+        && after.teams().get(team).is_none()
+    {
+        return vec![format!("there is no team {team}")];
+    }
     if let Definition::Notification(name, Some(rule)) = &item.definition {
         let usable = after.secrets_for_rule(name, &rule.settings);
         return missing_secrets(context, &rule.settings, &usable);
@@ -488,8 +517,9 @@ fn of_execution(context: &Context, (after, nodes): After<'_>, spec: &JobSpec) ->
     let mut warnings = Vec::new();
     let allowed = nodes.iter().filter(|(_, audience)| audience.takes(&spec.name));
     let live = allowed.clone().filter(|(member, _)| member.status == MemberStatus::Alive);
+    let hosts = live.clone().map(|(member, audience)| (&member.tags, audience));
     let nodes = live.map(|(member, _)| (&member.name, &member.tags));
-    if allowed.count() > 0 && !nodes.clone().any(|(_, tags)| fits(&spec.tags, tags)) {
+    if allowed.count() > 0 && Demand::of(spec).eligible(hosts).is_empty() {
         let tags: Vec<_> = spec.tags.iter().map(|(key, it)| format!("{key}={it}")).collect();
         warnings.push(format!("no live node has the tags {}", tags.join(", ")));
     }

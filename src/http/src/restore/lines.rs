@@ -16,9 +16,11 @@ use cronclave_core::jobs::run_status::{Counts, JobStatus};
 use cronclave_core::jobs::secrets::Secret;
 use cronclave_core::jobs::teams::TEAMS_MAX;
 use cronclave_core::jobs::{json, valid};
+use cronclave_core::state::State;
 use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
 use cronclave_core::time::Wall;
+use cronclave_formats::wording::counted;
 use cronclave_net::trust::Vault;
 use serde_json::Value;
 
@@ -35,7 +37,56 @@ pub(super) struct Content {
     pub(super) invalid_jobs: Vec<InvalidJob>,
     /// The settings that this cluster cannot use, with the reasons.
     pub(super) unusable: Vec<(Key, String)>,
+    pub(super) unfinished: Vec<Unfinished>,
     job_count: usize,
+}
+
+/// Something that was in progress at the time of a backup, and belongs to its cluster.
+pub(super) enum Unfinished {
+    Drain(NodeName),
+    /// The backfill of a job, with the number of times that it had not begun.
+    Backfill(JobName, u64),
+    /// This many runs of a job.
+    Runs(JobName, u64),
+}
+
+impl Unfinished {
+    fn of_line(value: &Value) -> impl Iterator<Item = Self> {
+        let node = value["name"].as_str().and_then(|it| NodeName::new(it).ok());
+        let job = value["job"].as_str().and_then(|it| JobName::new(it).ok());
+        let with = |key: &str| job.clone().zip(value[key].as_u64());
+        let drain = if value["drained"] == true { node.map(Self::Drain) } else { None };
+        let backfill = with("backfill_times").map(|(job, count)| Self::Backfill(job, count));
+        [drain, backfill, with("runs").map(|(job, count)| Self::Runs(job, count))]
+            .into_iter()
+            .flatten()
+    }
+
+    pub(super) fn job(&self) -> Option<&JobName> {
+        match self {
+            Self::Drain(_) => None,
+            Self::Backfill(job, _) | Self::Runs(job, _) => Some(job),
+        }
+    }
+
+    /// Describes it if `state` lacks it. In the cluster of the backup, runs went on with their job.
+    pub(super) fn loss(&self, state: &State, is_same_cluster: bool) -> Option<String> {
+        Some(match self {
+            Self::Drain(node) if state.known_node(node).is_some_and(|it| it.drain.is_some()) => {
+                return None;
+            }
+            _ if is_same_cluster && self.job().is_some_and(|it| state.job(it).is_some()) => {
+                return None;
+            }
+            Self::Drain(node) => format!("the drain of the node {node}"),
+            Self::Backfill(job, count) => {
+                format!("the backfill of {job}, with {} left", counted(count, "time", "times"))
+            }
+            Self::Runs(job, count) => {
+                format!("{} of {job}", counted(count, "unfinished run", "unfinished runs"))
+            }
+        })
+    }
 }
 
 /// An entry of the file that is not a valid job.
@@ -90,6 +141,10 @@ impl Content {
             "job" => {
                 // A cluster has accepted the job, and the nodes with its plugins may join later.
                 self.add_job(value, &Plugins::Any);
+                return Ok(());
+            }
+            "node" | "unfinished" => {
+                self.unfinished.extend(Unfinished::of_line(value));
                 return Ok(());
             }
             "timezone" => value.as_str().map(|zone| Definition::Timezone(zone.to_owned())),

@@ -44,7 +44,7 @@ const moved = (job) => {
 export const errorLine = (text) => make("p.notice.error", { role: "alert" }, worded(text));
 
 /** The elements that show a plan. Changes of the kind `known` are not listed. */
-export const planView = ({ errors, warnings, changes, runs, collisions }, known = undefined) => {
+export const planView = ({ errors, warnings, changes, runs, collisions, placements }, known = undefined) => {
   const named = ({ name, text }) => (name ? `${name}: ${text}` : text);
   // A wrong value in a bulk edit gives the same error for each job.
   const alike = (list) => [...Map.groupBy(list, (it) => it.text)].slice(0, SHOWN_MAX)
@@ -68,6 +68,7 @@ export const planView = ({ errors, warnings, changes, runs, collisions }, known 
     make("p.quiet.small", {}, runs.job_count ? `Affects ${counted(runs.job_count, "job")}` : "No scheduled run changes",
       " in the next 30 days.", !runs.complete && " There are too many runs to compare all of them."),
     ...[...alike(warnings), ...collisions.slice(0, SHOWN_MAX).map((it) => it.text)].map((text) => make("p.notice", {}, localizeText(text))),
+    ...alike((placements?.jobs ?? []).map(({ job, text }) => ({ name: job, text }))).map((text) => make("p.quiet.small", {}, text)),
     rows.length > 0 && make("div.changes", { tabIndex: 0, role: "region", ariaLabel: "Changes" },
       table(columns(["Name", "Change", "Next runs, in your time"]), rows.slice(0, SHOWN_MAX).map(columns))),
     hidden > 0 && make("p.quiet", {}, `And ${hidden.toLocaleString("en")} more.`),

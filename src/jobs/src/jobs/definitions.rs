@@ -128,8 +128,8 @@ impl DefinitionKind {
 pub struct Key {
     /// The kind.
     pub kind: DefinitionKind,
-    /// The name; empty for a setting that exists once. A pause is named `cluster`, `job NAME` or
-    /// `label LABEL`.
+    /// The name; empty for a setting that exists once. A pause is named `cluster`, `job NAME`,
+    /// `label LABEL` or `team NAME`.
     pub name: String,
 }
 
@@ -152,6 +152,7 @@ impl Definition {
             Self::Job(name, _) => (DefinitionKind::Job, name.to_string()),
             Self::Pause(Scope::Cluster, _) => (DefinitionKind::Pause, "cluster".to_owned()),
             Self::Pause(Scope::Job(name), _) => (DefinitionKind::Pause, format!("job {name}")),
+            Self::Pause(Scope::Team(team), _) => (DefinitionKind::Pause, format!("team {team}")),
             Self::Pause(Scope::Label(label), _) => {
                 (DefinitionKind::Pause, format!("label {label}"))
             }
@@ -321,7 +322,11 @@ impl Role {
             | DefinitionKind::Notification
             | DefinitionKind::Calendar
             | DefinitionKind::Limit => self.rank_for_name(name),
-            DefinitionKind::Pause => self.rank_for_name(name.strip_prefix("job ")?),
+            DefinitionKind::Pause => match name.split_once(' ')? {
+                ("job", job) => self.rank_for_name(job),
+                ("team", team) => self.rank_in(team),
+                _ => None,
+            },
             DefinitionKind::Token => self.rank_in(name.split_once('/')?.0),
             DefinitionKind::Timezone
             | DefinitionKind::Misfire

@@ -1,5 +1,6 @@
 //! Jobs and their executions, as the replicated state holds them.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -172,6 +173,14 @@ impl JobSpec {
         self.of_step_with(step, &self.inherited())
     }
 
+    /// Returns what runs on nodes: the job itself, or its steps with their names.
+    #[doc(hidden)]
+    pub fn tasks(&self) -> impl Iterator<Item = (Option<&str>, Cow<'_, Self>)> {
+        let steps = self.rules().steps.all().iter().filter(|step| step.approval().is_none());
+        let steps = steps.map(|step| (Some(step.name.as_str()), Cow::Owned(self.of_step(step))));
+        steps.chain((!self.is_workflow()).then_some((None, Cow::Borrowed(self))))
+    }
+
     /// Returns the first step of a workflow as a job, if a run has to wait for the nodes of it.
     #[doc(hidden)]
     pub fn of_first_step(&self) -> Option<Self> {
@@ -207,6 +216,15 @@ impl JobSpec {
             rules: Some(Arc::new(rules)),
             ..self.clone()
         }
+    }
+
+    /// Returns this job with the option `confined`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn confined(&self) -> Self {
+        let mut spec = self.clone();
+        spec.set_rules(Rules { confined: true, ..self.rules().clone() });
+        spec
     }
 
     /// Returns the time between SIGTERM and SIGKILL for a run that is ended, if the job sets one.

@@ -1,6 +1,6 @@
 //! What the cluster remembers of a node: [`KnownNode`], and the commands that change it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use cronclave_base::constructor;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{NodeId, NodeName};
+use crate::jobs::restrictions::Restrictions;
 use crate::jobs::teams::{Audience, Teams};
 use crate::jobs::text_ends::head;
 use crate::schedule::format_go_duration;
@@ -52,6 +53,10 @@ pub struct NodeProfile {
     pub dials_out: bool,
     /// Whether it has left the cluster.
     pub has_left: bool,
+    /// What it refuses to run; `None` below level 10, and for older versions.
+    #[doc(hidden)]
+    #[serde(default, rename = "restrictions@2")]
+    pub restrictions: Option<Arc<Restrictions>>,
 }
 
 impl NodeProfile {
@@ -69,6 +74,7 @@ impl NodeProfile {
             max_runs: None,
             dials_out: false,
             has_left: false,
+            restrictions: None,
         }
     }
 
@@ -76,6 +82,7 @@ impl NodeProfile {
     #[doc(hidden)]
     pub fn audience(&self, teams: &Teams) -> Audience {
         Audience::new(teams, &self.name, self.team.as_deref(), self.runs_jobs)
+            .restricted(self.restrictions.as_ref())
     }
 }
 
@@ -89,6 +96,9 @@ pub struct Drain {
     pub until: Option<Wall>,
     /// The reason that the client gave; may be empty.
     pub reason: String,
+    /// Whether a role for all jobs has set it. Then members of teams cannot end or change it.
+    #[serde(default, rename = "is_locked@2")]
+    pub is_locked: bool,
 }
 
 /// A time in which a node gets only the runs that no other node can take.
@@ -99,9 +109,12 @@ pub struct Avoidance {
     pub until: Wall,
     /// Why the last job could not start there. Empty for a client that may not see that job.
     pub reason: String,
+    /// The teams whose jobs avoid the node; empty if all jobs do.
+    #[serde(default, rename = "teams@2")]
+    pub teams: BTreeSet<String>,
 }
 
-constructor!(Avoidance { until: Wall, reason: String });
+constructor!(Avoidance { until: Wall, reason: String, teams: BTreeSet<String> });
 
 /// What the choice of nodes has to know about one, besides its tags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -111,7 +124,7 @@ pub struct NodeLimits {
     pub max_runs: Option<u32>,
     /// Whether it gets no new runs.
     pub is_drained: bool,
-    /// Whether other nodes come first.
+    /// Whether other nodes come first, for the jobs of all teams.
     pub is_avoided: bool,
 }
 
@@ -122,7 +135,7 @@ impl NodeLimits {
         Self {
             max_runs: node.profile.max_runs.filter(|_| node.profile.id == id),
             is_drained: node.drain.is_some(),
-            is_avoided: node.avoided.is_some(),
+            is_avoided: node.avoided.as_ref().is_some_and(|it| it.teams.is_empty()),
         }
     }
 
@@ -176,6 +189,9 @@ pub struct NodeNews {
     pub gone: Vec<(NodeName, Wall)>,
     /// Nodes that have been gone for so long that they are forgotten.
     pub forgotten: Vec<NodeName>,
+    /// The team whose jobs have failed on the `avoided` nodes, if that says nothing about others.
+    #[serde(default, rename = "avoided_by@2")]
+    pub avoided_by: Option<String>,
 }
 
 impl KnownNode {
@@ -191,12 +207,13 @@ impl KnownNode {
 
     /// Begins or ends a drain. Of its reason, `reason_len` bytes are kept.
     #[doc(hidden)]
-    pub fn change(&mut self, now: Wall, change: &NodeChange, reason_len: usize) {
+    pub fn change(&mut self, now: Wall, change: &NodeChange, is_locked: bool, reason_len: usize) {
         match change {
             NodeChange::Drain { lasts, reason } => {
                 let since = self.drain.as_ref().map_or(now, |drain| drain.since);
                 let reason = head(reason, reason_len).to_owned();
-                self.drain = Some(Drain { since, until: lasts.map(|it| now + it), reason });
+                self.drain =
+                    Some(Drain { since, until: lasts.map(|it| now + it), reason, is_locked });
             }
             NodeChange::Resume => (self.drain, self.avoided) = (None, None),
             NodeChange::Forget => {}

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::JobName;
 use crate::jobs::job::JobSpec;
+use crate::jobs::teams::Teams;
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
 
@@ -19,15 +20,23 @@ pub enum Scope {
     Label(String),
     /// The job with this name.
     Job(JobName),
+    /// The jobs of this team.
+    Team(String),
 }
 
 impl Scope {
-    /// Returns whether the pause applies to the job.
+    /// Returns whether the pause applies to the job, in a cluster without teams.
     pub fn covers(&self, spec: &JobSpec) -> bool {
+        self.covers_in(&Teams::default(), spec)
+    }
+
+    /// Returns whether the pause applies to the job, in a cluster with these teams.
+    pub fn covers_in(&self, teams: &Teams, spec: &JobSpec) -> bool {
         match self {
             Self::Cluster => true,
             Self::Label(label) => spec.has_label(label),
             Self::Job(name) => spec.name == *name,
+            Self::Team(team) => teams.owner_of(spec.name.as_str()) == Some(team),
         }
     }
 }

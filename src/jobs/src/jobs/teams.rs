@@ -16,6 +16,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, NodeName};
+use crate::jobs::restrictions::Restrictions;
 use crate::jobs::wildcard::{matches, overlap};
 
 /// The most teams of a cluster.
@@ -286,6 +287,7 @@ pub struct Audience {
     teams: Teams,
     team: Option<String>,
     refuses_jobs: bool,
+    restrictions: Option<Arc<Restrictions>>,
 }
 
 impl Audience {
@@ -295,7 +297,25 @@ impl Audience {
         let has_it = |team: &Team| team.nodes.iter().any(|it| matches(it, node.as_str()));
         let by_name = || teams.iter().find(|(_, team)| has_it(team)).map(|(name, _)| name);
         let team = by_token.or_else(by_name).map(str::to_owned);
-        Self { teams: teams.clone(), team, refuses_jobs: !runs_jobs }
+        Self { teams: teams.clone(), team, refuses_jobs: !runs_jobs, restrictions: None }
+    }
+
+    /// Returns the audience of a node that has reported what it refuses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn restricted(self, restrictions: Option<&Arc<Restrictions>>) -> Self {
+        Self { restrictions: restrictions.cloned(), ..self }
+    }
+
+    /// Returns what the node refuses; `None` if its version does not report that.
+    #[doc(hidden)]
+    pub fn restrictions(&self) -> Option<&Arc<Restrictions>> {
+        self.restrictions.as_ref()
+    }
+
+    /// Returns the account of the team of a job, which may be empty.
+    pub(super) fn account_of(&self, job: &JobName) -> Option<&str> {
+        Some(&self.teams.of_job(job)?.1.account)
     }
 
     /// Returns the name of the node's team; `None` for a shared node.

@@ -29,6 +29,7 @@ mod room;
 mod tell;
 mod young;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -46,14 +47,14 @@ pub use self::tell::OutgoingMessage;
 use self::tell::{Flight, Remaining, Retry};
 use super::message::{Message, Order, Progress, Report};
 use super::timing::Schedules;
-use crate::collections::string_map::StringMap;
 use crate::dispatch::agent::lost;
 use crate::id::{ExecutionId, JobName, LogIndex, NodeId, NodeName, Revision, SessionId, Term};
 use crate::jobs::execution::{Marks, Outcome, RunResult, Target, Trigger};
 use crate::jobs::job::{Job, JobSpec};
 pub use crate::jobs::node_tags::fits;
-use crate::jobs::node_tags::{has, split_count};
+use crate::jobs::node_tags::split_count;
 use crate::jobs::nodes::NodeLimits;
+use crate::jobs::placement::{Demand, Host};
 use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
@@ -127,6 +128,16 @@ pub struct NodeView {
     pub audience: Audience,
     /// Its slots, and whether it is drained or avoided, as the state has them.
     pub limits: NodeLimits,
+}
+
+impl Host for &NodeView {
+    fn tags(&self) -> &BTreeMap<String, String> {
+        &self.tags
+    }
+
+    fn audience(&self) -> Cow<'_, Audience> {
+        Cow::Borrowed(&self.audience)
+    }
 }
 
 /// The actions that the leader requests after a look at the state.
@@ -374,28 +385,22 @@ impl Leader {
 
 /// Returns the nodes that can run a job, and how many to choose: all if there is no count.
 fn matching<'a>(spec: &JobSpec, nodes: &'a [NodeView]) -> (Vec<&'a NodeView>, Option<usize>) {
-    with_tags(&spec.tags, nodes.iter().filter(|node| node.audience.takes(&spec.name)))
+    let demand = Demand::of(spec);
+    (available(demand.eligible(nodes).into_iter()), demand.count())
 }
 
-/// Returns those of `nodes` that are there and have these tags, and how many to choose.
-fn with_tags<'a>(
-    tags: &StringMap,
-    nodes: impl Iterator<Item = &'a NodeView>,
-) -> (Vec<&'a NodeView>, Option<usize>) {
-    let wanted: Vec<(&str, &str, Option<usize>)> =
-        tags.iter().map(|(key, value)| split_count(key, value)).collect();
+/// Returns those of `nodes` that get new runs now.
+fn available<'a>(nodes: impl Iterator<Item = &'a NodeView>) -> Vec<&'a NodeView> {
     // A run that is assigned to a stopping node would be lost if the node stays away for a while.
-    let matches = |node: &&NodeView| {
-        let is_there = node.session.is_some() && !node.stopping && !node.limits.is_drained;
-        is_there && wanted.iter().all(|(key, value, _)| has(&node.tags, key, value))
-    };
-    let mut found: Vec<&NodeView> = nodes.filter(matches).collect();
+    let is_there =
+        |node: &&NodeView| node.session.is_some() && !node.stopping && !node.limits.is_drained;
+    let mut found: Vec<&NodeView> = nodes.filter(is_there).collect();
     // If all matching disks are full, the order waits until there is room.
     let has_space = |node: &&NodeView| !node.disk_full;
     if found.iter().any(has_space) {
         found.retain(has_space);
     }
-    (found, wanted.iter().filter_map(|(_, _, count)| *count).min())
+    found
 }
 
 /// Returns why none of `nodes` can run a job.
@@ -449,6 +454,11 @@ fn no_match(spec: &JobSpec, nodes: &[NodeView]) -> String {
     }
     if let Some(node) = nodes.iter().find(|it| it.limits.is_drained && fits(tags, &it.tags)) {
         return format!("no node can start it: {}", Hold::Drained(node.name.clone()));
+    }
+    let demand = Demand::of(spec);
+    let mut there = nodes.iter().copied().filter(|it| it.session.is_some() && demand.matches(it));
+    if let Some((name, why)) = there.find_map(|it| Some((&it.name, demand.check(&it).err()?))) {
+        return format!("no node can start it: {name} refuses it: {why}");
     }
     if tags.is_empty() {
         return "no node answers".to_owned();

@@ -8,6 +8,7 @@
 //! | [`warnings`] | what a plan loses or breaks besides its edits |
 //! | `times` | the future runs of a job |
 //! | [`runs`] | the runs that appear, vanish or move |
+//! | [`placements`] | the jobs that get other nodes or another account |
 //! | [`collisions`] | overlaps, limits, peaks, clock changes and holidays |
 //!
 //! A plan applies its edits to a copy of the state with the code that applies log entries, and
@@ -16,6 +17,7 @@
 pub mod collisions;
 pub mod edits;
 pub mod owners;
+pub mod placements;
 pub mod restore;
 pub mod runs;
 mod times;

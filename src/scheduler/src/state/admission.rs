@@ -25,6 +25,7 @@ use super::State;
 use super::level::Level;
 use super::limits::{ALL_RESULTS_LEN_MAX, Reached};
 use super::node_turns::Turns;
+use super::pauses::Pause;
 pub(crate) use super::reasons::Reason;
 pub use super::reasons::{Hold, QuotaKind, ReasonKind};
 use crate::collections::string_map::StringMap;
@@ -43,6 +44,9 @@ const PLACED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The most executions whose holds are counted, so that a scrape of the metrics stays short.
 const COUNTED_MAX: usize = 100_000;
+
+/// For a deadline, a pause without an end always has this much time left.
+const ENDLESS_PAUSE: Duration = Duration::from_secs(366 * 86_400);
 
 /// The decision about a new run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,11 +118,9 @@ impl<'a> AdmissionView<'a> {
     }
 
     fn admit_by_capacity(&self, spec: &JobSpec) -> Admission {
-        let state = self.state;
-        let others_wait = (state.limits().concerns(spec) && state.others_wait_for_limits(spec))
-            || state.waiting_for_quota(&spec.name) > 0;
+        let others_wait = || self.state.is_room_taken_by_queue(spec, self.now);
         let hold = self.limit(spec, ExecutionId::default()).or_else(|| self.quota(spec));
-        let hold = hold.or(others_wait.then_some(Hold::QueuedBehindOthers));
+        let hold = hold.or_else(|| others_wait().then_some(Hold::QueuedBehindOthers));
         hold.map_or(Admission::Start, Admission::Wait)
     }
 
@@ -205,8 +207,10 @@ impl<'a> AdmissionView<'a> {
     /// Returns the first rule that keeps an execution from getting nodes. `job` is its
     /// [job](State::job_of).
     pub(crate) fn rule_hold(&mut self, job: &Job, run: &Execution) -> Option<Hold> {
+        let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
         if run.course.is_forced && self.state.found_before(run).is_none() {
-            return None;
+            let counts = uses_quota && self.state.level() >= Level::FAIR_ORDER;
+            return if counts { self.quota(&job.spec) } else { None };
         }
         if job.spec.is_workflow() && self.state.runs.results_len() > ALL_RESULTS_LEN_MAX {
             return Some(Hold::ResultsFull);
@@ -215,6 +219,9 @@ impl<'a> AdmissionView<'a> {
             && let Some(pause) = self.pause(&job.spec)
         {
             return Some(pause);
+        }
+        if let Some(pause) = self.step_pause(job, run) {
+            return Some(Hold::Paused(pause.clone()));
         }
         if let Some(lost) = self.state.found_before(run) {
             let node = lost.node.as_ref().map(|node| node.name.clone());
@@ -225,7 +232,6 @@ impl<'a> AdmissionView<'a> {
         }
         let hold = self.earlier_run(job, run).or_else(|| self.limit(&job.spec, run.group));
         let hold = hold.or_else(|| self.deadlock(job, run));
-        let uses_quota = !run.is_retry() && run.kind() != ExecutionKind::Approval;
         hold.or_else(|| if uses_quota { self.quota(&job.spec) } else { None })
     }
 
@@ -293,8 +299,10 @@ impl<'a> AdmissionView<'a> {
         if lack.is_some() || self.now < run.ready_at() + PLACED_WITHIN {
             return lack;
         }
-        // The state that a team sees lacks the runs with which others fill a limit.
-        if team.is_some() && !run.is_retry() && state.limits().concerns(spec) {
+        // The last place in a limit can be reserved, and the state that a team sees lacks the runs
+        // with which others fill one.
+        let may_be_taken = |label| team.is_some() || state.limits().room(label) == 1;
+        if !run.is_retry() && state.limits().of(spec).into_keys().any(may_be_taken) {
             return Some(Hold::QueuedBehindOthers);
         }
         placed.is_some().then_some(Hold::NoNode { required: None })
@@ -307,9 +315,22 @@ impl AdmissionView<'_> {
         self.state.pauses().of(spec).cloned().map(Hold::Paused)
     }
 
-    /// A pause does not stop retries, later steps, turns and forced runs.
+    /// Returns the pause of a label that a step has itself. It also holds in a run that has begun.
+    fn step_pause(&self, job: &Job, run: &Execution) -> Option<&Pause> {
+        let owner = self.state.open_execution(run.course.step.as_ref()?.run)?;
+        let is_exempt = run.is_retry() || run.course.in_turn.is_some() || owner.course.is_forced;
+        if is_exempt || self.state.level() < Level::TEAM_PAUSES {
+            return None;
+        }
+        self.state.pauses().of_labels(&job.spec)
+    }
+
+    /// The pause of a job does not stop retries, later steps, turns and forced runs.
     fn pause_on_node(&self, run: &Execution) -> Option<Hold> {
         debug_assert!(run.course.awaits_slots, "{} does not wait on a node", run.id);
+        if let Some(pause) = self.step_pause(&*self.state.job_of(run)?, run) {
+            return Some(Hold::Paused(pause.clone()));
+        }
         let is_in_turn = run.course.in_turn.is_some();
         let run = self.state.run_started_by(run).unwrap_or(run);
         if !run.begins_run() || is_in_turn || run.course.is_forced {
@@ -480,6 +501,7 @@ impl Deadline {
             // A step does not wait in vain while other parts of its run get through.
             let progress = run.course.step.as_ref().and_then(|it| state.workflow_run(it.run));
             let progress = progress.and_then(|it| it.progressed_at);
+            let progress = progress.max(interrupted_until(state, job, run));
             let from = progress.map_or(run.ready_at(), |at| at.max(run.ready_at()));
             return Self { grace, from, is_firm: false };
         }
@@ -503,6 +525,16 @@ impl Deadline {
     pub(crate) fn forbids_start(self, now: Wall) -> bool {
         self.is_firm && now > self.at()
     }
+}
+
+/// Returns until when a pause that began during its run holds a step back. A run that has begun can
+/// finish, so this time does not count toward the deadline.
+fn interrupted_until(state: &State, job: &Job, step: &Execution) -> Option<Wall> {
+    let run = state.open_execution(step.course.step.as_ref()?.run)?;
+    let pause =
+        state.pauses().last_of_labels(&job.spec, run.started_at.unwrap_or(run.ready_at()))?;
+    let end = pause.until.unwrap_or(state.last_stamp() + ENDLESS_PAUSE);
+    (state.level() >= Level::TEAM_PAUSES && !step.is_retry()).then_some(end)
 }
 
 impl State {

@@ -98,6 +98,11 @@ impl Command {
             Self::Access(AccessChange::SetTeam { .. }) => Level::TEAMS,
             Self::Rule(ClusterRule::Secret { .. } | ClusterRule::Notify { .. })
             | Self::Told { .. } => Level::EXECUTORS,
+            Self::Rule(
+                ClusterRule::Pause { scope: Scope::Team(_), .. }
+                | ClusterRule::PauseUntil { scope: Scope::Team(_), .. }
+                | ClusterRule::Resume { scope: Scope::Team(_) },
+            ) => Level::TEAM_PAUSES,
             Self::Rule(ClusterRule::PauseUntil { .. } | ClusterRule::EndPauses { .. }) => {
                 Level::TIMED_PAUSES
             }
@@ -268,11 +273,12 @@ fn audited_rule(rule: &ClusterRule) -> AuditedAs<'_> {
         Scope::Cluster => "the whole cluster".to_owned(),
         Scope::Job(_) => String::new(),
         Scope::Label(label) => format!("label {label}"),
+        Scope::Team(team) => format!("team {team}"),
     };
     fn job(scope: &Scope) -> Option<&JobName> {
         match scope {
             Scope::Job(name) => Some(name),
-            Scope::Cluster | Scope::Label(_) => None,
+            Scope::Cluster | Scope::Label(_) | Scope::Team(_) => None,
         }
     }
     let (act, job, note) = match rule {

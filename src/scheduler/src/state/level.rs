@@ -158,6 +158,25 @@ impl Level {
     /// The first level at which problems can be acknowledged, and have the line with the error.
     pub const ACKNOWLEDGEMENTS: Self = Self(9);
 
+    /// The first level at which teams take turns at each shared node, and at which a new run waits
+    /// behind others only if they need all the room in its limit or quota. A forced run that has
+    /// waited keeps to the quotas.
+    pub(crate) const FAIR_ORDER: Self = Self(10);
+
+    /// The first level at which quotas of jobs and `shared_with` judge the result of a change, at
+    /// which a rename keeps a job confined, and at which an undo reaches children in other teams.
+    pub(crate) const WHOLE_CHANGES: Self = Self(10);
+
+    /// The first level at which the cluster remembers what a node refuses, and at which a shared
+    /// node can be avoided for single teams.
+    #[doc(hidden)]
+    pub const NODE_RESTRICTIONS: Self = Self(10);
+
+    /// The first level with pauses of teams, at which the pause of a label holds steps back, and at
+    /// which a team cannot end the pauses and drains that a role for all jobs has set.
+    #[doc(hidden)]
+    pub const TEAM_PAUSES: Self = Self(10);
+
     /// The first level at which a pause by label, a calendar and the default time zone reach the
     /// jobs of a large cluster in steps.
     pub(crate) const PASSES: Self = Self(9);

@@ -68,6 +68,7 @@ pub use self::cluster_state::{LOST_COUNT_MAX, NodeRecord, State};
 pub(crate) use self::flows::joins;
 pub use self::invariants::BrokenInvariant;
 pub use self::queries::role_jobs::RoleJobs;
+pub(crate) use self::queries::teams::returns_child;
 pub use self::queries::{
     acknowledgements, notifications, permissions, placement_order, quotas, secrets, transactions,
     workflows,

@@ -23,7 +23,7 @@ pub enum Hold {
     Backoff { until: Wall },
     /// A person has to decide, `until` the step times out.
     Approval { until: Wall },
-    /// The job, one of its labels or the cluster is paused.
+    /// The job, one of its labels, its team or the cluster is paused.
     Paused(Pause),
     /// The concurrency policy lets another run of the job go first.
     EarlierRun { policy: Concurrency, execution: ExecutionId },
@@ -240,10 +240,11 @@ impl ReasonKind {
     ];
 
     /// The form of each text. The first match counts, so those with words of users come first.
-    const FORMS: [(&str, Self); 21] = [
+    const FORMS: [(&str, Self); 22] = [
         ("the cluster was paused at *", Self::Paused),
         ("jobs with the label * were paused at *", Self::Paused),
         ("the job was paused at *", Self::Paused),
+        ("the team * was paused at *", Self::Paused),
         ("the limit of * is reached", Self::Limit),
         ("the backoff before its retry ends at *", Self::Backoff),
         ("it needs an approval by *", Self::Approval),

@@ -58,7 +58,7 @@ pub fn pause(value: &Value) -> Option<ClusterRule> {
     let scope = match (text(value, "job"), text(value, "label")) {
         (Some(job), _) => Scope::Job(JobName::new(&job).ok()?),
         (None, Some(label)) => Scope::Label(label),
-        (None, None) => Scope::Cluster,
+        (None, None) => text(value, "team").map_or(Scope::Cluster, Scope::Team),
     };
     let (reason, allows_edits) =
         (text(value, "reason").unwrap_or_default(), value["edits"] == true);

@@ -36,7 +36,8 @@ impl Metrics {
         );
         let drained = members.iter().filter(|it| it.work.drain.is_some()).count();
         self.all("cronclave.nodes_drained", "Nodes that are drained", drained);
-        let avoided = alive.filter(|it| it.work.avoided.is_some()).count();
+        let avoided =
+            alive.flat_map(|it| &it.work.avoided).filter(|it| it.teams.is_empty()).count();
         self.all("cronclave.nodes_avoided", "Nodes on which jobs fail to start", avoided);
     }
 }

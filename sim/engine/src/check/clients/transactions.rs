@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_core::dispatch::explain::next_after;
-use cronclave_core::dispatch::plan::edits::Plan;
+use cronclave_core::dispatch::plan::edits::{Plan, with_timings};
 use cronclave_core::dispatch::plan::restore::{Backup, SavedJob, ended_pause};
 use cronclave_core::dispatch::plan::undo::{Changes, Past};
 use cronclave_core::history::audit_entry::{AuditEntry, Author};
@@ -34,9 +34,9 @@ use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Counts, Stamped};
 use cronclave_core::state::command_result::{Applied, Reject};
 use cronclave_core::state::level::Level;
+use cronclave_core::state::parts::Part;
 
 use super::linearizability::token;
-use crate::check::KnownFailure;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::observations::{Answer, OpId};
 use crate::check::violations::{Count, Judge, Verdict};
@@ -115,6 +115,7 @@ impl Transactions {
         let AppliedEntry { index, state, .. } = *applied;
         if let Some(by) = entry.by.as_ref().filter(|by| by.credential.is_some()) {
             self.check_role(judge, (before, applied), by);
+            self.check_undo_by_owner(judge, (before, applied), by);
         }
         let Command::Transaction(_) = &entry.command else {
             let since = |last: &State| state.last_stamp().saturating_since(last.last_stamp());
@@ -140,7 +141,12 @@ impl Transactions {
         let has_token = entry.by.as_ref().is_some_and(|by| by.credential.is_some());
         let is_saved = |wanted: &Item| {
             let saved = state.item(&wanted.definition);
-            saved == *wanted || (has_token && wanted.job().map(confined) == Some(saved))
+            // The teams at the moment of a rename decide whether it confines its job.
+            let is_renamed =
+                sent.edits.iter().any(|it| it.renames().is_some() && it.after == *wanted);
+            saved == *wanted
+                || (is_renamed && saved.job().map(confined) == wanted.job().map(confined))
+                || (has_token && wanted.job().map(confined) == Some(saved))
         };
         let missing = wanted_by(&sent.edits).find(|it| !is_saved(it));
         let earlier = sent.saved_by.replace(index);
@@ -178,18 +184,23 @@ impl Transactions {
         let spec_of =
             |job: &JobName| before.job(job).or(applied.state.job(job)).map(|job| &job.spec);
         let changed = differences(before, applied.state);
-        let forbidden = changed.iter().find(|Edit { before: old, after: new, .. }| {
+        let forbidden = changed.iter().find(|edit @ Edit { before: old, after: new, .. }| {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
             let is_toggle = old.job().map(enabled) == new.job().map(enabled);
             !if let Definition::Job(..) = new.definition {
                 let rank = if is_toggle { Rank::Operator } else { Rank::Editor };
-                // A job follows the rename or the loss of its parent, whoever owns it.
+                // A job follows the rename, the loss and the return of its parent, whoever owns it.
                 let is_lost =
                     |it: &&JobName| new.job().is_some_and(|new| !new.rules().parents.contains(it));
                 let mut lost =
                     old.job().into_iter().flat_map(|it| &it.rules().parents).filter(is_lost);
+                let mut parents = new.job().into_iter().flat_map(|it| &it.rules().parents);
                 lost.any(|it| may(Rank::Editor, spec_of(it)))
+                    || (is_reattached(edit) && parents.any(|it| may(Rank::Editor, spec_of(it))))
                     || old.job().into_iter().chain(new.job()).all(|spec| may(rank, Some(spec)))
+            } else if let Definition::Pause(Scope::Team(team), _) = &new.definition {
+                may(Rank::Operator, None)
+                    || role.as_ref().and_then(|it| it.rank_in(team)) >= Some(Rank::Operator)
             } else if let Definition::Pause(scope, _) = &new.definition {
                 may(Rank::Operator, if let Scope::Job(job) = scope { spec_of(job) } else { None })
             } else {
@@ -262,18 +273,8 @@ impl Transactions {
     }
 
     fn check_undo(&mut self, judge: &mut Judge, (before, applied): (&State, &AppliedEntry<'_>)) {
-        let (AppliedEntry { index, state, changes, .. }, admin) =
-            (*applied, Role::whole(Rank::Admin));
-        let audited = changes.iter().rev().filter_map(|change| {
-            let Change::Did(entry) = change else { return None };
-            Some(Arc::clone(entry))
-        });
-        let audited: Vec<Arc<AuditEntry>> = audited.collect();
-        let (mut past, mut pages) =
-            (Past::new(state, &admin, Changes::One(index)), audited.chunks(2));
-        while past.next_page().is_some()
-            && past.read(pages.next().unwrap_or_default().to_vec()).is_ok()
-        {}
+        let (AppliedEntry { index, state, .. }, admin) = (*applied, Role::whole(Rank::Admin));
+        let past = past_of(applied, &admin);
         let mut plan = Plan::empty(state, state.last_stamp());
         let undo = past.undo(&mut plan);
         let is_planned = plan.save(undo.wanted, &admin).is_ok();
@@ -285,10 +286,55 @@ impl Transactions {
         left.retain(|edit| !undo.kept.iter().any(|(key, _)| *key == edit.after.key()));
         left.retain(|edit| ended_pause(&edit.before.definition, plan.now).is_none());
 
-        let known = (is_planned && left.iter().all(is_detached))
-            .then_some(KnownFailure::UndoLeavesOtherTeamBroken);
-        self.undo.check_known(judge, is_planned && left.is_empty(), known, || {
+        // Like any change, it is refused if it deletes a job whose steps are running.
+        let is_active = |(key, _): &(Key, String)| {
+            let mut steps = state.open().filter(|it| it.course.step.is_some());
+            steps.any(|it| it.job.as_str() == key.name && before.job(&it.job).is_none())
+        };
+        // Below level 10, it may detach children, and meet a quota halfway.
+        let is_old = state.level() < Level(10)
+            && (left.iter().all(is_detached)
+                || plan.rejected.iter().any(|it| it.1.contains("quota")));
+        let holds = left.is_empty() || plan.rejected.iter().any(is_active) || is_old;
+        self.undo.check(judge, is_planned && holds, || {
             format!("an undo of entry {index} leaves {left:?}, and is refused {:?}", plan.rejected)
+        });
+    }
+
+    /// If a change has taken parents from the jobs of others, an undo by its author returns them.
+    fn check_undo_by_owner(
+        &mut self,
+        judge: &mut Judge,
+        (before, applied): (&State, &AppliedEntry<'_>),
+        by: &Arc<Author>,
+    ) {
+        let (AppliedEntry { index, state, .. }, stamp) = (*applied, applied.state.last_stamp());
+        let Ok(role) = state.role_of(by, stamp) else { return };
+        let is_foreign = |it: &Edit| it.before.job().is_some_and(|it| !role.covers(it));
+        let detaches =
+            || differences(before, state).iter().any(|it| is_foreign(it) && is_detached(it));
+        let has_records = applied.created().any(|it| it.trigger == Trigger::Parent);
+        if state.level() < Level(10) || !has_records || !detaches() {
+            return;
+        }
+        let (past, mut plan) =
+            (past_of(applied, &role), Plan::empty(&state.for_plans_of(&role), stamp));
+        let wanted = past.undo(&mut plan).wanted;
+        if plan.save(wanted, &role).is_err()
+            || !plan.rejected.is_empty()
+            || plan.forbidden(&role).next().is_some()
+        {
+            return;
+        }
+        past.return_foreign_children(&mut plan);
+        let edits = with_timings(state, &plan.edits, stamp).unwrap_or_default();
+        let (command, by) = (Command::Transaction(Part::new(0, 1, edits)), Some(Arc::clone(by)));
+        let mut after = state.clone();
+        let (answer, _) =
+            after.apply(LogIndex(index.0 + 1), &Stamped { stamp, id: None, command, by });
+        let left = differences(before, &after).into_iter().find(is_foreign);
+        self.undo.check(judge, left.is_none(), || {
+            format!("an undo of entry {index} by its author gets {answer:?}, and leaves {left:?}")
         });
     }
 
@@ -308,9 +354,9 @@ impl Transactions {
         let is_over = state.teams().iter().any(|(name, team)| {
             team.quotas.jobs.is_some_and(|most| state.usage(name, now).jobs > most)
         });
-        let known = is_over.then_some(KnownFailure::RestoreDropsJobsOverQuota);
+        let is_old = is_over && state.level() < Level(10);
         self.restore
-            .check_known(judge, is_whole, known, || format!("a restore leaves out {left_out:?}"));
+            .check(judge, is_whole || is_old, || format!("a restore leaves out {left_out:?}"));
         let (Ok(restore), true) = (restore, is_whole) else { return };
         for job in state.jobs() {
             let [old, new] = [state, &restore.plan.after].map(|state| {
@@ -370,6 +416,21 @@ impl RunsSoFar {
     }
 }
 
+/// Reads what an entry has added to the audit log, in small pages.
+fn past_of(applied: &AppliedEntry<'_>, role: &Role) -> Past {
+    let audited = applied.changes.iter().rev().filter_map(|change| {
+        let Change::Did(entry) = change else { return None };
+        Some(Arc::clone(entry))
+    });
+    let audited: Vec<Arc<AuditEntry>> = audited.collect();
+    let mut pages = audited.chunks(2);
+    let mut past = Past::new(applied.state, role, Changes::One(applied.index));
+    while past.next_page().is_some() && past.read(pages.next().unwrap_or_default().to_vec()).is_ok()
+    {
+    }
+    past
+}
+
 /// Returns a backup of the jobs and settings that `has` accepts.
 pub(crate) fn backup_of(state: &State, has: impl Fn(&Key) -> bool) -> Backup {
     let mut backup = Backup::default();
@@ -409,6 +470,12 @@ pub(super) fn is_detached(edit: &Edit) -> bool {
     })
 }
 
+/// Returns whether a disabled job has got a parent back, and runs what it ran before.
+pub(crate) fn is_reattached(Edit { before, after, .. }: &Edit) -> bool {
+    let [old, new] = [before, after].map(|it| it.job().map(|it| (&it.executor_config, &it.tags)));
+    old == new && is_detached(&Edit::new(after.clone(), before.clone()))
+}
+
 /// Returns whether a role, secret or notification rule has the exact name of a job.
 fn names(setting: &Item, job: &JobName) -> bool {
     let has = |patterns: &[String]| patterns.iter().any(|it| it == job.as_str());
@@ -419,10 +486,7 @@ fn names(setting: &Item, job: &JobName) -> bool {
 
 /// Returns a job with the option `confined`.
 fn confined(spec: &Arc<JobSpec>) -> Item {
-    let (mut spec, mut rules) = (JobSpec::clone(spec), spec.rules().clone());
-    rules.confined = true;
-    spec.set_rules(rules);
-    Arc::new(spec).into()
+    Arc::new(spec.confined()).into()
 }
 
 /// Returns the jobs and settings as these edits leave them.

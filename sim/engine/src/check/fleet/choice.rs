@@ -9,6 +9,7 @@ use cronclave_core::jobs::node_tags::fits;
 use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::state::State;
 
+use super::failures::is_avoided;
 use super::{Entry, Fleet, free, is_for_one_node, is_on, slots_at, suits};
 use crate::check::violations::Judge;
 
@@ -79,7 +80,7 @@ fn advantage(
 ) -> Option<&'static str> {
     let merits = |node: &KnownNode| {
         [
-            (node.avoided.is_none(), "is not avoided"),
+            (!is_avoided(state, node, &job.spec.name), "is not avoided"),
             (last == Some(&node.profile.name), "had its last success"),
             (fits(&job.spec.rules().prefer, &node.profile.tags), "has the preferred tags"),
             (node.profile.max_runs.is_none(), "has no limit"),

@@ -1,16 +1,20 @@
 //! A job is paused after as many failures in a row as it asks for, and not before. A node is
-//! avoided if three jobs in a row fail to start on it, and not for other failures.
+//! avoided if three jobs in a row fail to start on it, and not for other failures. The jobs of one
+//! team do not get a shared node avoided for others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cronclave_core::history::change::Change;
 use cronclave_core::id::{JobName, NodeName};
 use cronclave_core::jobs::execution::{Execution, Outcome};
+use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Mono;
 
 use super::{Entry, Fleet, NO_PROGRAM, NOTICED_MAX, is_for_one_node};
+use crate::check::model::teams::{owner, owner_of_node};
 use crate::check::violations::Judge;
 
 /// The number of different jobs that show a node to be broken.
@@ -19,6 +23,8 @@ const JOBS: usize = 3;
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     streaks: BTreeMap<JobName, Streak>,
+    /// The teams that have had executions on each node; `None` for no team, or a changed one.
+    users: BTreeMap<NodeName, BTreeSet<Option<String>>>,
     /// The jobs that have failed to start on each node in a row, and when they became enough.
     pub(super) failed_starts: BTreeMap<NodeName, (BTreeSet<JobName>, Mono)>,
 }
@@ -77,6 +83,15 @@ impl Fleet {
 
     fn count_failed_starts(&mut self, judge: &mut Judge, entry: &Entry<'_>) {
         let (before, state) = (entry.before, entry.applied.state);
+        for (record, node) in entry.started.iter().filter_map(|it| Some((it, it.node.as_ref()?))) {
+            let team = owner(state.teams(), record.job.as_str()).map(str::to_owned);
+            self.failures.users.entry(node.name.clone()).or_default().insert(team);
+        }
+        if before.teams() != state.teams()
+            || entry.applied.changes.iter().any(|it| matches!(it, Change::Rename { .. }))
+        {
+            self.failures.users.values_mut().for_each(|users| users.extend([None]));
+        }
         let failed = &mut self.failures.failed_starts;
         for record in entry.ended.iter().filter(|_| self.calm.is_some()) {
             let Some(node) = &record.node else { continue };
@@ -85,6 +100,9 @@ impl Fleet {
                 continue;
             }
             let (jobs, since) = failed.entry(node.name.clone()).or_default();
+            // It takes more jobs if some of them have the same team, and others do not.
+            let team = |job: &JobName| owner(state.teams(), job.as_str());
+            jobs.retain(|it| team(it) == team(&record.job));
             if jobs.len() < JOBS && jobs.insert(record.job.clone()) {
                 *since = judge.at;
             }
@@ -93,6 +111,22 @@ impl Fleet {
             let (name, Some(avoided)) = (&node.profile.name, &node.avoided) else { continue };
             failed.remove(name);
             if before.known_node(name).is_some_and(|earlier| earlier.avoided.is_none()) {
+                let users = self
+                    .failures
+                    .users
+                    .get(name)
+                    .filter(|it| !it.contains(&None) && it.len() < JOBS);
+                let is_shared = owner_of_node(state.teams(), name.as_str()).is_none()
+                    && state.level() >= Level(10);
+                self.count.check(
+                    judge,
+                    !(is_shared && avoided.teams.is_empty() && users.is_some()),
+                    || {
+                        format!(
+                            "{name} is avoided for everybody, though only {users:?} have used it"
+                        )
+                    },
+                );
                 let has_cause = avoided.reason == NO_PROGRAM || avoided.reason.contains("max-runs");
                 self.count.check(judge, has_cause, || {
                     format!("{name} is avoided, though jobs start on it: {}", avoided.reason)
@@ -110,6 +144,12 @@ impl Fleet {
             });
         }
     }
+}
+
+/// Returns whether other nodes come first for a job.
+pub(super) fn is_avoided(state: &State, node: &KnownNode, job: &JobName) -> bool {
+    let team = owner(state.teams(), job.as_str()).unwrap_or_default();
+    node.avoided.as_ref().is_some_and(|it| it.teams.is_empty() || it.teams.contains(team))
 }
 
 fn is_paused(state: &State, job: &JobName) -> bool {

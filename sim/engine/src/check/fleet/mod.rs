@@ -28,7 +28,7 @@ use cronclave_core::time::{Mono, Wall};
 
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::state::Model;
-use crate::check::model::teams::is_for;
+use crate::check::model::teams::{is_for, refuses};
 use crate::check::violations::{Count, Judge, Verdict};
 
 /// Why a job does not start on a machine with the fault `fail-exec`.
@@ -257,8 +257,13 @@ fn is_for_one_node(job: &Job) -> bool {
 
 /// Returns whether a node could run a job if it were empty.
 fn suits(state: &State, node: &KnownNode, job: &Job) -> bool {
-    fits(&job.spec.tags, &node.profile.tags)
-        && is_for(state.teams(), node.profile.name.as_str(), &job.spec.name)
+    let (teams, name) = (state.teams(), &job.spec.name);
+    let matches = |it: &KnownNode| {
+        fits(&job.spec.tags, &it.profile.tags) && is_for(teams, it.profile.name.as_str(), name)
+    };
+    let all_refuse = || state.known_nodes().all(|it| !matches(it) || refuses(teams, it, name));
+    matches(node)
+        && (!refuses(teams, node, name) || all_refuse())
         && node.drain.is_none()
         && node.profile.max_runs.is_none_or(|max| job.spec.slots() <= max)
 }

@@ -24,10 +24,11 @@ use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::State;
 use cronclave_core::state::command_result::{Applied, Reject};
 
+use super::cluster_rules::is_under;
 use super::executions::ExpectedExecution;
 use super::state::Model;
 use super::steps::EntryContext;
-use super::teams::{is_for, team_of};
+use super::teams::{is_for, refuses, team_of};
 
 /// A leader may have decided by drains and teams that were changed this long ago.
 const OUTDATED_FOR: Duration = Duration::from_secs(3);
@@ -102,7 +103,19 @@ impl Model {
         record.is_some_and(|it| it.node.is_none() && it.started_at.is_none())
             && (self.has_quota(&spec.name)
                 || nodes.any(|it| it.drain.is_some() || it.profile.max_runs.is_some())
-                || (self.rules.is_limited(spec) && !self.knows_queue_of(spec)))
+                || (self.rules.is_limited(spec) && !self.knows_queue_of(spec))
+                || self.is_in_demand(spec))
+    }
+
+    /// Returns whether the runs that wait could fill a limit of this job.
+    fn is_in_demand(&self, spec: &JobSpec) -> bool {
+        let teams = &self.rules.teams;
+        let mut own = self.rules.limits.iter().filter(|(label, _)| is_under(teams, spec, label));
+        own.any(|(label, limit)| {
+            let waiting = self.executions.all_waiting().filter_map(|row| self.spec_of(row));
+            let waiting = waiting.filter(|it| is_under(teams, it, label)).count();
+            limit.runs.len() + waiting >= limit.max as usize
+        })
     }
 
     /// Returns whether a workflow would hold one limit, and need another that workflows hold.
@@ -159,7 +172,7 @@ impl Model {
         };
         let is_settled = |key| self.unsettled.get(&key).is_none_or(|until| *until < self.rules.at);
         has_room
-            && !known.is_some_and(|it| is_shunned(it))
+            && !known.is_some_and(|it| is_shunned(it) || refuses(&self.rules.teams, it, &spec.name))
             && [None, Some(node.clone())].into_iter().all(is_settled)
             && is_for(&self.rules.teams, node.as_str(), &spec.name)
     }

@@ -224,18 +224,20 @@ impl Model {
         for child in self.children_of(&spec.name) {
             let [own, team] = [&spec.name, &child].map(|it| owner(&self.rules.teams, it.as_str()));
             let has = |teams: &[String]| teams.iter().any(|it| Some(it.as_str()) == team);
-            if own != team && has(&shared) && !has(&spec.rules().shared_with) {
+            let is_edited = self.edited.as_ref().is_some_and(|it| it.contains(&child));
+            if !is_edited && own != team && has(&shared) && !has(&spec.rules().shared_with) {
                 self.detach(context, &spec.name, &child);
             }
         }
         true
     }
 
-    /// Returns whether the team of a new job has as many as it may have.
+    /// Returns whether the team of a new job has as many as it may have, and that counts now.
     pub(super) fn is_full_of_jobs(&self, job: &JobName) -> bool {
         team_of(&self.rules.teams, job.as_str()).is_some_and(|(_, team)| {
             let own = self.jobs.keys().filter(|it| team.owns(it.as_str()));
-            team.quotas.jobs.is_some_and(|most| own.count() >= most as usize)
+            self.edited.is_none()
+                && team.quotas.jobs.is_some_and(|most| own.count() >= most as usize)
         })
     }
 

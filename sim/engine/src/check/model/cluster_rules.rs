@@ -98,20 +98,26 @@ pub(crate) fn is_under(teams: &Teams, spec: &JobSpec, label: &str) -> bool {
     has_label(spec, label) && super::teams::reaches(teams, label, &spec.name)
 }
 
-impl Pause {
-    fn covers(&self, spec: &JobSpec) -> bool {
-        match &self.scope {
+impl ClusterRules {
+    /// Returns whether a pause applies to a job.
+    pub(crate) fn covers(&self, scope: &Scope, spec: &JobSpec) -> bool {
+        match scope {
             Scope::Cluster => true,
             Scope::Label(label) => has_label(spec, label),
             Scope::Job(name) => *name == spec.name,
+            Scope::Team(team) => super::teams::owner(&self.teams, spec.name.as_str()) == Some(team),
         }
     }
-}
 
-impl ClusterRules {
+    /// Returns whether a label of a step is paused now.
+    pub(crate) fn holds_step(&self, step: &JobSpec) -> bool {
+        let mut open = self.pauses.iter().filter(|pause| pause.until.is_none());
+        open.any(|pause| matches!(&pause.scope, Scope::Label(it) if has_label(step, it)))
+    }
+
     /// Returns whether the job is paused now.
     pub(crate) fn is_paused(&self, spec: &JobSpec) -> bool {
-        self.pauses.iter().any(|pause| pause.until.is_none() && pause.covers(spec))
+        self.pauses.iter().any(|pause| pause.until.is_none() && self.covers(&pause.scope, spec))
     }
 
     /// Returns whether one pause of this job includes both times, and so all between them.
@@ -119,7 +125,7 @@ impl ClusterRules {
         self.pauses.iter().any(|pause| {
             let end = pause.until.or(pause.planned_end);
             let is_in = pause.from <= first && end.is_none_or(|end| last < end);
-            is_in && pause.covers(spec)
+            is_in && self.covers(&pause.scope, spec)
         })
     }
 
@@ -131,7 +137,7 @@ impl ClusterRules {
             let is_known = |over: Mono| self.at.saturating_since(over) <= UNDER_WAY_MAX;
             let has_just_ended =
                 pause.until.is_some_and(is_recent) || pause.over_at.is_some_and(is_known);
-            pause.from <= first && has_just_ended && pause.covers(spec)
+            pause.from <= first && has_just_ended && self.covers(&pause.scope, spec)
         })
     }
 

@@ -134,8 +134,9 @@ impl Model {
                 }
             }
         }
-        // If a limit applies, no run overtakes those that wait.
-        let has_turn = !self.executions.has_waiting() && !self.rules.is_full(&spec, None);
+        // Below level 10, no run with a limit overtakes any that waits.
+        let is_behind = self.level < Level(10) && self.executions.has_waiting();
+        let has_turn = !is_behind && !self.rules.is_full(&spec, None);
         if self.rules.is_limited(&spec) && !has_turn && self.knows_queue_of(&spec) {
             StartDecision::Waits
         } else {
@@ -166,6 +167,11 @@ impl Model {
     pub(crate) fn blocker_of(&self, row: &ExpectedExecution) -> Option<Blocker> {
         let (job, spec) = self.job_of(row).zip(self.spec_of(row))?;
         if row.attempt == 1 && !row.is_forced && !row.is_step() && self.rules.is_paused(spec) {
+            return Some(Blocker::Paused);
+        }
+        let run = row.copy.as_ref().and_then(|it| self.actual.after.open_execution(it.run()));
+        let may_be_held = row.is_step() && row.attempt == 1 && self.level >= Level(10);
+        if may_be_held && self.rules.holds_step(spec) && run.is_none_or(|it| !it.course.is_forced) {
             return Some(Blocker::Paused);
         }
         let state = &self.actual.after;

@@ -52,6 +52,8 @@ pub(crate) struct Model {
     pub(super) owned: Owned,
     /// The role of the client whose entry is being applied, if it has shown a credential.
     pub(crate) role: Option<Role>,
+    /// During a change from level 10 on: the jobs that it saves or deletes itself.
+    pub(super) edited: Option<BTreeSet<JobName>>,
     /// The last entry as the product has applied it. It is set before the model applies it.
     pub(crate) actual: Arc<Actual>,
     pub(crate) declined: Declined,

@@ -1,6 +1,7 @@
 //! Whose a name or a node is, by `docs/teams.md`.
 
 use cronclave_core::id::JobName;
+use cronclave_core::jobs::nodes::KnownNode;
 use cronclave_core::jobs::teams::{Team, Teams};
 use cronclave_core::jobs::wildcard::matches;
 
@@ -31,4 +32,11 @@ pub(crate) fn is_for(teams: &Teams, node: &str, job: &JobName) -> bool {
         None => team_of(teams, job.as_str()).is_none_or(|(_, team)| !team.account.is_empty()),
         team => team == owner(teams, job.as_str()),
     }
+}
+
+/// Returns whether a node would have to refuse a command: only root can use a team's account.
+pub(crate) fn refuses(teams: &Teams, node: &KnownNode, job: &JobName) -> bool {
+    node.profile.restrictions.as_ref().is_some_and(|it| it.is_unprivileged)
+        && owner(teams, job.as_str()).is_some()
+        && owner_of_node(teams, node.profile.name.as_str()).is_none()
 }

@@ -24,7 +24,8 @@ use super::job::Job;
 use super::job_times::ask_anew;
 use super::state::Model;
 use super::steps::{EntryContext, RuleEffect, Step};
-use super::teams::reaches;
+use super::teams::{owner, reaches};
+use crate::check::clients::transactions::is_reattached;
 
 /// How long staged parts wait for the next one.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60);
@@ -82,14 +83,16 @@ impl Model {
         role.rank >= rank && self.jobs.get(job).is_none_or(|job| role.covers(&job.spec))
     }
 
-    fn may_edit(&self, Edit { before, after, progress }: &Edit) -> bool {
+    fn may_edit(&self, edit @ Edit { before, after, progress }: &Edit) -> bool {
         let Some(role) = self.role.as_ref().filter(|it| !it.is_of_teams()) else { return true };
         if let Definition::Job(name, new) = &after.definition {
             let enabled = |spec: &Arc<JobSpec>| JobSpec { disabled: false, ..JobSpec::clone(spec) };
             let is_toggle = new.is_some() && new.as_ref().map(enabled) == before.job().map(enabled);
             let rank = if is_toggle && progress.is_none() { Rank::Operator } else { Rank::Editor };
             let specs = || before.job().into_iter().chain(new);
-            self.may(role, rank, name) && specs().all(|spec| role.covers(spec))
+            // The checker `roles` judges whose parent a job may get back.
+            (self.may(role, rank, name) && specs().all(|spec| role.covers(spec)))
+                || (role.is_narrow() && is_reattached(edit))
         } else if let Definition::Pause(Scope::Job(job), _) = &after.definition {
             self.may(role, Rank::Operator, job)
         } else {
@@ -118,16 +121,8 @@ impl Model {
             timing.next = timing.next.map(|next| next.max(context.stamp));
         }
         edits.extend(part.edits.iter().cloned());
-        let (mut copy, mut steps) = (self.definitions(), Vec::new());
-        let mut trial = EntryContext { steps: &mut steps, ..*context };
-        let is_accepted = |(edit, timing): &(Edit, Timing)| {
-            copy.has(&edit.before) && copy.may_edit(edit) && copy.edit(&mut trial, edit, *timing)
-        };
-        if !edits.iter().all(is_accepted) {
+        if !self.change(context, &edits, |it, edit| it.has(&edit.before) && it.may_edit(edit)) {
             return false;
-        }
-        for (edit, timing) in &edits {
-            self.edit(context, edit, *timing);
         }
         let catch_up =
             edits.iter().filter(|(it, _)| it.progress.as_ref().is_some_and(|it| it.catches_up));
@@ -141,17 +136,51 @@ impl Model {
         true
     }
 
-    /// Applies a batch if a copy of the definitions accepts each of its edits.
+    /// Applies a batch, whose conditions are about the state before it.
     pub(super) fn batch(
         &mut self,
         context: &mut EntryContext<'_>,
         edits: &[(Edit, Timing)],
     ) -> bool {
+        edits.iter().all(|(edit, _)| self.has(&edit.before))
+            && self.change(context, edits, |_, _| true)
+    }
+
+    /// Makes all edits if a copy of the definitions accepts each of them, and their result.
+    fn change(
+        &mut self,
+        context: &mut EntryContext<'_>,
+        edits: &[(Edit, Timing)],
+        allows: impl Fn(&mut Self, &Edit) -> bool,
+    ) -> bool {
         let (mut copy, mut steps) = (self.definitions(), Vec::new());
         let mut trial = EntryContext { steps: &mut steps, ..*context };
-        edits.iter().all(|(edit, _)| self.has(&edit.before))
-            && edits.iter().all(|(edit, timing)| copy.edit(&mut trial, edit, *timing))
-            && edits.iter().all(|(edit, timing)| self.edit(context, edit, *timing))
+        let plain = edits.iter().filter(|(it, _)| it.renames().is_none());
+        let jobs = plain.filter_map(|(it, _)| Some(it.before.job()?.name.clone()));
+        copy.edited = (self.level >= Level(10)).then(|| jobs.collect());
+        if !edits
+            .iter()
+            .all(|(it, timing)| allows(&mut copy, it) && copy.edit(&mut trial, it, *timing))
+            || (copy.edited.is_some() && copy.outgrows_quota(self))
+        {
+            return false;
+        }
+        self.edited = copy.edited;
+        for (edit, timing) in edits {
+            self.edit(context, edit, *timing);
+        }
+        self.edited = None;
+        true
+    }
+
+    /// Returns whether a team has grown beyond a quota of jobs that it has had `before`.
+    fn outgrows_quota(&self, before: &Self) -> bool {
+        self.rules.teams.iter().any(|(name, team)| {
+            let [had, has] = [before, self]
+                .map(|it| it.jobs.keys().filter(|job| team.owns(job.as_str())).count());
+            let old = before.rules.teams.get(name).and_then(|it| it.quotas.jobs);
+            old == team.quotas.jobs && old.is_some_and(|most| has > had.max(most as usize))
+        })
     }
 
     /// Returns a model that has only the jobs and the settings, and the open executions.
@@ -208,6 +237,11 @@ impl Model {
         };
         if let Some(old) = self.owned.remove(&pause(from).key()) {
             self.owned.insert(pause(to).key(), Item::from(pause(to)).owned_by(old.owner()));
+        }
+        let [had_team, has_team] =
+            [from, to].map(|it| owner(&self.rules.teams, it.as_str()).is_some());
+        if had_team && !has_team && self.level >= Level(10) {
+            job.spec = Arc::new(job.spec.confined());
         }
         (Arc::make_mut(&mut job.spec).name, job.revision) = (to.clone(), Revision(context.index.0));
         context.steps.extend([

@@ -43,7 +43,6 @@ use self::facts::Fact;
 use self::writes::{Promise, has_room};
 use super::applied_entry::AppliedEntry;
 use super::clients::linearizability::token;
-use super::known_failures::KnownFailure;
 use super::model::actual::Actual;
 use super::model::teams;
 use super::nodes::availability::Availability;
@@ -173,10 +172,11 @@ impl Requests {
             kept = kept
                 .or_else(|_| judge_write((write, entry.by.as_deref()), (before, after), answer));
         }
+        // Below level 10, each edit of a change is judged by itself.
+        let is_old = before.level() < Level(10);
         let is_own_conflict =
-            refusal == Some(Reject::Changed) && edits_unshared_child(before, command);
-        let known = is_own_conflict.then_some(KnownFailure::UnsharingConflictsWithOwnEdit);
-        self.count.check_known(judge, kept.is_ok(), known, || {
+            is_old && refusal == Some(Reject::Changed) && edits_unshared_child(before, command);
+        self.count.check(judge, kept.is_ok() || is_own_conflict, || {
             format!("entry {index} breaks a promise: {}", say(kept.as_ref().err()))
         });
         if let (Some(Reject::QuotaOfJobs(_)), Command::Transaction(_)) = (refusal, command) {
@@ -184,14 +184,12 @@ impl Requests {
             let is_over = |team: &Team| {
                 let own =
                     |it: &Item| i64::from(it.job().is_some_and(|it| team.owns(it.name.as_str())));
-                !has_room(before, team, edits().map(|it| own(&it.after) - own(&it.before)).sum())
+                let more: i64 = edits().map(|it| own(&it.after) - own(&it.before)).sum();
+                more > 0 && !has_room(before, team, more)
             };
-            let removes = edits().any(|it| it.before.job().is_some() && it.after.job().is_none());
-            let known = removes.then_some(KnownFailure::QuotaRefusesSmallerSet);
-            self.count.check_known(
+            self.count.check(
                 judge,
-                before.teams().iter().any(|it| is_over(it.1)),
-                known,
+                is_old || before.teams().iter().any(|it| is_over(it.1)),
                 || format!("a quota refuses entry {index}, after which no team would exceed it"),
             );
         }
@@ -250,9 +248,12 @@ fn is_allowed(
     };
     let rank = promise.job.map_or(Some(role.rank), |job| role.rank_for(&job.spec));
     let rank = promise.jobs.iter().map(|job| role.rank_for(&job.spec)).fold(rank, Ord::min);
+    // The checker `teams` knows who has set a pause.
+    let may_be_locked =
+        role.is_of_teams() && promise.pause.is_some_and(|it| state.pauses().get(it).is_some());
     let is_enough = (role.rank == Rank::Admin && !role.is_narrow())
         || (promise.rank == Rank::Editor && !role.is_narrow())
-        || (promise.rank == Rank::Operator && promise.job.is_some());
+        || (promise.rank == Rank::Operator && promise.job.is_some() && !may_be_locked);
     if rank < Some(promise.rank) { Some(false) } else { is_enough.then_some(true) }
 }
 
@@ -333,6 +334,7 @@ fn suits(state: &State, nodes: &Availability, node: &KnownNode, spec: &JobSpec) 
     Wants::of(spec).zip(nodes.profile_of(it.id)).is_some_and(|(wants, node)| wants.fits(node))
         && !(it.has_left || node.drain.is_some() || state.access().expelled.contains_key(&it.name))
         && it.runs_jobs
+        && !teams::refuses(state.teams(), node, &spec.name)
         && teams::is_for(state.teams(), it.name.as_str(), &spec.name)
         && it.max_runs.is_none_or(|max| spec.slots() <= max)
 }

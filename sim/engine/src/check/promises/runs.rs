@@ -19,7 +19,6 @@ use cronclave_core::time::{Mono, Wall};
 
 use super::{ended, suits};
 use crate::check::applied_entry::AppliedEntry;
-use crate::check::known_failures::KnownFailure::{self, *};
 use crate::check::model::absences::ABSENCES;
 use crate::check::model::cluster_rules::STEP_DETAILS;
 use crate::check::nodes::availability::Availability;
@@ -132,8 +131,8 @@ impl Runs {
             let gains = before.job(to).is_none()
                 && is_confined(before, from).zip(is_confined(after.state, to))
                     == Some((true, false));
-            let known = before.teams().of_job(from).map(|_| RenameLiftsConfinement);
-            self.count.check_known(judge, !gains, known, || {
+            let is_old = before.level() < Level(10) && before.teams().of_job(from).is_some();
+            self.count.check(judge, !gains || is_old, || {
                 format!("{from} gets the rights of its node as {to}")
             });
         }
@@ -145,11 +144,11 @@ impl Runs {
 }
 
 impl Case<'_> {
-    fn never(&mut self, is_so: bool, record: &Execution, what: &str, known: Option<KnownFailure>) {
+    fn never(&mut self, is_so: bool, record: &Execution, what: &str) {
         let (Execution { id, job, .. }, index) = (record, self.after.index);
-        self.runs.count.check_known(self.judge, !is_so, known, || {
-            format!("with entry {index}, {id} of {job} {what}")
-        });
+        self.runs
+            .count
+            .check(self.judge, !is_so, || format!("with entry {index}, {id} of {job} {what}"));
     }
 
     /// Returns whether the cluster tells reruns from other runs.
@@ -170,7 +169,7 @@ impl Case<'_> {
     fn on_cancel(&mut self, id: ExecutionId) {
         let Some(record) = self.reachable(id) else { return };
         let is_refused = self.before.cancellable(id).is_none();
-        self.never(is_refused, &record, "still runs, but counts as ended", None);
+        self.never(is_refused, &record, "still runs, but counts as ended");
     }
 
     /// A run for an old time cancels no run for a later one.
@@ -190,12 +189,7 @@ impl Case<'_> {
                 let mut later =
                     before.open_of(job).filter(|it| it.time() > new.time() && !is_cancelled(it));
                 let cancels = later.any(|it| after.find(it.id).is_some_and(|it| is_cancelled(it)));
-                self.never(
-                    cancels && self.has_verdicts(),
-                    new,
-                    "cancels a run for a later time",
-                    None,
-                );
+                self.never(cancels && self.has_verdicts(), new, "cancels a run for a later time");
             }
             if let (Some(earlier), Some(next)) = (earlier, &new.course.workflow) {
                 self.on_rerun(new, &earlier, next);
@@ -216,44 +210,41 @@ impl Case<'_> {
                     && step.parents.len() == 1
                     && !parent.results.is_empty()
                     && next.marks().all(|it| it.step != step.name);
-                self.never(is_stale, run, "keeps a step whose input it replaces", None);
+                self.never(is_stale, run, "keeps a step whose input it replaces");
                 let is_approved = statuses == (Succeeded, Pending) && parent.approval().is_some();
                 self.never(
                     is_approved && is_changed,
                     run,
                     "runs another command than was approved",
-                    None,
                 );
             }
         }
     }
 
     /// Only with `concurrency: allow` does a run begin beside a live process of its job. A pause of
-    /// a label holds back the steps of later runs.
+    /// a label holds back the steps with it.
     fn on_placed(&mut self, record: &Execution) {
         let Some(job) = self.before.job_of(record) else { return };
         let run = self.after.state.open_execution(record.run());
-        let Some(run) = run.filter(|it| !it.course.is_forced) else { return };
-        if record.outcome == Outcome::Waiting || record.attempt > 1 {
+        let is_forced = run.is_none_or(|it| it.course.is_forced);
+        if is_forced || record.outcome == Outcome::Waiting || record.attempt > 1 {
             return;
         }
         if record.course.step.is_some() {
-            let mut pauses =
-                self.before.pauses().open().filter(|it| Some(it.from) < run.started_at);
+            let mut pauses = self.before.pauses().open();
             let is_paused =
                 pauses.any(|it| matches!(&it.scope, Scope::Label(it) if job.spec.has_label(it)));
             return self.never(
-                is_paused,
+                is_paused && self.before.level() >= Level(10),
                 record,
                 "starts while its label is paused",
-                Some(PauseIgnoresStepLabel),
             );
         }
         if job.spec.concurrency != Concurrency::Allow {
             let live = self.runs.live.keys().filter_map(|id| self.reachable(*id));
             let mut own = live.filter(|it| (it.job_created, &it.job) == (job.created, &record.job));
             let other = own.next();
-            self.never(other.is_some(), record, "begins beside a live process of its job", None);
+            self.never(other.is_some(), record, "begins beside a live process of its job");
         }
         if record.node.is_some() && Wants::of(&job.spec).is_some_and(|it| it.most.is_none()) {
             self.on_run_for_all(record, &job.spec);
@@ -290,16 +281,7 @@ impl Case<'_> {
                 self.runs.overtaken.entry((team.to_owned(), served.to_owned())).or_default();
             *times += 1;
             let starves = *times > TURNS_MAX;
-            let mut own =
-                state.waiting().filter(|it| teams.owner_of(it.job.as_str()) == Some(team));
-            let has_limit =
-                own.any(|it| state.job_of(it).is_some_and(|it| state.limits().concerns(&it.spec)));
-            self.never(
-                starves,
-                record,
-                &format!("gets slots again while {team} waits"),
-                has_limit.then_some(TeamStarvesAtLimitAndSlots),
-            );
+            self.never(starves, record, &format!("gets slots again while {team} waits"));
         }
     }
 
@@ -321,7 +303,7 @@ impl Case<'_> {
                 it.profile.has_left || it.gone_since.is_some() || it.drain.is_some()
             })
         });
-        self.never(has_left, record, "waits for a node that has left", None);
+        self.never(has_left, record, "waits for a node that has left");
         let is_crowded = 2 * state.open_count() >= limit(Limit::OpenPerJob, usize::MAX) - 1;
         let own: Vec<_> = own.iter().flat_map(|it| &it.node).collect();
         for node in state.known_nodes().filter(|it| own.iter().all(|on| on.name != it.profile.name))
@@ -337,7 +319,6 @@ impl Case<'_> {
                 is_expected && (!is_away || state.level() >= ABSENCES),
                 record,
                 "leaves out a node without a record",
-                None,
             );
         }
     }
@@ -353,7 +334,6 @@ impl Case<'_> {
             erases && (!is_rerun || self.has_verdicts()),
             record,
             "loses its earlier result",
-            None,
         );
         if let Some(run) = record.course.workflow.as_ref().filter(|_| record.work_start().is_some())
         {
@@ -364,12 +344,12 @@ impl Case<'_> {
                     && good.any(|it| it.results.iter().any(|it| !it.1.is_empty()))
                     && run.results_of(at).is_empty()
             });
-            self.never(loses, record, "loses the results of its good items", None);
+            self.never(loses, record, "loses the results of its good items");
         }
         if record.course.cancelled.is_some() {
             let is_retried =
                 after.created().any(|it| it.attempt > 1 && it.course.after == Some(record.id));
-            self.never(is_retried, record, "is retried after its cancel", None);
+            self.never(is_retried, record, "is retried after its cancel");
         }
         if let Some(step) = &record.course.step {
             if (earlier, record.outcome) == (Some(Outcome::Lost), Outcome::Succeeded) {
@@ -382,7 +362,7 @@ impl Case<'_> {
                     self.runs.ended.range(record.group..).filter(|it| it.1.group == record.group);
                 let is_ignored = part.is_some_and(|it| it.status == StepStatus::Failed)
                     && others.all(|it| it.1.node == record.node);
-                self.never(is_ignored, record, "has succeeded, but its step has failed", None);
+                self.never(is_ignored, record, "has succeeded, but its step has failed");
             } else if record.outcome == Outcome::Missed && before.level() >= STEP_DETAILS {
                 self.on_missed_step(record);
             }
@@ -406,7 +386,6 @@ impl Case<'_> {
                 counts.is_some_and(|(_, new)| new > 0 || self.has_verdicts()),
                 record,
                 "is a backfill, but changes the failures in a row",
-                None,
             );
         } else if record.trigger == Trigger::Parent && record.outcome == Outcome::Skipped {
             let parent = record.course.after.and_then(|it| self.runs.ended.get(&it));
@@ -423,7 +402,7 @@ impl Case<'_> {
                 active.any(|it| it.id == id && it.plan.options.has_children) && !is_cancelled(id)
             }) && before.level() >= Level::RERUNS
                 && record.reason.starts_with("concurrency");
-            self.never(is_dropped, record, "is skipped in a backfill with children", None);
+            self.never(is_dropped, record, "is skipped in a backfill with children");
         }
     }
 
@@ -464,7 +443,6 @@ impl Case<'_> {
             is_early && self.has_verdicts(),
             child,
             "follows a parent's run for an older time",
-            None,
         );
     }
 
@@ -480,12 +458,12 @@ impl Case<'_> {
             && state.workflow_run(record.run()).is_some_and(|it| it.steps.len() > 1)
             && nodes.has_steady_leader(at, self.after.term)
             && required().all(|it| nodes.is_surely_there(at, it.profile.id));
-        self.never(is_stranded, record, "is missed because the node of its run is drained", None);
+        self.never(is_stranded, record, "is missed because the node of its run is drained");
         let holders = holders_for(state, record);
         let is_own = !holders.is_empty()
             && record.reason.contains("limit")
             && holders.iter().all(|it| it.run() == record.run());
-        self.never(is_own, record, "is missed behind its own run", None);
+        self.never(is_own, record, "is missed behind its own run");
         let waits_for_it = |holder: &&Arc<Execution>| {
             let steps = state.waiting().filter(|it| it.run() == holder.id && it.attempt == 1);
             steps
@@ -505,7 +483,6 @@ impl Case<'_> {
             is_cycle && holders.iter().all(|it| was_admitted(it)) && was_admitted(record),
             record,
             "waits for a run that waits for its own",
-            None,
         );
     }
 }

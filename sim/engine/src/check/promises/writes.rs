@@ -57,16 +57,22 @@ pub(super) struct Promise<'a> {
     pub(super) refusals: Vec<(Reject, bool)>,
     /// Whether it may be refused as invalid.
     pub(super) may_be_invalid: bool,
+    /// The pause that it begins or changes.
+    pub(super) pause: Option<&'a Scope>,
     /// What is true when it is acknowledged, and what stays true.
     pub(super) effects: Vec<(&'static str, Effect<'a>)>,
     pub(super) facts: Vec<Fact>,
 }
 
 impl<'a> Promise<'a> {
-    pub(super) fn of(write: &'a Write, state: &'a State, now: Wall) -> Self {
-        let (rank, (job, jobs, refusals, may_be_invalid, effects, facts)) =
+    fn new(state: &'a State, now: Wall) -> Self {
+        let (rank, (job, jobs, refusals, may_be_invalid, pause, effects, facts)) =
             (Rank::Admin, Default::default());
-        let mut it = Self { state, now, rank, job, jobs, refusals, may_be_invalid, effects, facts };
+        Self { state, now, rank, job, jobs, refusals, may_be_invalid, pause, effects, facts }
+    }
+
+    pub(super) fn of(write: &'a Write, state: &'a State, now: Wall) -> Self {
+        let mut it = Self::new(state, now);
         let mut options = RunOptions::default();
         match write {
             // `linearizability`: reads show the job. `run ledger`: it runs at its times.
@@ -508,6 +514,7 @@ impl<'a> Promise<'a> {
 
     fn pause(&mut self, scope: &'a Scope, reason: &str, allows_edits: bool, until: Option<Wall>) {
         self.rank = Rank::Operator;
+        self.pause = Some(scope);
         if let Scope::Job(name) = scope {
             self.on_job(Rank::Operator, name);
         }
@@ -606,7 +613,9 @@ impl<'a> Promise<'a> {
     }
 
     fn is_paused(&self) -> bool {
-        self.job.is_some_and(|job| self.state.pauses().open().any(|it| it.scope.covers(&job.spec)))
+        self.job.is_some_and(|job| {
+            self.state.pauses().open().any(|it| it.scope.covers_in(self.state.teams(), &job.spec))
+        })
     }
 }
 

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use cronclave_core::id::{ExecutionId, JobName, NodeId, Term};
 use cronclave_core::jobs::execution::{Execution, Outcome, Trigger};
-use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::pause_scope::Scope;
 use cronclave_core::state::claim::Plan;
 use cronclave_core::time::Mono;
@@ -25,7 +24,6 @@ use super::targets::{Wants, placed_as};
 use super::workflow_runs::WorkflowRuns;
 use crate::check::applied_entry::AppliedEntry;
 use crate::check::model::actual::Actual;
-use crate::check::model::cluster_rules::has_label;
 use crate::check::model::executions::ExpectedExecution;
 use crate::check::model::state::Model;
 use crate::check::model::steps::{Decision, RuleEffect, Step, Track};
@@ -184,7 +182,7 @@ impl JobRules {
     ) {
         let ended = model.rules.pauses.iter().rfind(|it| it.scope == *scope && it.until.is_some());
         let Some(end) = ended.and_then(|pause| pause.planned_end) else { return };
-        for job in model.jobs.values().filter(|job| covers(scope, &job.spec)) {
+        for job in model.jobs.values().filter(|job| model.rules.covers(scope, &job.spec)) {
             let theirs = applied.state.pauses().at(&job.spec, end);
             let holds = theirs.is_some() == model.rules.were_in_pause(&job.spec, end, end);
             self.check(judge, Rule::Pause, holds, || {
@@ -233,7 +231,7 @@ impl JobRules {
                     });
                 }
             }
-            Step::Decided(decision) => self.on_decision(judge, term, decision),
+            Step::Decided(decision) => self.on_decision(judge, model, term, decision),
             Step::Instant { job, span, outcome, track, .. } => {
                 let Some(job) = model.jobs.get(job) else { return };
                 let has_moved = !matches!(track, Track::Present)
@@ -268,15 +266,17 @@ impl JobRules {
     }
 
     /// A leader knows the pauses that began before its term.
-    fn on_decision(&mut self, judge: &mut Judge, term: Term, decision: &Decision) {
+    fn on_decision(&mut self, judge: &mut Judge, model: &Model, term: Term, decision: &Decision) {
         let is_due = decision.claim.trigger == Trigger::Schedule;
         // Times that were due before the pause are decided during it if the job is changed.
         if !is_due || !decision.was_in_pause || !matches!(decision.claim.plan, Plan::Run(_)) {
             return;
         }
         let spec = &decision.spec;
-        let earlier =
-            self.pauses.iter().find(|(scope, since)| **since < term && covers(scope, spec));
+        let earlier = self
+            .pauses
+            .iter()
+            .find(|(scope, since)| **since < term && model.rules.covers(scope, spec));
         let text = earlier.map(|(scope, since)| {
             let name = &spec.name;
             format!("{name} is claimed in term {term}, but paused ({scope:?}) since term {since}")
@@ -446,12 +446,4 @@ fn rule_of_other(model: &Model, row: &Execution) -> Rule {
         return Rule::Lost;
     }
     rule_for(model, &row.job, row.trigger).unwrap_or(Rule::Queue)
-}
-
-fn covers(scope: &Scope, spec: &JobSpec) -> bool {
-    match scope {
-        Scope::Cluster => true,
-        Scope::Label(label) => has_label(spec, label),
-        Scope::Job(name) => *name == spec.name,
-    }
 }

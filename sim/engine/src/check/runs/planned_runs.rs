@@ -19,6 +19,7 @@ use cronclave_core::jobs::job::{Concurrency, Job};
 use cronclave_core::jobs::late_times::Span;
 use cronclave_core::state::State;
 use cronclave_core::state::command::{Command, Stamped, Timing};
+use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 
 use crate::check::applied_entry::AppliedEntry;
@@ -135,16 +136,25 @@ impl PlannedRuns {
         });
         // An edit changes nothing if a restricted role has only left out `confined`.
         let replaced = old.iter().zip(&new).filter(|(old, new)| old != new).map(|it| it.0.clone());
+        // Below level 10, a batch detaches a child from an unshared parent before it saves it.
+        let is_old = before.level() < Level(10)
+            && edits.iter().any(|(it, _)| {
+                it.before.job().is_some_and(|it| !it.rules().shared_with.is_empty())
+            });
         let is_whole = match old == new {
             true => changes.is_empty(),
-            false => edits.iter().map(|it| &it.0.after).eq(&new) && audited.eq(replaced),
+            false => {
+                edits.iter().map(|it| &it.0.after).eq(&new) && (audited.eq(replaced) || is_old)
+            }
         };
         self.count.check(judge, is_whole, || format!("entry {index} is saved or audited in part"));
         if old == new {
             return;
         }
         let role = model.role.clone().unwrap_or_else(|| Role::whole(Rank::Admin));
-        let plan = Plan::new(before, new, now, &role).ok();
+        let mut plan = Plan::empty(before, now);
+        plan.edits.extend(edits.iter().map(|it| &it.0).filter(|it| it.before == it.after).cloned());
+        let plan = plan.save(new, &role).is_ok().then_some(plan);
         let is_same = plan.as_ref().is_some_and(|plan| plan.after.items().eq(state.items()));
         self.count.check(judge, is_same, || format!("entry {index} does not do what was planned"));
         for runs in plan.iter().flat_map(|plan| compare(plan, now + AHEAD, &Durations::new())) {

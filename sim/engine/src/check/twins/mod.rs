@@ -25,7 +25,6 @@ use cronclave_core::state::level::Level;
 use cronclave_core::time::{Mono, Now, Wall};
 
 use self::trial::{Form, Trial};
-use super::known_failures::KnownFailure;
 
 use super::violations::{Count, Judge, Verdict, say};
 use crate::random::RandomStream;
@@ -139,10 +138,7 @@ impl Twins {
             placed.sort();
             placed
         });
-        let team = |at: usize| state.teams().owner_of(jobs[at].spec.name.as_str());
-        let teams_compete = (1..jobs.len()).any(|at| team(at) != team(0));
-        let known = teams_compete.then_some(KnownFailure::SpareLimitReordersRuns);
-        self.spare_limits.check_known(judge, without == with, known, || {
+        self.spare_limits.check(judge, without == with, || {
             let index = say(state.applied());
             format!("after entry {index}, {without:?} start; with a limit for {label}, {with:?}")
         });
@@ -164,10 +160,9 @@ impl Twins {
         for form in [Form::Workflow, Form::InTeam, Form::SpareLimits] {
             let twin = trial.run(form);
             let first = plain.symmetric_difference(&twin.facts).next();
-            let known = first.and_then(|(at, _)| twin.known.range(..=at).next_back());
             let is_limit = form == Form::SpareLimits;
             let count = if is_limit { &mut self.spare_limits } else { &mut self.same_job };
-            count.check_known(judge, first.is_none(), known.map(|it| *it.1), || {
+            count.check(judge, first.is_none(), || {
                 let [own, its] = [(&plain, &twin.facts), (&twin.facts, &plain)]
                     .map(|(one, other)| Vec::from_iter(one.difference(other).take(2)));
                 format!("only the plain job has {own:?}, and only {form:?} has {its:?}: {trial}")

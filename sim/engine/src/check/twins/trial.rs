@@ -34,7 +34,6 @@ use cronclave_core::time::{TICK, Wall};
 use serde_json::json;
 
 use super::{SPARE, apply, clocks, limit, new_leader, nodes_of};
-use crate::check::known_failures::KnownFailure::{self, *};
 use crate::random::RandomStream;
 use crate::{requests, words};
 
@@ -185,8 +184,6 @@ impl Trial {
 pub(super) struct Bench {
     /// What users have seen, and when: processes, alerts, the job's status, verdicts.
     pub(super) facts: BTreeSet<(Duration, String)>,
-    /// The moments with the circumstances of a known failure, after which facts can differ.
-    pub(super) known: BTreeMap<Duration, KnownFailure>,
     seed: u64,
     now: Duration,
     state: State,
@@ -207,10 +204,6 @@ impl Bench {
             }
         }
         answer
-    }
-
-    fn know(&mut self, failure: KnownFailure, holds: bool) {
-        self.known.extend(holds.then_some((self.now, failure)));
     }
 
     fn reaches(&self, node: NodeId) -> bool {
@@ -362,13 +355,6 @@ impl Bench {
         let status = format!("status {status:?} with {} pauses", self.state.pauses().len());
         if std::mem::replace(&mut self.status, status.clone()) != status {
             self.facts.insert((self.now, status));
-        }
-        let state = self.state.clone();
-        for record in state.open() {
-            let waits = record.attempt == 1 && record.started_at.is_none();
-            let has_slots = state.known_nodes().any(|it| it.profile.max_runs < Some(SPARE));
-            let competes = waits && (has_slots || record.claimed_at > record.due);
-            self.know(SpareLimitReordersRuns, competes && state.limits().max_of("b").is_some());
         }
     }
 

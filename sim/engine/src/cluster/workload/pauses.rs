@@ -69,7 +69,7 @@ impl Sim {
             let since = *self.pauses.seen.entry(scope.clone()).or_insert(now);
             let lasts = match scope {
                 Scope::Cluster => CLUSTER_PAUSE,
-                Scope::Label(_) | Scope::Job(_) => {
+                Scope::Label(_) | Scope::Job(_) | Scope::Team(_) => {
                     PAUSE_MIN + Duration::from_secs(from % PAUSES_DIFFER)
                 }
             };
@@ -87,11 +87,20 @@ impl Sim {
 
 impl Client<'_> {
     pub(super) fn scope(&mut self, job: JobName) -> Scope {
+        if let Some(team) = self.state.teams().owner_of(job.as_str())
+            && self.state.level() >= Level::TEAM_PAUSES
+            && self.happens(20)
+        {
+            return Scope::Team(team.to_owned());
+        }
         if self.happens(60) { Scope::Job(job) } else { Scope::Label(self.selector()) }
     }
 
     pub(super) fn pause_jobs(&mut self, job: JobName) -> Write {
         let (scope, secs) = (self.scope(job), self.draws.number(0..=PAUSES_DIFFER));
+        if self.team.is_some() && self.state.pauses().get(&scope).is_some() && self.happens(50) {
+            return Write::Rule(ClusterRule::Resume { scope });
+        }
         self.pause(scope, Duration::from_secs(secs))
     }
 

@@ -167,6 +167,7 @@ pub(super) fn hello(place: usize) -> Hello {
         dials_out: false,
         disk_stalled: false,
         unreached: Vec::new(),
+        restrictions: None,
     }
 }
 

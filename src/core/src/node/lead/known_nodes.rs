@@ -7,6 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cronclave_jobs::jobs::restrictions::Restrictions;
+
 use super::proposals::Own;
 use super::{Context, Lead};
 use crate::id::NodeName;
@@ -28,8 +30,8 @@ pub(super) struct Proposed {
     /// The number of entries.
     count: usize,
     described: BTreeMap<NodeName, Arc<NodeProfile>>,
-    /// The version of the peers at the last look for new nodes.
-    seen: Option<u64>,
+    /// The version of the peers and the level at the last look for new nodes.
+    seen: Option<(u64, Level)>,
 }
 
 impl Proposed {
@@ -48,7 +50,8 @@ impl Lead {
         let (state, peers) = (context.state, context.peers);
         let leading = self.leading.as_mut().filter(|_| state.level() >= Level::FLEET);
         let Some(proposed) = leading.map(|leading| &mut leading.node_news) else { return };
-        if proposed.seen.replace(peers.version()) == Some(peers.version()) {
+        let version = (peers.version(), state.level());
+        if proposed.seen.replace(version) == Some(version) {
             return;
         }
         let linked = peers.linked().map(|(_, peer)| (&peer.hello, peer.team.as_deref()));
@@ -56,11 +59,16 @@ impl Lead {
         for (hello, team) in std::iter::once((peers.me(), None)).chain(linked) {
             let known = state.known_node(&hello.name).filter(|it| it.gone_since.is_none());
             let known = proposed.described.get(&hello.name).or(known.map(|it| &it.profile));
+            let restrictions = restrictions_of(hello, state.level());
             if hello.cluster == peers.me().cluster
                 && state.has_place_for(&hello.name)
-                && known.is_none_or(|known| !describes(known, hello, team))
+                && known.is_none_or(|known| {
+                    !describes(known, hello, team) || known.restrictions.as_ref() != restrictions
+                })
             {
-                let profile = Arc::new(profile(hello, team));
+                let mut profile = profile(hello, team);
+                profile.restrictions = restrictions.cloned();
+                let profile = Arc::new(profile);
                 proposed.described.insert(hello.name.clone(), Arc::clone(&profile));
                 described.push(profile);
             }
@@ -138,6 +146,12 @@ impl Lead {
 fn has_short_texts(hello: &Hello) -> bool {
     let tags = hello.tags.iter().map(|(key, value)| key.len() + value.len() + 2).sum::<usize>();
     tags + hello.gossip_addr.len() + hello.peer_addr.len() <= TEXTS_LEN_MAX
+}
+
+/// Returns the restrictions of a node that the cluster remembers. Older servers would drop them.
+fn restrictions_of(hello: &Hello, level: Level) -> Option<&Arc<Restrictions>> {
+    let all = hello.restrictions.as_ref();
+    all.filter(|it| level >= Level::NODE_RESTRICTIONS && it.text_len() <= TEXTS_LEN_MAX)
 }
 
 fn profile(hello: &Hello, team: Option<&str>) -> NodeProfile {

@@ -13,7 +13,6 @@ use crate::dispatch::leader::NodeView;
 use crate::dispatch::message::{Message as Dispatch, Progress, Report};
 use crate::id::{ExecutionId, NodeId, SessionId};
 use crate::jobs::execution::Outcome;
-use crate::jobs::nodes::NodeNews;
 use crate::jobs::teams::Teams;
 use crate::node::ailment::Ailment;
 use crate::node::io::{Event, Output};
@@ -233,9 +232,7 @@ impl Lead {
         let avoided = leader.watch_start(context.state, &report, &nodes);
         let command = leader.on_report(report);
         // First, so that the retry of this execution does not go to the same node.
-        if let Some(node) = avoided.filter(|_| context.state.level() >= Level::FLEET) {
-            let mut news = NodeNews::default();
-            news.avoided.push(node);
+        if let Some(news) = avoided.filter(|_| context.state.level() >= Level::FLEET) {
             self.propose_news(wall, news);
         }
         if let Some(command) = command {

@@ -60,6 +60,10 @@ impl Peers {
             if let Some(node) = state.known_node(&member.name) {
                 (member.work.drain, member.work.avoided) =
                     (node.drain.clone(), node.avoided.clone());
+                if let Some(it) = member.work.avoided.as_mut().filter(|it| !it.teams.is_empty()) {
+                    let teams = Vec::from_iter(it.teams.iter().map(String::as_str)).join(", ");
+                    it.reason = format!("only for jobs of {teams}: {}", it.reason);
+                }
                 member.work.gone_since =
                     node.gone_since.filter(|_| member.status != MemberStatus::Alive);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cronclave_jobs::jobs::restrictions::Restrictions;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::frame::Lane;
@@ -345,11 +346,16 @@ pub struct Hello {
     /// The voters that answer the leader, but from which this server hears nothing.
     #[serde(default)]
     pub unreached: Vec<NodeId>,
+    /// What it refuses to run.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub restrictions: Option<Arc<Restrictions>>,
 }
 
 impl Hello {
     /// Returns whose jobs the node runs. `team` is the one that its certificate names.
     pub(crate) fn audience(&self, teams: &Teams, team: Option<&str>) -> Audience {
         Audience::new(teams, &self.name, team, !self.refuses_jobs)
+            .restricted(self.restrictions.as_ref())
     }
 }

@@ -657,6 +657,7 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         dials_out: false,
         disk_stalled: false,
         unreached: Vec::new(),
+        restrictions: None,
     }
 }
 

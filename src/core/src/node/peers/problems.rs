@@ -543,8 +543,10 @@ impl Found {
             );
         }
         let avoided = members.iter().filter(|member| member.takes_runs());
-        let avoided: Vec<_> =
-            avoided.filter_map(|it| Some((&it.name, it.work.avoided.as_ref()?))).collect();
+        let avoided: Vec<_> = avoided
+            .filter_map(|it| Some((&it.name, it.work.avoided.as_ref()?)))
+            .filter(|(_, it)| it.teams.is_empty())
+            .collect();
         if let [(first, avoidance), ..] = avoided.as_slice() {
             let all: Vec<&NodeName> = avoided.iter().map(|(name, _)| *name).collect();
             let (all, reason) = (are(&all), &avoidance.reason);

@@ -1,28 +1,32 @@
 //! Finds nodes on which different jobs fail to start, one after the other.
 //!
 //! Such a node has a broken mount or no memory, for example. One job that cannot start says nothing
-//! about its node. A new leader counts from zero.
+//! about its node. Neither do the jobs of one team on a shared node, which may all have the same
+//! mistake: they count once, and get it avoided for that team. A new leader counts from zero.
+
+use std::collections::BTreeSet;
 
 use super::{Leader, NodeView};
 use crate::dispatch::agent::NODE_STOPPED;
 use crate::dispatch::message::{Progress, Report};
-use crate::id::NodeName;
+use crate::id::JobName;
 use crate::jobs::execution::Outcome;
+use crate::jobs::nodes::NodeNews;
 use crate::state::State;
+use crate::state::level::Level;
 
 /// The number of different jobs that have to fail to start.
 const JOBS: usize = 3;
 
 impl Leader {
-    /// Looks at a report before it is proposed. Returns the node and the last reason if that node
-    /// has to be avoided from now on.
+    /// Looks at a report before it is proposed. Returns news if its node is avoided from now on.
     #[doc(hidden)]
     pub fn watch_start(
         &mut self,
         state: &State,
         report: &Report,
         nodes: &[NodeView],
-    ) -> Option<(NodeName, String)> {
+    ) -> Option<NodeNews> {
         let record = state.open_execution(report.execution)?;
         let node = record.node.as_ref().filter(|_| record.outcome == Outcome::Claimed)?;
         let result = match &report.progress {
@@ -34,8 +38,8 @@ impl Leader {
             }
         };
         // Only in the session of the order would the report of a start have come first.
-        let session = nodes.iter().find(|it| it.id == node.id)?.session;
-        if self.sent.get(&record.id).map(|(to, _)| *to) != session
+        let view = nodes.iter().find(|it| it.id == node.id)?;
+        if self.sent.get(&record.id).map(|(to, _)| *to) != view.session
             || self.reporting.contains(&(record.id, false))
             || self.absences.is_withdrawn(record.id)
             || result.exit_code.is_some()
@@ -46,10 +50,21 @@ impl Leader {
         }
         let jobs = self.failed_starts.entry(node.id).or_default();
         jobs.insert(record.job.clone());
-        if jobs.len() < JOBS {
-            return None;
+        let is_shared = view.audience.team().is_none() && state.level() >= Level::NODE_RESTRICTIONS;
+        let team_of = |job: &JobName| is_shared.then(|| view.audience.team_of(job)).flatten();
+        let witnesses: BTreeSet<_> = jobs.iter().map(|job| team_of(job).ok_or(job)).collect();
+        let mut news = NodeNews::default();
+        if witnesses.len() >= JOBS {
+            self.failed_starts.remove(&node.id);
+        } else {
+            let team = team_of(&record.job)?;
+            if jobs.iter().filter(|job| team_of(job) == Some(team)).count() < JOBS {
+                return None;
+            }
+            jobs.retain(|job| team_of(job) != Some(team) || *job == record.job);
+            news.avoided_by = Some(team.to_owned());
         }
-        self.failed_starts.remove(&node.id);
-        Some((node.name.clone(), result.reason.clone()))
+        news.avoided.push((node.name.clone(), result.reason.clone()));
+        Some(news)
     }
 }

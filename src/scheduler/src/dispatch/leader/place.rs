@@ -12,10 +12,9 @@ use rand::RngExt;
 use super::entry_size::EntrySize;
 use super::room::{Room, keep_usable, target};
 use super::{
-    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, matching, no_node_for, old_levels, wake_at,
-    with_tags,
+    CLAIMS_MAX, Leader, NodeView, ORDER_REPEAT, Step, available, matching, no_node_for, old_levels,
+    wake_at,
 };
-use crate::collections::string_map::StringMap;
 use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::jobs::execution::{Execution, Phase, Target};
 use crate::jobs::job::{Concurrency, Job};
@@ -140,7 +139,7 @@ impl Leader {
         let mut pass = Pass { nodes, room, view, is_queue_blocked: false };
         let mut begun: BTreeSet<&JobName> = BTreeSet::new();
         let mut size = EntrySize::default();
-        while let Some(record) = next.pop() {
+        while let Some(record) = next.pop_for(|it| pass.room.shared_nodes_for(state, it, nodes)) {
             if size.is_full(&step.placements) {
                 break;
             }
@@ -159,7 +158,7 @@ impl Leader {
             };
             if let Some(placement) = placement {
                 if !placement.targets.is_empty() || placement.begins.is_some() {
-                    next.start();
+                    next.start_on(&placement.targets);
                     begun.insert(&record.job);
                 }
                 step.placements.push(placement);
@@ -309,7 +308,10 @@ impl Leader {
             return Some(targets);
         }
         let targets = pass.take(state, &chosen, slots);
-        pass.is_queue_blocked = targets.is_none() && fit.len() == pass.nodes.len();
+        // Another job of its queue may have an executor that more nodes accept.
+        pass.is_queue_blocked = targets.is_none()
+            && fit.len() == pass.nodes.len()
+            && !pass.room.is_refused_by_free_node(state, job, pass.nodes);
         targets
     }
 
@@ -432,7 +434,7 @@ impl Leader {
         }
         // The only node of a run for all nodes cannot be avoided.
         let needed = if count.is_some() { 1 } else { usize::MAX };
-        keep_usable(&mut found, job.spec.slots(), needed);
+        keep_usable(&mut found, state, job, needed);
         if let Some(node) = record.node_of_lost() {
             let is_same = |other: &&NodeView| other.name == node.name;
             if count.is_none() || found.iter().any(is_same) {
@@ -543,7 +545,7 @@ pub(super) fn node_wait_expired(after: Duration, why: &dyn Display) -> String {
 
 /// Returns one of the required nodes of an execution that cannot run it now.
 fn absent<'a>(record: &'a Execution, nodes: &[NodeView]) -> Option<&'a NodeName> {
-    let (there, _) = with_tags(&StringMap::default(), nodes.iter());
+    let there = available(nodes.iter());
     record.required_nodes().iter().find(|name| there.iter().all(|node| node.name != **name))
 }
 

@@ -10,10 +10,12 @@ use rand::seq::SliceRandom;
 
 use super::{Leader, NodeView, matching};
 use crate::id::{LogIndex, NodeId};
-use crate::jobs::execution::Target;
+use crate::jobs::execution::{Execution, Target};
 use crate::jobs::job::Job;
 use crate::jobs::node_tags::fits;
+use crate::jobs::placement::Demand;
 use crate::state::State;
+use crate::state::admission::placed_as;
 use crate::state::level::Level;
 
 /// The slots that the leader has given away since the state that it sees.
@@ -50,6 +52,49 @@ impl Room {
     pub(super) fn has(&self, state: &State, node: &NodeView, slots: u32) -> bool {
         let after = || self.used(state, node).saturating_add(slots);
         node.limits.max_runs.is_none_or(|max| !self.reserved.contains(&node.id) && after() <= max)
+    }
+
+    /// Returns the shared nodes with `max-runs` among which a waiting execution would get its slots
+    /// now. There are none if it does not fit, or if other nodes have room for it.
+    pub(super) fn shared_nodes_for(
+        &self,
+        state: &State,
+        record: &Execution,
+        nodes: &[NodeView],
+    ) -> Vec<NodeId> {
+        let job = state.has_limited_nodes().then(|| state.job_of(record)).flatten();
+        let Some(job) = job.as_ref().and_then(|it| placed_as(state, it, record)) else {
+            return Vec::new();
+        };
+        let slots = if record.node.is_some() { record.slots() } else { job.spec.slots() };
+        let (mut found, count) = match (&record.node, record.required_nodes()) {
+            (Some(own), _) => (nodes.iter().filter(|it| it.id == own.id).collect(), None),
+            (None, []) => matching(&job.spec, nodes),
+            (None, names) => (nodes.iter().filter(|it| names.contains(&it.name)).collect(), None),
+        };
+        let count = if record.is_retry() { count.map(|_| 1) } else { count };
+        keep_usable(&mut found, state, &job, count.unwrap_or(usize::MAX));
+        let needed = count.map(|count| count.min(found.len()));
+        found.retain(|node| self.has(state, node, slots));
+        let free = found.len();
+        found.retain(|node| node.limits.max_runs.is_some() && node.audience.team().is_none());
+        if needed.is_some_and(|needed| free < needed || free - found.len() >= needed) {
+            return Vec::new();
+        }
+        found.into_iter().map(|node| node.id).collect()
+    }
+
+    /// Returns whether a node that matches a job and has room for it has to refuse it.
+    pub(super) fn is_refused_by_free_node(
+        &self,
+        state: &State,
+        job: &Job,
+        nodes: &[NodeView],
+    ) -> bool {
+        let demand = Demand::of(&job.spec);
+        let mut refusing =
+            nodes.iter().filter(|it| demand.matches(it) && demand.check(it).is_err());
+        refusing.any(|node| self.has(state, node, job.spec.slots()))
     }
 
     /// Counts the slots of a run on these nodes.
@@ -89,9 +134,15 @@ impl Room {
 
 /// Removes the nodes that are too small for a job, and the avoided ones if `count` others are left.
 /// A node on which nothing starts always has room, so it must not win by that.
-pub(super) fn keep_usable(found: &mut Vec<&NodeView>, slots: u32, count: usize) {
-    found.retain(|node| node.limits.can_hold(slots));
-    let is_sound = |node: &&NodeView| !node.limits.is_avoided;
+pub(super) fn keep_usable(found: &mut Vec<&NodeView>, state: &State, job: &Job, count: usize) {
+    found.retain(|node| node.limits.can_hold(job.spec.slots()));
+    let team = state.teams().owner_of(job.spec.name.as_str());
+    let fails_for = |team: &str, node: &NodeView| {
+        let avoided = state.known_node(&node.name).and_then(|it| it.avoided.as_ref());
+        avoided.is_some_and(|it| it.teams.contains(team))
+    };
+    let is_sound =
+        |node: &&NodeView| !node.limits.is_avoided && team.is_none_or(|it| !fails_for(it, node));
     if found.iter().copied().filter(is_sound).count() >= count {
         found.retain(is_sound);
     }
@@ -114,7 +165,7 @@ impl Leader {
     ) -> Vec<&'a NodeView> {
         let (mut found, count) = matching(&job.spec, nodes);
         if let Some(count) = count {
-            keep_usable(&mut found, job.spec.slots(), count);
+            keep_usable(&mut found, state, job, count);
             self.backlog.keep_free(state, &job.spec, (&mut found, count));
             found.shuffle(&mut self.rng);
             if state.level() >= Level::FLEET {

@@ -1,6 +1,6 @@
 //! The edits that give a cluster the wanted jobs and settings, and the state after them: [`Plan`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::codec::encode;
@@ -44,7 +44,7 @@ pub struct Plan {
     pub edits: Vec<Edit>,
     /// The edits that the cluster would reject, with the reasons.
     pub rejected: Vec<(Key, String)>,
-    /// The edits that the cluster makes by itself because jobs are renamed.
+    /// The edits that the cluster makes by itself because jobs are renamed, deleted or unshared.
     pub implied: Vec<Edit>,
 }
 
@@ -80,7 +80,7 @@ impl Plan {
         }
         let new = Arc::new(JobSpec { name: to.clone(), ..JobSpec::clone(&old) });
         let timed = [(Edit::new(old.into(), new.into()), Timing { anchor: self.now, next: None })];
-        let (made, rejects) = self.after.try_edits((self.now, reader), &timed);
+        let (made, rejects) = self.after.try_edits((self.now, reader), &[], &timed);
         rejects.first().map_or(Ok(()), |(_, reject)| Err(reject.to_string()))?;
         let mut made = made.into_iter();
         self.edits.extend(made.next());
@@ -103,12 +103,43 @@ impl Plan {
         self.make(edits, reader)
     }
 
+    /// Adds `confined` to the jobs that the `wanted` teams leave without a team, except for those
+    /// that are meant to get the rights of their nodes.
+    #[doc(hidden)]
+    pub fn confine_leavers(&self, wanted: &mut Vec<Item>, is_meant: impl Fn(&Key) -> bool) {
+        let (mut teams, mut jobs) = (self.before.teams().clone(), BTreeMap::new());
+        for item in wanted.iter() {
+            if let Definition::Team(name, team) = &item.definition {
+                let old = self.before.teams().get(name).into_iter();
+                let own = old.flat_map(|old| self.before.jobs_under(&old.prefixes));
+                jobs.extend(
+                    own.map(|it| Item::from(Arc::clone(&it.spec))).map(|it| (it.key(), it)),
+                );
+                teams = teams.with(name, team.as_ref());
+            }
+        }
+        jobs.retain(|key, _| teams.owner_of(&key.name).is_none() && !is_meant(key));
+        let named: Vec<Item> =
+            wanted.extract_if(.., |it| jobs.remove(&it.key()).is_some()).collect();
+        let confined =
+            |item: Item| item.job().map(|it| Arc::new(it.confined())).map_or(item, Item::from);
+        wanted.extend(jobs.into_values().chain(named).map(confined));
+    }
+
     /// Sorts edits, tries them, and adds them to the plan.
     pub(super) fn make(&mut self, mut edits: Vec<Edit>, reader: &Role) -> Result<(), String> {
         let state = &self.before;
         let mut rejected = sort(state, &mut edits);
         let timed = with_timings(state, &edits, self.now)?;
-        for (at, reject) in self.after.try_edits((self.now, reader), &timed).1 {
+        let (made, rejects) = self.after.try_edits((self.now, reader), &self.edits, &timed);
+        for (edit, reject) in self.after.jobs_beyond_quotas(self.edits.iter().chain(&made)) {
+            rejected.insert(edit.after.key(), reject.to_string());
+        }
+        let own: BTreeSet<&JobName> =
+            edits.iter().filter_map(|it| Some(&it.before.job()?.name)).collect();
+        let is_implied = |it: &Edit| it.before.job().is_some_and(|it| !own.contains(&it.name));
+        self.implied.extend(made.into_iter().filter(is_implied));
+        for (at, reject) in rejects {
             let item = &edits[at].after;
             let reason = || explain(&self.after, item, reject, reader);
             rejected.entry(item.key()).or_insert_with(reason);
@@ -184,7 +215,9 @@ impl Plan {
 pub fn searches_jobs(item: &Item) -> bool {
     matches!(
         item.definition,
-        Definition::Timezone(_) | Definition::Calendar(..) | Definition::Pause(Scope::Label(_), _)
+        Definition::Timezone(_)
+            | Definition::Calendar(..)
+            | Definition::Pause(Scope::Label(_) | Scope::Team(_), _)
     )
 }
 

@@ -186,7 +186,8 @@ impl Backup {
         let Plan { after, edits, now, .. } = plan;
         let ended: Vec<_> = self.settings.iter().filter_map(|it| ended_pause(it, *now)).collect();
         let was_due = |job: &Job| {
-            let paused = ended.iter().filter(|(scope, _)| scope.covers(&job.spec));
+            let paused =
+                ended.iter().filter(|(scope, _)| scope.covers_in(after.teams(), &job.spec));
             let cursor = self.jobs.get(&job.spec.name)?.cursor?;
             let from = paused.map(|(_, until)| *until).fold(cursor, Wall::max);
             next_after(after, job, from).filter(|due| due <= now)

@@ -53,11 +53,18 @@ pub fn affected(plan: &Plan) -> BTreeSet<JobName> {
             Definition::Calendar(name, _) => drop(calendars.insert(name)),
             Definition::Pause(Scope::Label(label), _) => drop(labels.insert(label)),
             Definition::Pause(Scope::Cluster, _) => is_all = true,
+            Definition::Team(name, _)
+                if plan.after.pauses().get(&Scope::Team(name.clone())).is_none() => {}
+            Definition::Team(name, _) | Definition::Pause(Scope::Team(name), _) => {
+                let teams =
+                    [&plan.before, &plan.after].into_iter().filter_map(|it| it.teams().get(name));
+                let jobs = teams.flat_map(|team| plan.after.jobs_under(&team.prefixes));
+                open.extend(jobs.map(|job| &job.spec.name));
+            }
             Definition::Misfire(_)
             | Definition::Limit(..)
             | Definition::Notification(..)
             | Definition::Role(..)
-            | Definition::Team(..)
             | Definition::Secret(..)
             | Definition::Token(..)
             | Definition::Expelled(..) => {}

@@ -6,16 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::edits::Plan;
+use super::edits::{Plan, with_timings};
 use super::restore::ended_pause;
 use crate::codec::encode;
 use crate::history::audit_entry::{Act, AuditEntry};
 use crate::history::retention::{DEEDS_LEN_MAX, DEEDS_MAX};
 use crate::id::{ExecutionId, JobName, LogIndex};
 use crate::jobs::access::{Rank, Role};
-use crate::jobs::definitions::{Definition, Item, Key};
+use crate::jobs::definitions::{Definition, Edit, Item, Key};
+use crate::jobs::job::JobSpec;
 use crate::jobs::secrets::Secret;
-use crate::state::State;
+use crate::state::level::Level;
+use crate::state::{State, returns_child};
 use crate::time::Wall;
 
 /// The changes to take back.
@@ -43,6 +45,10 @@ pub struct Past {
     items: BTreeMap<Key, Earlier>,
     /// For a single change: the items as it has left them, if they were changed again later.
     later: BTreeMap<Key, Earlier>,
+    /// The child jobs of others as they were before the changes took parents from them.
+    foreign_children: BTreeMap<JobName, Arc<JobSpec>>,
+    /// The log entry of the last one of `items` that was read.
+    own_entry: Option<LogIndex>,
     /// The new and the old name of each renamed job, newest first.
     renames: Vec<(JobName, JobName)>,
     /// The names under which jobs were created after the entries that are still to be read.
@@ -78,6 +84,8 @@ impl Past {
             changes,
             items: BTreeMap::new(),
             later: BTreeMap::new(),
+            foreign_children: BTreeMap::new(),
+            own_entry: None,
             renames: Vec::new(),
             created: BTreeSet::new(),
             unknown: 0,
@@ -152,7 +160,16 @@ impl Past {
             Changes::After(_) => !is_credential,
         };
         self.unknown += usize::from(is_meant && is_unknown);
-        let Some(item) = item else { return };
+        let Some(item) = item else {
+            // A child is audited before the parent that it loses, so it is read after that.
+            if let Some(spec) = entry.before.as_ref().filter(|it| it.is_child())
+                && self.own_entry == Some(entry.id.claim)
+            {
+                self.foreign_children.insert(spec.name.clone(), Arc::clone(spec));
+            }
+            return;
+        };
+        self.own_entry = is_meant.then_some(entry.id.claim);
         if let Some(job) = entry.job.clone().filter(|_| entry.act == Act::Create) {
             match entry.renamed_from() {
                 Some(old) if is_meant && !self.created.contains(&job) => {
@@ -214,7 +231,58 @@ impl Past {
                 undo.wanted.push(item.clone());
             }
         }
+        if self.state.level() >= Level::WHOLE_CHANGES {
+            self.keep_older_children(plan, &undo.wanted);
+        }
         undo
+    }
+
+    /// Returns whether a job or setting was changed again after the changes.
+    #[doc(hidden)]
+    pub fn was_changed_again(&self, key: &Key) -> bool {
+        self.later.contains_key(key)
+    }
+
+    /// Saves those children unchanged that have followed a job before the changes shared it with
+    /// their team. They would lose it otherwise.
+    fn keep_older_children(&self, plan: &mut Plan, wanted: &[Item]) {
+        let state = &plan.after;
+        let changed =
+            wanted.iter().filter_map(|it| Some((&state.job(&it.job()?.name)?.spec, it.job()?)));
+        let children: BTreeSet<JobName> =
+            changed.flat_map(|(old, new)| state.unshared_children(old, new)).collect();
+        for child in children {
+            let item = state.item(&Definition::Job(child, None));
+            let is_as_before = self.items.get(&item.key()).is_none_or(|(it, _)| *it == item);
+            let is_older = is_as_before && !self.was_changed_again(&item.key());
+            let edit = Edit::new(item.clone(), item);
+            if is_older && state.check_edit(&self.role, &edit).is_ok() {
+                plan.edits.push(edit);
+            }
+        }
+    }
+
+    /// Completes a plan for saving: the jobs of others get the parents back that it restores,
+    /// unless they were changed since. The client must not see these edits.
+    #[doc(hidden)]
+    pub fn return_foreign_children(&self, plan: &mut Plan) {
+        if self.foreign_children.is_empty() || self.state.level() < Level::WHOLE_CHANGES {
+            return;
+        }
+        let mut whole = self.state.clone();
+        let mut make = |edits: &[Edit]| {
+            let timed = with_timings(&whole, edits, plan.now);
+            timed.is_ok_and(|it| whole.try_edits((plan.now, &self.role), &[], &it).1.is_empty())
+        };
+        make(&plan.edits);
+        let returned = self.foreign_children.values().filter_map(|earlier| {
+            let present = Arc::clone(&self.state.job(&earlier.name)?.spec);
+            let edit = Edit::new(present.into(), Arc::clone(earlier).into());
+            let is_valid = returns_child(&plan.edits, &edit) && make(std::slice::from_ref(&edit));
+            is_valid.then_some(edit)
+        });
+        let returned: Vec<Edit> = returned.collect();
+        plan.edits.extend(returned);
     }
 }
 

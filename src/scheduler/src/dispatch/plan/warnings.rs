@@ -31,6 +31,7 @@ pub fn losses(plan: &Plan, reader: &Role) -> Vec<(Key, String)> {
         if edit.after.job().is_some_and(|new| new != old) {
             warnings.extend(of_change(&plan.before, &old.name).map(|text| (key.clone(), text)));
         }
+        warnings.extend(of_sharing(plan, old, edit, reader).map(|text| (key.clone(), text)));
         if plan.after.job(&old.name).is_none() {
             gone.insert(old.name.as_str(), key);
         }
@@ -62,6 +63,24 @@ fn of_change(state: &State, job: &JobName) -> impl Iterator<Item = String> {
     }))
 }
 
+/// Returns what it means for other teams that a job is deleted, or not shared with them any more.
+fn of_sharing(
+    plan: &Plan,
+    old: &JobSpec,
+    edit: &Edit,
+    reader: &Role,
+) -> impl Iterator<Item = String> {
+    let stays =
+        |team: &&String| edit.after.job().is_some_and(|it| it.rules().shared_with.contains(team));
+    let teams = old.rules().shared_with.iter().filter(move |team| !stays(team));
+    let lost = teams.map(|team| format!("jobs of the team {team} that follow it are disabled"));
+    let kept = edit.after.job().into_iter().flat_map(|new| plan.after.unshared_children(old, new));
+    let kept = kept.filter(|child| !plan.after.hides(reader, child));
+    lost.chain(
+        kept.map(|child| format!("{child} still follows it, because this change saves it so")),
+    )
+}
+
 fn has_run(state: &State, job: &JobName) -> bool {
     state.job(job).is_some_and(|job| job.last_success.or(job.last_error).is_some())
 }
@@ -73,6 +92,12 @@ fn of_rename(
     reader: &Role,
 ) -> impl Iterator<Item = String> {
     let mut warnings = BTreeSet::new();
+    if new.rules().confined && !old.rules().confined {
+        warnings.insert(
+            "it leaves its team, and stays confined until it is saved with confined: false"
+                .to_owned(),
+        );
+    }
     if State::times_depend_on_name(old, &new.name) {
         warnings.insert("its schedule depends on its name, so it runs at other times".to_owned());
     }

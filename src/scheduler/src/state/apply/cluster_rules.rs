@@ -7,9 +7,10 @@ use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::pause_scope::Scope;
 use crate::jobs::teams::Team;
 use crate::state::State;
+use crate::state::admission::ReasonKind;
 use crate::state::capacity::limits::LIMITS_MAX;
 use crate::state::capacity::pauses::{OPEN_MAX, Pause, Pauses};
-use crate::state::catalog::pass_tasks::Times;
+use crate::state::catalog::pass_tasks::{Times, Work};
 use crate::state::command::ClusterRule;
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
@@ -74,7 +75,11 @@ impl State {
         }
         let (from, reason) = (turn.stamp, reason.to_owned());
         if until.is_none_or(|until| from < until) {
-            let pause = Pause { scope: scope.clone(), from, until, reason, allows_edits };
+            // The team that has repaired its job ends a pause after failures.
+            let is_locked =
+                turn.locks() && ReasonKind::of(&reason) != Some(ReasonKind::FailurePause);
+            let pause =
+                Pause { scope: scope.clone(), from, until, reason, allows_edits, is_locked };
             self.change_pause(scope, |pauses| pauses.begin(pause));
         }
         Ok(())
@@ -109,7 +114,7 @@ impl State {
     }
 
     /// Changes the pauses, and updates the timetable, which does not list jobs that are paused by
-    /// name or by label. A pause of the whole cluster does not change it.
+    /// name, label or team. A pause of the whole cluster does not change it.
     fn change_pause<T>(&mut self, scope: &Scope, change: impl FnOnce(&mut Pauses) -> T) -> T {
         let was_paused = self.pauses().get(scope).is_some();
         let changed = self.capacity.change_pauses(change);
@@ -122,17 +127,26 @@ impl State {
                 }
             }
             Scope::Label(label) if was_paused != self.pauses().get(scope).is_some() => {
-                self.catalog.begin_relisting(label, self.capacity.pauses(), self.level);
+                self.relist(Work::Relist(label.clone()));
             }
-            Scope::Label(_) | Scope::Cluster => {}
+            Scope::Team(name) if was_paused != self.pauses().get(scope).is_some() => {
+                let prefixes = self.teams().get(name).map(|team| team.prefixes.clone());
+                self.relist(Work::RelistUnder(prefixes.unwrap_or_default()));
+            }
+            Scope::Label(_) | Scope::Team(_) | Scope::Cluster => {}
         }
         changed
+    }
+
+    fn relist(&mut self, work: Work) {
+        self.catalog.begin_relisting(work, self.capacity.pauses(), self.level);
     }
 
     pub(super) fn change_access(&mut self, change: &AccessChange) -> Result<Applied, Reject> {
         self.security.change_access(change)?;
         if let AccessChange::SetTeam { name, team } = change {
-            let both = self.capacity.teams().get(name).zip(team.as_ref());
+            let old = self.capacity.teams().get(name).cloned();
+            let both = old.as_ref().zip(team.as_ref());
             let has_same_names = both.is_some_and(|(old, new)| old.prefixes == new.prefixes);
             self.capacity.set_teams(&self.security.access().teams);
             if !has_same_names {
@@ -140,6 +154,10 @@ impl State {
                 let live = self.runs.open().values().chain(self.runs.found().values());
                 self.capacity.recount(jobs, live);
                 self.sort_queues();
+                if self.pauses().get(&Scope::Team(name.clone())).is_some() {
+                    let prefixes = old.iter().chain(team).flat_map(|it| it.prefixes.clone());
+                    self.relist(Work::RelistUnder(prefixes.collect()));
+                }
             }
         }
         Ok(Applied::SettingsChanged)

@@ -10,7 +10,7 @@ use imbl::OrdMap;
 use crate::jobs::job::Job;
 use crate::jobs::pause_scope::Scope;
 use crate::state::State;
-use crate::state::capacity::pauses::{Pause, Pauses, scopes_of};
+use crate::state::capacity::pauses::{Pause, Pauses};
 use crate::state::level::Level;
 use crate::time::Wall;
 
@@ -42,7 +42,7 @@ impl State {
                 Scope::Job(name) => {
                     needed.extend(self.job(name).into_iter().flat_map(|it| self.needs(it, pauses)));
                 }
-                Scope::Cluster | Scope::Label(_) => {
+                Scope::Cluster | Scope::Label(_) | Scope::Team(_) => {
                     last_shared_end = last_shared_end.max(pauses.last().and_then(|it| it.until));
                 }
             }
@@ -50,7 +50,8 @@ impl State {
         if let Some(end) = last_shared_end {
             let names = self.catalog.timetable().all_before(end).chain(self.catalog.late());
             for job in names.filter_map(|name| self.job(name)) {
-                let lists = scopes_of(&job.spec).filter_map(|scope| by_scope.get(&scope));
+                let lists =
+                    self.pauses().scopes_of(&job.spec).filter_map(|scope| by_scope.get(&scope));
                 needed.extend(lists.flat_map(|pauses| self.needs(job, pauses)));
             }
         }
@@ -65,7 +66,7 @@ impl State {
         pauses: &'a [Pause],
     ) -> impl Iterator<Item = (&'a Scope, Option<Wall>)> + use<'a> {
         let lasts = |pause: &&Pause| pause.until.is_none_or(|end| end > self.last_stamp);
-        let open = scopes_of(&job.spec).filter_map(|scope| self.pauses().get(&scope));
+        let open = self.pauses().scopes_of(&job.spec).filter_map(|scope| self.pauses().get(&scope));
         let covered_from = open.filter(lasts).map(|pause| pause.from).min();
         let is_uncovered = move |at: Wall| covered_from.is_none_or(|from| at < from);
         let first = first_undecided(job).filter(|at| is_uncovered(*at));

@@ -22,6 +22,7 @@ use crate::state::State;
 use crate::state::command::{Counts, Timing};
 use crate::state::command_result::{Applied, Reject};
 use crate::state::level::Level;
+use crate::state::queries::teams::detached;
 use crate::state::queries::workflows::ParentError;
 use crate::time::Wall;
 
@@ -42,7 +43,9 @@ impl State {
         }
         let spec = &self.catalog.share(spec);
         let Some(old) = self.job(&spec.name).cloned() else {
-            self.check_job_quota(&spec.name)?;
+            if !turn.defers_quotas() {
+                self.check_job_quota(&spec.name)?;
+            }
             let mut job = Job::new(Arc::clone(spec), turn.index, turn.stamp);
             job.anchor = timing.anchor;
             retime(&mut job, turn, timing);
@@ -210,35 +213,20 @@ impl State {
         Ok(Applied::Deleted(root))
     }
 
-    /// Lets the children of `parent` go whose teams it is not shared with any more.
+    /// Lets the children of a job go whose teams it is not shared with any more. A child that the
+    /// same change saves is stored as that says.
     fn unshare(&mut self, turn: &mut Turn, old: &JobSpec, new: &JobSpec) {
-        let (before, after) = (&old.rules().shared_with, &new.rules().shared_with);
-        if before == after {
-            return;
-        }
-        let has = |teams: &[String], team: &str| teams.iter().any(|it| it == team);
-        let is_cut_off = |child: &&JobName| {
-            let team = self.teams().owner_of(child.as_str());
-            team != self.teams().owner_of(new.name.as_str())
-                && team.is_some_and(|team| has(before, team) && !has(after, team))
-        };
-        let children = self.children_of(&new.name).filter(is_cut_off).cloned().collect();
+        let mut children = self.unshared_children(old, new);
+        children.retain(|it| turn.edited_children.as_ref().is_none_or(|own| !own.contains(it)));
         self.detach(turn, &new.name, children, "is not shared with its team any more");
     }
 
-    /// Takes `parent` from these jobs. They are disabled, since they must not run without it, and
-    /// their history says why.
+    /// Takes `parent` from these jobs. They are disabled, and their history says why.
     fn detach(&mut self, turn: &mut Turn, parent: &JobName, children: Vec<JobName>, why: &str) {
         for child in children {
             self.update_times(&child);
             let Some(old) = self.job(&child).cloned() else { continue };
-            let (mut spec, mut rules) = (JobSpec::clone(&old.spec), old.spec.rules().clone());
-            rules.parents.retain(|other| other != parent);
-            if rules.parents.is_empty() {
-                "@manually".clone_into(&mut spec.schedule);
-            }
-            spec.set_rules(rules);
-            let spec = Arc::new(JobSpec { disabled: true, ..spec });
+            let spec = Arc::new(detached(&old.spec, &[parent]));
             let job =
                 self.replace_job(turn, &old, &spec, Timing { anchor: turn.stamp, next: None });
             let id = turn.draw_id();

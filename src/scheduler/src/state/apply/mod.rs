@@ -167,7 +167,9 @@ impl State {
             Command::Transaction(part) => self.stage_or_commit(turn, part),
             Command::Run(command) => self.change_run(turn, command),
             Command::Nodes(news) => Ok(self.capacity.learn_of_nodes(turn.stamp, news)),
-            Command::Node(name, change) => self.capacity.change_node(turn.stamp, name, change),
+            Command::Node(name, change) => {
+                self.capacity.change_node(turn.stamp, name, change, turn.locks())
+            }
             Command::Acknowledge(it) => self.acknowledge(turn, it),
             Command::Pass => {
                 self.catalog.continue_pass(self.capacity.pauses());

@@ -145,6 +145,7 @@ impl State {
         if !edits.iter().all(|(edit, _)| self.meets_condition(edit)) {
             return Err(Reject::Changed);
         }
+        turn.begin_change(edits.iter().map(|(edit, _)| edit));
         self.all_or_none(turn, |state, turn| {
             edits.iter().try_for_each(|(edit, timing)| state.edit(turn, edit, *timing))
         })?;

@@ -1,7 +1,7 @@
 //! The rename of a job. The job stays the same: it keeps its history, counters, scheduled times,
 //! pauses and open executions, and its place in the runs of workflows that are under way. Its
 //! children follow it, and so do the roles, secrets and notification rules that have its exact
-//! name.
+//! name. A job that leaves its team stays confined.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use crate::jobs::pause_scope::Scope;
 use crate::state::State;
 use crate::state::catalog::job_times::asked_anew;
 use crate::state::command_result::Reject;
+use crate::state::level::Level;
 
 impl State {
     pub(super) fn rename_job(
@@ -30,7 +31,7 @@ impl State {
         if self.catalog.jobs().contains_key(to) || self.runs.open_by_job().len_of(to) > 0 {
             return Err(Reject::NameTaken);
         }
-        if self.teams().is_foreign(to.as_str(), from.as_str()) {
+        if !turn.defers_quotas() && self.teams().is_foreign(to.as_str(), from.as_str()) {
             self.check_job_quota(to)?;
         }
         let rename = Rename { from, to };
@@ -56,7 +57,10 @@ impl State {
         self.alerts.rename(rename);
         // The graph keeps its shape, so no join is decided anew.
         let rewired = turn.rewired.iter().map(|job| rename.of(job)).collect();
-        let spec = Arc::new(JobSpec { name: to.clone(), ..JobSpec::clone(&old.spec) });
+        let spec = JobSpec { name: to.clone(), ..JobSpec::clone(&old.spec) };
+        let gains_rights = self.is_confined(&old.spec) && !self.is_confined(&spec);
+        let stays_confined = gains_rights && self.level >= Level::WHOLE_CHANGES;
+        let spec = Arc::new(if stays_confined { spec.confined() } else { spec });
         let job = Job { spec: Arc::clone(&spec), revision: turn.revision(), ..Job::clone(&old) };
         self.remove_job(turn, from);
         self.store_job(turn, Arc::new(job.clone()));

@@ -10,10 +10,11 @@ use crate::id::LogIndex;
 use crate::jobs::access::Role;
 use crate::jobs::definitions::{Definition, Edit};
 use crate::jobs::execution::Trigger;
-use crate::state::State;
 use crate::state::command::{Command, Timing};
 use crate::state::command_result::{Applied, Reject};
+use crate::state::level::Level;
 use crate::state::parts::Part;
+use crate::state::{State, returns_child};
 use crate::time::Wall;
 
 impl State {
@@ -29,6 +30,7 @@ impl State {
             (edit, Timing { next: timing.next.map(|next| next.max(now)), ..*timing })
         });
         let mut edits = staged.chain(part.edits.iter().map(|(edit, timing)| (edit, *timing)));
+        turn.begin_change(edits.clone().map(|(edit, _)| edit));
         self.all_or_none(turn, |state, turn| {
             edits.try_for_each(|(edit, timing)| match state.meets_condition(edit) {
                 true => state.edit(turn, edit, timing),
@@ -46,7 +48,9 @@ impl State {
     ) -> Result<(), Reject> {
         debug_assert!(turn.changes.is_empty(), "a rollback would drop earlier changes");
         let before = self.clone();
-        let result = edit(self, turn);
+        let result = edit(self, turn).and_then(|()| {
+            self.jobs_beyond_quotas(turn.edits.iter()).pop().map_or(Ok(()), |(_, it)| Err(it))
+        });
         if result.is_err() {
             *self = before;
             turn.changes.clear();
@@ -70,15 +74,17 @@ impl State {
 
     /// Carries out edits at `stamp` outside of the log, also those after a rejected one, so that a
     /// plan can name every error at once. Returns the edits that were made, with those that follow
-    /// from renames, and the positions of the rejected ones.
+    /// from others, and the positions of the rejected ones. The change has made `earlier` before.
     pub(crate) fn try_edits(
         &mut self,
         (stamp, role): (Wall, &Role),
+        earlier: &[Edit],
         edits: &[(Edit, Timing)],
     ) -> (Vec<Edit>, Vec<(usize, Reject)>) {
         let index = LogIndex(self.applied.map_or(0, |index| index.0).saturating_add(1));
         let mut turn = Turn::new(index, stamp, self.level);
         turn.role = Some(role.clone()).filter(Role::is_narrow);
+        turn.begin_change(earlier.iter().chain(edits.iter().map(|(edit, _)| edit)));
         let results = edits.iter().map(|(edit, timing)| self.make_edit(&mut turn, edit, *timing));
         let rejected = results.enumerate().filter_map(|(at, result)| Some((at, result.err()?)));
         let rejected = rejected.collect();
@@ -99,8 +105,11 @@ impl State {
         edit: &Edit,
         timing: Timing,
     ) -> Result<(), Reject> {
-        if let Some(role) = &turn.role {
-            self.check_edit(role, edit).map_err(Reject::Denied)?;
+        if let Some(role) = &turn.role
+            && let Err(denial) = self.check_edit(role, edit)
+            && !(self.level >= Level::WHOLE_CHANGES && returns_child(&turn.edits, edit))
+        {
+            return Err(Reject::Denied(denial));
         }
         self.make_edit(turn, edit, timing)
     }

@@ -39,6 +39,9 @@ pub(crate) struct Turn {
     pub(super) role: Option<Role>,
     /// The edits that a transaction has made, and those that follow from a rename or a deletion.
     pub(super) edits: Vec<Edit>,
+    /// While the edits of a change are made, whose result is judged as a whole: the child jobs that
+    /// it saves or deletes itself.
+    pub(super) edited_children: Option<BTreeSet<JobName>>,
     /// The client that has asked for the entry.
     pub(super) by: Option<Arc<Author>>,
     /// The runs of workflows that have to advance.
@@ -78,6 +81,23 @@ impl Turn {
     /// Returns the role of the client, if it is for some jobs only.
     pub(super) fn restricted_role(&self) -> Option<&Role> {
         self.role.as_ref().filter(|role| role.is_narrow())
+    }
+
+    /// Returns whether teams cannot end a pause or a drain that the client sets.
+    pub(super) fn locks(&self) -> bool {
+        self.level >= Level::TEAM_PAUSES && self.restricted_role().is_none()
+    }
+
+    /// Begins a change with these edits.
+    pub(super) fn begin_change<'a>(&mut self, edits: impl Iterator<Item = &'a Edit>) {
+        let jobs = edits.filter(|it| it.renames().is_none()).filter_map(|it| it.before.job());
+        let children = jobs.filter(|it| it.is_child()).map(|it| it.name.clone());
+        self.edited_children = (self.level >= Level::WHOLE_CHANGES).then(|| children.collect());
+    }
+
+    /// Returns whether the quotas of jobs are checked after all edits, and not for each.
+    pub(super) fn defers_quotas(&self) -> bool {
+        self.edited_children.is_some()
     }
 
     /// Begins the entry at `index`, at which the cluster's clock shows `stamp`.

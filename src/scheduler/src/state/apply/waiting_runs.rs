@@ -304,9 +304,10 @@ impl State {
         };
         if !self.teams().is_empty()
             && !record.course.awaits_slots
-            && record.node.as_ref().is_some_and(is_contested)
+            && let Some(node) = record.node.as_ref().filter(|it| is_contested(it))
         {
-            self.capacity.spend_slot_turn(&record.job, place);
+            let node = (self.level >= Level::FAIR_ORDER).then_some(node.id);
+            self.capacity.spend_slot_turn(&record.job, node, place);
         }
     }
 }

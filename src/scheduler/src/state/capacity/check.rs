@@ -18,7 +18,7 @@ impl Capacity {
     ) -> Checked {
         // These copies are made from the stored fields alone.
         let limits = self.limits.only(|label| self.limits.max_of(label).is_some(), |_| true);
-        let pauses = self.pauses.only(|_| true, |_| true);
+        let pauses = self.pauses.only(|_| true, |_| true, |_| true);
         let nodes = self.known_nodes.by_name.values().cloned().collect();
         let mut rebuilt = Self::new(limits, pauses, nodes, self.accounts.spent.clone());
         jobs.for_each(|name| rebuilt.hold_job(name, 1));

@@ -52,10 +52,11 @@ impl Capacity {
     /// Returns the capacity of a snapshot or a view, before its jobs and executions are counted.
     pub(crate) fn new(
         limits: Limits,
-        pauses: Pauses,
+        mut pauses: Pauses,
         nodes: Vec<Arc<KnownNode>>,
         spent: OrdMap<String, Spent>,
     ) -> Self {
+        pauses.teams = limits.teams.clone();
         let accounts = Accounts { spent, held: OrdMap::new() };
         let mut known_nodes = KnownNodes::default();
         nodes.into_iter().for_each(|node| known_nodes.store(Arc::unwrap_or_clone(node)));
@@ -115,7 +116,10 @@ impl Capacity {
             }
             self.queues.insert_apart(record, rule);
         } else if record.course.is_forced || record.course.in_turn.is_some() {
-            self.queues.insert_apart(record, rule().without_limits());
+            // A forced run that has had to wait for slots still needs its quota.
+            let mut rule = rule().without_limits();
+            rule.lane.uses_quota = !rule.lane.team.is_empty() && rule.lane.need != Need::Nothing;
+            self.queues.insert_apart(record, rule);
         } else {
             self.queues.insert(record, rule);
         }
@@ -159,16 +163,17 @@ impl Capacity {
         self.pauses.put_back(to);
     }
 
-    /// Keeps the limits and pauses of only some labels and jobs, for the view of a role.
+    /// Keeps the limits and pauses of only some labels, jobs and teams, for the view of a role.
     pub(crate) fn retain(
         &mut self,
         labels: impl Fn(&str) -> bool,
         jobs: impl Fn(&JobName) -> bool,
+        teams: impl Fn(&str) -> bool,
     ) {
         if self.limits.iter().any(|(label, ..)| !labels(label)) {
             self.limits = self.limits.only(&labels, |_| true);
         }
-        self.pauses = self.pauses.only(labels, jobs);
+        self.pauses = self.pauses.only(labels, jobs, teams);
     }
 }
 

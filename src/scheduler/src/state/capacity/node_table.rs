@@ -3,6 +3,7 @@
 //! **Invariants**
 //! - `limited` is the number of them that have `max-runs`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,12 +80,13 @@ impl Capacity {
         now: Wall,
         name: &NodeName,
         change: &NodeChange,
+        is_locked: bool,
     ) -> Result<Applied, Reject> {
         self.known_nodes.by_name.get(name).ok_or(Reject::NodeNotFound)?;
         if *change == NodeChange::Forget {
             self.known_nodes.remove(name);
         } else {
-            self.known_nodes.edit(name, |node| node.change(now, change, REASON_LEN_MAX));
+            self.known_nodes.edit(name, |node| node.change(now, change, is_locked, REASON_LEN_MAX));
         }
         Ok(Applied::SettingsChanged)
     }
@@ -120,7 +122,16 @@ impl Capacity {
         }
         for (name, reason) in &news.avoided {
             let (until, reason) = (now + AVOIDED_FOR, head(reason, REASON_LEN_MAX).to_owned());
-            self.known_nodes.edit(name, |node| node.avoided = Some(Avoidance::new(until, reason)));
+            self.known_nodes.edit(name, |node| {
+                let teams = match (&node.avoided, &news.avoided_by) {
+                    (_, None) => BTreeSet::new(),
+                    (Some(old), Some(_)) if old.teams.is_empty() => return,
+                    (old, Some(team)) => {
+                        old.iter().flat_map(|it| &it.teams).chain([team]).cloned().collect()
+                    }
+                };
+                node.avoided = Some(Avoidance::new(until, reason, teams));
+            });
         }
         Applied::SettingsChanged
     }

@@ -1,4 +1,4 @@
-//! Pauses of one job, of the jobs with a label, or of the whole cluster.
+//! Pauses of one job, of the jobs with a label, of a team, or of the whole cluster.
 //!
 //! While a job is paused, none of its runs start, and those that run go on. Its scheduled times are
 //! skipped, and the history gets one record for all of them. Runs that wait for a limit or an
@@ -21,6 +21,7 @@ use crate::id::JobName;
 use crate::jobs::job::JobSpec;
 use crate::jobs::lineage::Rename;
 use crate::jobs::pause_scope::Scope;
+use crate::jobs::teams::Teams;
 use crate::planted::stress::{Limit, limit};
 use crate::time::Wall;
 
@@ -48,6 +49,9 @@ pub struct Pause {
     /// Whether jobs can be saved, enabled and disabled while the whole cluster is paused. As in
     /// Dkron they cannot, unless the client allows it.
     pub allows_edits: bool,
+    /// Whether a role for all jobs has set it. Then members of teams cannot end or change it.
+    #[serde(default, rename = "is_locked@2")]
+    pub is_locked: bool,
 }
 
 impl Pause {
@@ -57,6 +61,7 @@ impl Pause {
             Scope::Cluster => "the cluster was paused".to_owned(),
             Scope::Label(label) => format!("jobs with the label {label} were paused"),
             Scope::Job(_) => "the job was paused".to_owned(),
+            Scope::Team(team) => format!("the team {team} was paused"),
         };
         match self.reason.as_str() {
             "" => format!("{whom} at {}", self.from),
@@ -73,6 +78,8 @@ pub struct Pauses {
     past: Vector<Pause>,
     pub(super) ends: OrdSet<(Wall, Scope)>,
     older: OlderPauses,
+    /// The teams of the cluster.
+    pub(super) teams: Teams,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -102,8 +109,8 @@ impl From<Image> for Pauses {
 }
 
 impl Pauses {
-    /// Returns the pauses in force: that of the cluster first, then those of labels, then those of
-    /// jobs.
+    /// Returns the pauses in force: that of the cluster first, then those of labels, jobs and
+    /// teams.
     pub fn open(&self) -> impl Iterator<Item = &Pause> {
         self.open.values()
     }
@@ -152,21 +159,46 @@ impl Pauses {
         self.open.get(&Scope::Cluster)
     }
 
-    /// Returns the pause of this job, by its name or by a label. A pause of the whole cluster does
-    /// not count.
+    /// Returns the pause of this job, by its name, a label or its team. A pause of the whole
+    /// cluster does not count.
     pub fn of_job(&self, spec: &JobSpec) -> Option<&Pause> {
         if self.open.is_empty() {
             return None;
         }
         let by_name = self.open.get(&Scope::Job(spec.name.clone()));
-        let by_label = || spec.labels().filter_map(|label| self.open.get(&Scope::Label(label)));
-        by_name.or_else(|| by_label().min_by(|a, b| a.scope.cmp(&b.scope)))
+        by_name.or_else(|| self.of_labels(spec)).or_else(|| self.open.get(&self.team_scope(spec)?))
     }
 
-    /// Returns when the last pause of this job, by its name or by a label, ends. `None` if it has
+    /// Returns the pause of one of the labels of a job or a step.
+    pub(crate) fn of_labels(&self, spec: &JobSpec) -> Option<&Pause> {
+        self.labels().next()?;
+        let all = spec.labels().filter_map(|label| self.open.get(&Scope::Label(label)));
+        all.min_by(|a, b| a.scope.cmp(&b.scope))
+    }
+
+    /// Returns the pause of a step's labels that ends last, of those that began from `since` on.
+    pub(crate) fn last_of_labels(&self, step: &JobSpec, since: Wall) -> Option<&Pause> {
+        let recent = self.past.iter().rev().take_while(|it| it.until >= Some(since));
+        let is_its = |it: &&Pause| {
+            it.from >= since && matches!(&it.scope, Scope::Label(it) if step.has_label(it))
+        };
+        self.labels().chain(recent).filter(is_its).max_by_key(|it| (it.until.is_none(), it.until))
+    }
+
+    fn team_scope(&self, spec: &JobSpec) -> Option<Scope> {
+        Some(Scope::Team(self.teams.owner_of(spec.name.as_str())?.to_owned()))
+    }
+
+    /// Returns the scopes of all pauses that can apply to a job.
+    pub(crate) fn scopes_of(&self, spec: &JobSpec) -> impl Iterator<Item = Scope> {
+        let wide = spec.labels().map(Scope::Label).chain(self.team_scope(spec));
+        [Scope::Cluster, Scope::Job(spec.name.clone())].into_iter().chain(wide)
+    }
+
+    /// Returns when the last pause of this job ends, except that of the cluster. `None` if it has
     /// none, or one without an end.
     pub fn end_for_job(&self, spec: &JobSpec) -> Option<Wall> {
-        let scopes = spec.labels().map(Scope::Label).chain([Scope::Job(spec.name.clone())]);
+        let scopes = self.scopes_of(spec).filter(|scope| *scope != Scope::Cluster);
         let ends = scopes.filter_map(|scope| self.open.get(&scope)).map(|pause| pause.until);
         ends.collect::<Option<Vec<Wall>>>()?.into_iter().max()
     }
@@ -196,24 +228,30 @@ impl Pauses {
         let by_name = has_open.then(|| Scope::Job(spec.name.clone()));
         let by_name = by_name.and_then(|scope| self.open.get(&scope));
         let wide = self.of_cluster().into_iter().chain(self.labels());
-        let all = wide.chain(by_name).chain(self.past.iter());
-        all.filter(|pause| pause.scope.covers(spec)).chain(self.older.of(spec))
+        let by_team = has_open.then(|| self.open.get(&self.team_scope(spec)?)).flatten();
+        let all = wide.chain(by_name).chain(by_team).chain(self.past.iter());
+        let scopes = (self.older.len > 0).then(|| self.scopes_of(spec)).into_iter().flatten();
+        let older = scopes.filter_map(|scope| self.older.by_scope.get(&scope)).flatten();
+        all.filter(|pause| pause.scope.covers_in(&self.teams, spec)).chain(older)
     }
 
-    /// Returns the pauses of the cluster, and of some labels and jobs.
+    /// Returns the pauses of the cluster, and of some labels, jobs and teams.
     pub(crate) fn only(
         &self,
         labels: impl Fn(&str) -> bool,
         jobs: impl Fn(&JobName) -> bool,
+        teams: impl Fn(&str) -> bool,
     ) -> Self {
         let keeps = |pause: &Pause| match &pause.scope {
             Scope::Cluster => true,
             Scope::Label(label) => labels(label),
             Scope::Job(job) => jobs(job),
+            Scope::Team(team) => teams(team),
         };
         let open = self.open().filter(|it| keeps(it)).cloned().collect();
         let past = self.past.iter().filter(|it| keeps(it)).cloned().collect();
-        Image { open, past, older: self.older.filtered(keeps) }.into()
+        let older = self.older.filtered(keeps);
+        Self { teams: self.teams.clone(), ..Image { open, past, older }.into() }
     }
 
     fn labels(&self) -> impl Iterator<Item = &Pause> {
@@ -356,12 +394,6 @@ impl From<OlderImage> for OlderPauses {
 }
 
 impl OlderPauses {
-    /// Returns the pauses that apply to this job.
-    fn of<'a>(&'a self, spec: &JobSpec) -> impl Iterator<Item = &'a Pause> {
-        let scopes = (self.len > 0).then(|| scopes_of(spec)).into_iter().flatten();
-        scopes.filter_map(|scope| self.by_scope.get(&scope)).flatten()
-    }
-
     /// Adds a pause that ended after the others of its scope.
     fn push(&mut self, pause: Pause) {
         self.by_scope.entry(pause.scope.clone()).or_default().push(pause);
@@ -378,10 +410,4 @@ impl OlderPauses {
         let pauses = self.by_scope.values().flatten().filter(|pause| keeps(pause));
         OlderImage { pauses: pauses.cloned().collect(), sweep_above: self.sweep_above }.into()
     }
-}
-
-/// Returns the scopes of all pauses that can apply to a job.
-pub(crate) fn scopes_of(spec: &JobSpec) -> impl Iterator<Item = Scope> {
-    let labels = spec.labels().map(Scope::Label);
-    [Scope::Cluster, Scope::Job(spec.name.clone())].into_iter().chain(labels)
 }

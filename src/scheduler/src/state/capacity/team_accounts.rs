@@ -10,7 +10,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::Capacity;
-use crate::id::{ExecutionId, JobName};
+use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::execution_totals::Totals;
 use crate::jobs::job::JobSpec;
@@ -22,6 +22,10 @@ use crate::time::Wall;
 
 /// The bytes at the end of each output that are stored beyond the quota.
 const OUTPUT_LEN_LEAST: usize = 256;
+
+/// The most nodes at which the last turn of a team is remembered. The oldest turn is dropped, which
+/// leaves it the oldest.
+const NODE_TURNS_MAX: usize = 256;
 
 /// The first line of an output that was cut because of the quota.
 const OUTPUT_WAS_CUT: &str = "[cut: the team has used its quota of output for today]\n";
@@ -44,9 +48,12 @@ pub(crate) struct Spent {
     pub(crate) turns: BTreeMap<String, ExecutionId>,
     pub(crate) days: Vec<Day>,
     pub(crate) totals: Totals,
-    /// When the team has last got slots of a shared node, like `turns`.
+    /// When the team has last got slots of any shared node below level 10, like `turns`.
     #[serde(default, rename = "slot_turn@2")]
     pub(crate) slot_turn: ExecutionId,
+    /// When the team has last got slots of each shared node.
+    #[serde(default, rename = "node_turns@2")]
+    pub(crate) node_turns: Arc<BTreeMap<NodeId, ExecutionId>>,
 }
 
 /// What a team uses now.
@@ -106,6 +113,7 @@ impl Capacity {
     /// Takes changed teams. If names have changed their teams, [`Self::recount`] has to follow.
     pub(crate) fn set_teams(&mut self, teams: &Teams) {
         self.limits.teams = teams.clone();
+        self.pauses.teams = teams.clone();
     }
 
     /// Counts anew what each team holds. `jobs` returns the number of a team's jobs.
@@ -180,10 +188,26 @@ impl Capacity {
         }
     }
 
-    /// Notes that the team of a job has had its turn at the slots of a shared node.
-    pub(crate) fn spend_slot_turn(&mut self, job: &JobName, place: ExecutionId) {
+    /// Notes that the team of a job has had its turn at the slots of one shared node, or of all.
+    pub(crate) fn spend_slot_turn(
+        &mut self,
+        job: &JobName,
+        node: Option<NodeId>,
+        place: ExecutionId,
+    ) {
         let team = self.teams().owner_of(job.as_str()).unwrap_or_default().to_owned();
-        self.accounts.spent.entry(team).or_default().slot_turn = place;
+        let spent = self.accounts.spent.entry(team).or_default();
+        let Some(node) = node else {
+            spent.slot_turn = place;
+            return;
+        };
+        let turns = Arc::make_mut(&mut spent.node_turns);
+        turns.insert(node, place);
+        if turns.len() > NODE_TURNS_MAX
+            && let Some((&oldest, _)) = turns.iter().min_by_key(|(_, turn)| **turn)
+        {
+            turns.remove(&oldest);
+        }
     }
 
     /// Adds an ended execution to the totals of its team.

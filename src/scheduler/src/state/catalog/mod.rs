@@ -73,7 +73,7 @@ impl Catalog {
         shared: SharedValues,
     ) -> Self {
         let (calendars, mut timetable) = (calendars.into(), Timetable::default());
-        if pass.labels().next().is_some() {
+        if pass.relists() {
             timetable.division = Division::Pending;
         }
         Self { calendars, timezone, zones, misfire, pass, timetable, shared, ..Self::default() }

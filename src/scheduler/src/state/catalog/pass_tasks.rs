@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{JobName, Revision};
+use crate::jobs::job::JobSpec;
 use crate::time::Wall;
 
 /// The changes that have not reached all jobs.
@@ -26,11 +27,13 @@ pub(super) struct Task {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Work {
+pub(crate) enum Work {
     /// A pause of this label has begun or ended.
     Relist(String),
     /// Scheduled times have changed with the entry of this revision and time stamp.
     Retime(Times, Revision, Wall),
+    /// A pause has begun or ended for the names with these prefixes, which are those of a team.
+    RelistUnder(Vec<String>),
 }
 
 /// The setting by which scheduled times have changed.
@@ -50,11 +53,17 @@ impl Pass {
         self.tasks.is_empty()
     }
 
-    /// Returns the labels whose pauses have not reached all jobs.
-    pub(super) fn labels(&self) -> impl Iterator<Item = &str> {
-        self.tasks.iter().filter_map(|task| match &task.work {
-            Work::Relist(label) => Some(label.as_str()),
-            Work::Retime(..) => None,
+    /// Returns whether pauses have not reached all jobs.
+    pub(super) fn relists(&self) -> bool {
+        self.tasks.iter().any(|task| !matches!(task.work, Work::Retime(..)))
+    }
+
+    /// Returns whether one of these pauses is for this job.
+    pub(super) fn relists_job(&self, spec: &JobSpec) -> bool {
+        self.tasks.iter().any(|task| match &task.work {
+            Work::Relist(label) => spec.has_label(label),
+            Work::RelistUnder(all) => all.iter().any(|it| spec.name.as_str().starts_with(it)),
+            Work::Retime(..) => false,
         })
     }
 
@@ -70,7 +79,7 @@ impl Pass {
             match work {
                 Work::Retime(Times::Calendar(name), ..) if !has_calendar(name) => {}
                 Work::Retime(..) => pass.add(work.clone()),
-                Work::Relist(_) => {}
+                Work::Relist(_) | Work::RelistUnder(_) => {}
             }
         }
         pass

@@ -61,9 +61,9 @@ impl Catalog {
         }
     }
 
-    /// Has the jobs with a label follow a change of its pause.
-    pub(crate) fn begin_relisting(&mut self, label: &str, pauses: &Pauses, level: Level) {
-        self.pass.add(Work::Relist(label.to_owned()));
+    /// Has the jobs of a label or a team follow a change of its pause.
+    pub(crate) fn begin_relisting(&mut self, work: Work, pauses: &Pauses, level: Level) {
+        self.pass.add(work);
         if self.timetable.division == Division::Exact {
             self.timetable.division = Division::Pending;
         }
@@ -79,7 +79,7 @@ impl Catalog {
         let (mut retimed, mut relisted, mut cost, mut last) = (Vec::new(), Vec::new(), 0, None);
         for (name, job) in self.jobs.range::<_, JobName>((from, Bound::Unbounded)) {
             cost += 1;
-            if self.pass.labels().any(|label| job.spec.has_label(label)) {
+            if self.pass.relists_job(&job.spec) {
                 relisted.push(Arc::clone(job));
                 cost += RELIST_COST - 1;
             }
@@ -96,7 +96,7 @@ impl Catalog {
         relisted.iter().for_each(|job| self.relist(job, pauses));
         retimed.iter().for_each(|job| drop(self.store(job, pauses)));
         self.pass.advance(last);
-        if self.timetable.division == Division::Pending && self.pass.labels().next().is_none() {
+        if self.timetable.division == Division::Pending && !self.pass.relists() {
             self.timetable.division = Division::Exact;
         }
     }

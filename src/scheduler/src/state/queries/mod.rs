@@ -29,6 +29,6 @@ mod role_views;
 mod runs;
 mod schedule_lag;
 pub mod secrets;
-mod teams;
+pub(super) mod teams;
 pub mod transactions;
 pub mod workflows;

@@ -16,6 +16,7 @@ use crate::jobs::execution::Target;
 use crate::jobs::job::JobSpec;
 use crate::jobs::node_tags::{fits, node_count};
 use crate::jobs::nodes::{KnownNode, NodeLimits};
+use crate::jobs::placement::Demand;
 use crate::state::State;
 use crate::state::admission::lack_among;
 use crate::state::capacity::run_queues::Need;
@@ -32,7 +33,8 @@ impl State {
         &'a self,
         spec: &JobSpec,
     ) -> impl Iterator<Item = &'a Arc<KnownNode>> {
-        self.known_nodes().filter(|node| self.can_run(node, spec))
+        let nodes = Demand::of(spec).eligible(self.known_nodes().map(|it| (it, self.teams())));
+        nodes.into_iter().map(|(node, _)| node).filter(|node| is_member(node))
     }
 
     /// Returns whether a node matches a job and is not gone. It may be drained or full.
@@ -40,11 +42,16 @@ impl State {
         node.gone_since.is_none() && self.is_node_for(node, spec)
     }
 
-    /// Returns whether a node matches a job and has not left the cluster.
+    /// Returns whether a node is [eligible](Demand::eligible) for a job, and has not left.
     pub(super) fn is_node_for(&self, node: &KnownNode, spec: &JobSpec) -> bool {
+        let (demand, host) = (Demand::of(spec), (node, self.teams()));
+        let all_refuse = || {
+            let mut all = self.known_nodes().map(|it| (&**it, self.teams()));
+            all.all(|it| !demand.matches(&it) || demand.check(&it).is_err())
+        };
         !node.profile.has_left
-            && fits(&spec.tags, &node.profile.tags)
-            && node.profile.audience(self.teams()).takes(&spec.name)
+            && demand.matches(&host)
+            && (demand.check(&host).is_ok() || all_refuse())
     }
 
     /// Returns what the author of a job should know about its slots and its choice of nodes.
@@ -54,9 +61,7 @@ impl State {
         if rules.slots.is_none() && !rules.sticky && rules.prefer.is_empty() && !has_drains() {
             return Vec::new();
         }
-        let steps = spec.rules().steps.all().iter().filter(|step| step.approval().is_none());
-        let mut parts: Vec<JobSpec> = steps.map(|step| spec.of_step(step)).collect();
-        parts.extend((!spec.is_workflow()).then(|| spec.clone()));
+        let parts: Vec<_> = spec.tasks().map(|(_, task)| task).collect();
         let lacks = parts.iter().filter_map(|it| lack_among(self.nodes_for(it), it.slots()));
         let lacks = lacks.filter(|it| matches!(it, Hold::Drained(_) | Hold::TooLarge { .. }));
         let mut warnings: Vec<String> =
@@ -103,4 +108,8 @@ impl State {
         let mut lanes = self.capacity.queues().queues.keys();
         self.has_room(target, slots) && !lanes.any(|lane| wants_it(&lane.need))
     }
+}
+
+fn is_member(node: &KnownNode) -> bool {
+    node.gone_since.is_none() && !node.profile.has_left
 }

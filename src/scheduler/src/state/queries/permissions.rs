@@ -30,6 +30,10 @@ pub enum Action<'a> {
     Save(&'a JobSpec),
     /// It affects one job, and needs this rank.
     OnJob(Rank, &'a JobName),
+    /// It deletes this job, and with that its pause.
+    Delete(&'a JobName),
+    /// It begins, changes or ends this pause.
+    OnPause(&'a Scope),
     /// It runs this job with these settings.
     RunWith(&'a JobName, &'a StringMap),
     /// It deletes this job and those after it.
@@ -57,7 +61,8 @@ impl Command {
     pub(crate) fn action(&self) -> Action<'_> {
         match self {
             Self::PutJob { spec, .. } => Action::Save(spec),
-            Self::DeleteJob { name } | Self::ForgetRuns { name } | Self::Count { name, .. } => {
+            Self::DeleteJob { name } => Action::Delete(name),
+            Self::ForgetRuns { name } | Self::Count { name, .. } => {
                 Action::OnJob(Rank::Editor, name)
             }
             Self::ToggleJob { name, .. } => Action::OnJob(Rank::Operator, name),
@@ -104,7 +109,7 @@ impl<'a> Action<'a> {
         match rule {
             ClusterRule::Pause { scope, .. }
             | ClusterRule::PauseUntil { scope, .. }
-            | ClusterRule::Resume { scope } => Self::of_pause(scope),
+            | ClusterRule::Resume { scope } => Self::OnPause(scope),
             ClusterRule::Limit { label, .. } => Self::OnSetting(DefinitionKind::Limit, label, None),
             ClusterRule::Calendar { name, .. } => {
                 Self::OnSetting(DefinitionKind::Calendar, name, None)
@@ -156,13 +161,6 @@ impl<'a> Action<'a> {
         if it.jobs.is_empty() { Self::OnAll(Rank::Operator) } else { Self::OnJobs(&it.jobs) }
     }
 
-    fn of_pause(scope: &'a Scope) -> Self {
-        match scope {
-            Scope::Job(job) => Self::OnJob(Rank::Operator, job),
-            Scope::Cluster | Scope::Label(_) => Self::OnAll(Rank::Operator),
-        }
-    }
-
     /// Returns the action of an edit: that of the call which makes it on its own.
     fn of_edit(Edit { before, after, progress }: &'a Edit) -> Self {
         let is_toggle = |new: &JobSpec| {
@@ -173,8 +171,8 @@ impl<'a> Action<'a> {
         match &after.definition {
             Definition::Job(job, Some(spec)) if is_toggle(spec) => Self::OnJob(Rank::Operator, job),
             Definition::Job(_, Some(spec)) => Self::Save(spec),
-            Definition::Job(job, None) => Self::OnJob(Rank::Editor, job),
-            Definition::Pause(scope, _) => Self::of_pause(scope),
+            Definition::Job(job, None) => Self::Delete(job),
+            Definition::Pause(scope, _) => Self::OnPause(scope),
             Definition::Calendar(name, _)
             | Definition::Limit(name, _)
             | Definition::Secret(name, _) => Self::OnSetting(after.key().kind, name, None),
@@ -192,11 +190,13 @@ impl<'a> Action<'a> {
 
     fn rank(self) -> Rank {
         match self {
-            Self::Save(_) | Self::RunWith(..) | Self::DeleteTree(_) => Rank::Editor,
+            Self::Save(_) | Self::RunWith(..) | Self::Delete(_) | Self::DeleteTree(_) => {
+                Rank::Editor
+            }
             Self::OnSetting(..) | Self::OnToken(..) => Rank::Admin,
             Self::Approve(..) => Rank::Viewer,
             Self::OnJob(rank, _) | Self::OnNode(rank, _) | Self::OnAll(rank) => rank,
-            Self::Cancel(_) | Self::OnJobs(_) | Self::Edits => Rank::Operator,
+            Self::Cancel(_) | Self::OnJobs(_) | Self::OnPause(_) | Self::Edits => Rank::Operator,
         }
     }
 }
@@ -264,16 +264,52 @@ impl State {
         if role.rank < action.rank() {
             return Err(Denial::Rank(action.rank()));
         }
+        if !role.is_narrow() {
+            return Ok(());
+        }
+        self.check_reach(role, action)?;
+        if role.is_of_teams() && self.is_locked(role, action) {
+            Err(Denial::Locked)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether an action would end or change a pause or a drain of a role for all jobs.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few actions affect pauses and drains")]
+    fn is_locked(&self, role: &Role, action: Action<'_>) -> bool {
+        let has_lock = |scope: &Scope| self.pauses().get(scope).is_some_and(|it| it.is_locked);
         match action {
-            _ if !role.is_narrow() => Ok(()),
+            Action::OnPause(scope) => has_lock(scope),
+            Action::Delete(job) => has_lock(&Scope::Job(job.clone())),
+            Action::DeleteTree(job) => {
+                self.own_tree(Some(role), job).into_iter().any(|it| has_lock(&Scope::Job(it)))
+            }
+            Action::OnNode(_, node) => self
+                .known_node(node)
+                .and_then(|it| it.drain.as_ref())
+                .is_some_and(|it| it.is_locked),
+            _ => false,
+        }
+    }
+
+    /// Checks that an action stays within the jobs, settings and nodes of a restricted role.
+    fn check_reach(&self, role: &Role, action: Action<'_>) -> Result<(), Denial> {
+        let check_in = |team: Option<&str>| {
+            let own = team.and_then(|team| role.rank_in(team)).ok_or(Denial::OnlySomeJobs)?;
+            if own < action.rank() { Err(Denial::Rank(action.rank())) } else { Ok(()) }
+        };
+        match action {
             Action::Save(spec) => self.check_save(role, spec),
             Action::RunWith(job, settings) => {
                 self.check_commands(role, job, settings.iter().flat_map(|(_, text)| names(text)))
             }
             Action::DeleteTree(_) if !role.is_of_teams() => Err(Denial::OnlySomeJobs),
-            Action::OnJob(_, job) | Action::Approve(job, _) | Action::DeleteTree(job) => {
-                self.check_on_job(role, action.rank(), job)
-            }
+            Action::OnJob(_, job)
+            | Action::OnPause(Scope::Job(job))
+            | Action::Approve(job, _)
+            | Action::Delete(job)
+            | Action::DeleteTree(job) => self.check_on_job(role, action.rank(), job),
             Action::Cancel(id) => (self.cancellable(id))
                 .map_or(Ok(()), |it| self.check_on_job(role, action.rank(), &it.job)),
             Action::OnSetting(kind, name, rule) => self.check_setting(role, (kind, name), rule),
@@ -281,12 +317,11 @@ impl State {
             Action::OnJobs(jobs) => {
                 jobs.iter().try_for_each(|job| self.check_on_job(role, action.rank(), job))
             }
-            Action::OnNode(rank, node) => {
-                let own = self.team_of_node(node).and_then(|team| role.rank_in(&team));
-                let own = own.ok_or(Denial::OnlySomeJobs)?;
-                if own < rank { Err(Denial::Rank(rank)) } else { Ok(()) }
+            Action::OnNode(_, node) => check_in(self.team_of_node(node).as_deref()),
+            Action::OnPause(Scope::Team(team)) => check_in(Some(team)),
+            Action::OnAll(_) | Action::OnPause(Scope::Cluster | Scope::Label(_)) => {
+                Err(Denial::OnlySomeJobs)
             }
-            Action::OnAll(_) => Err(Denial::OnlySomeJobs),
             Action::Edits => Ok(()),
         }
     }

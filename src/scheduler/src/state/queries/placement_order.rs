@@ -1,32 +1,39 @@
 //! The order in which due and waiting runs get nodes: [`State::next_to_place`].
 //!
-//! Teams take turns, and the jobs without a team count as one. Within a team the highest priority
-//! is first, and then the oldest run. A run that has waited for half of its misfire grace counts as
-//! one of the highest priority, so that none starves.
+//! Each team has one line, and the jobs without a team count as one team. In a line the highest
+//! priority is first, and then the oldest run. A run that has waited for half of its misfire grace
+//! counts as one of the highest priority.
+//!
+//! The lines are merged by one rule: of the runs at their heads, that one is next whose team has
+//! gone longest without a shared resource that the run would take now. These resources are the
+//! slots of a shared node, and a limit that has too little room for the teams that wait for it. A
+//! run that takes none is next at once, so it never costs its team a turn.
+//!
+//! **Invariants**
+//! - A limit with room for all waiting runs has no effect on the order.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::id::{ExecutionId, JobName};
-use crate::jobs::execution::Execution;
+use crate::id::{ExecutionId, JobName, LogIndex, NodeId};
+use crate::jobs::execution::{Execution, Target};
 use crate::jobs::job::JobSpec;
 use crate::state::State;
-use crate::state::admission::Deadline;
+use crate::state::admission::{AdmissionView, Deadline, Hold};
 use crate::state::capacity::run_queues::Lane;
+use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
 /// The most due jobs that are looked at to choose those of one entry.
 const DUE_LOOKS_MAX: usize = 16_384;
 
-/// The most runs that a team starts in one turn before the one for which it has got the turn.
-const STARTS_PER_TURN: usize = 64;
-
-type Queue<'a> = Box<dyn Iterator<Item = ExecutionId> + 'a>;
-
 /// The place of an execution in the line of its team: its priority, its age and its id.
 type Rank = (Reverse<i32>, ExecutionId, ExecutionId);
+
+/// The place of a line among the others: its last turn, its starts in this pass, and its team.
+type Standing<'a> = (ExecutionId, usize, &'a str);
 
 /// What the rank of an execution depends on besides its queue.
 #[derive(Clone, Copy)]
@@ -65,24 +72,58 @@ impl Ranking<'_> {
 pub struct NextToPlace<'a> {
     state: &'a State,
     ranking: Ranking<'a>,
-    /// The teams that have waiting executions. The first one has the turn.
-    teams: VecDeque<TeamQueues<'a>>,
-    /// The number of runs that may still start, by label.
-    room: BTreeMap<&'a str, u32>,
-    /// The queue of the execution that was returned last. Its team is the first in `teams`.
-    lane: Option<&'a Lane>,
-    /// The next execution of that queue.
-    follower: Option<Rank>,
+    /// The lines, by the standing of their heads.
+    sorted: BTreeMap<Standing<'a>, Line<'a>>,
+    /// The lines with a new head. The last one has had the execution that was returned last.
+    unsorted: Vec<Line<'a>>,
+    /// The limits that have less room than runs wait for them, by label.
+    scarce: BTreeMap<&'a str, ScarceLimit<'a>>,
+    /// The [classes](Queue::class) of the queues whose nodes or limits are full.
+    blocked: BTreeSet<usize>,
+    /// The execution that was returned last, with the lane and the class of its queue.
+    last: Option<(ExecutionId, &'a Lane, usize)>,
+    /// The turn of the last start in this pass, which is later than all turns in the state.
+    turn: ExecutionId,
     /// Whether runs wait for the next minute.
     pub(crate) awaits_minute: bool,
     /// The oldest execution that was left out because its team has had all its looks.
     pub(crate) rest: Option<ExecutionId>,
 }
 
-/// The queues of one team.
-struct TeamQueues<'a> {
-    /// The next execution of each queue, with the rest of it.
-    firsts: BTreeMap<Rank, (&'a Lane, Queue<'a>)>,
+#[derive(Default)]
+struct ScarceLimit<'a> {
+    /// The number of runs that may still start.
+    room: u32,
+    waiting: usize,
+    /// The teams that wait for it.
+    teams: BTreeSet<&'a str>,
+    /// Whether the last place is kept for a run that also waits for something else.
+    is_reserved: bool,
+}
+
+/// The executions of one lane behind the first.
+struct Queue<'a> {
+    lane: &'a Lane,
+    /// Queues have the same class if they differ only in limits that are not scarce.
+    class: usize,
+    rest: Box<dyn Iterator<Item = ExecutionId> + 'a>,
+}
+
+/// Something at which teams take turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Resource<'a> {
+    Limit(&'a str),
+    Node(NodeId),
+}
+
+/// The waiting executions of one team.
+#[derive(Default)]
+struct Line<'a> {
+    team: &'a str,
+    /// The queues, by the rank of their next executions.
+    queues: BTreeMap<Rank, Queue<'a>>,
+    /// The turns that the team has had in this pass.
+    turns: BTreeMap<Resource<'a>, ExecutionId>,
     /// The number of runs that its quotas still allow: at once, and in this minute.
     room: [u32; 2],
     /// The number of its executions that may still be returned.
@@ -110,63 +151,67 @@ impl State {
         let highest =
             self.capacity.queues().queues.keys().map(|lane| lane.priority).max().unwrap_or(0);
         let ranking = Ranking { state: self, now, grace, highest };
-        let (mut teams, mut room) = (BTreeMap::new(), BTreeMap::new());
-        for (lane, queue) in &self.capacity.queues().queues {
-            room.extend(
-                lane.labels.iter().map(|label| (label.as_str(), self.limits().room(label))),
-            );
-            let mut queue: Queue<'_> = Box::new(queue.range(from..).copied());
-            let Some(first) = queue.next() else { continue };
-            let room = self.room_of(&lane.team, now);
-            let team = teams.entry(&lane.team).or_insert(TeamQueues {
-                firsts: BTreeMap::new(),
-                room,
-                looks,
-                starts: 0,
-            });
-            team.firsts.insert(ranking.of(lane, first), (lane, queue));
+        let scarce = self.scarce_limits();
+        let (mut lines, mut classes) = (BTreeMap::new(), BTreeMap::new());
+        for (number, (lane, ids)) in self.capacity.queues().queues.iter().enumerate() {
+            let mut rest = Box::new(ids.range(from..).copied());
+            let Some(first) = rest.next() else { continue };
+            let labels = lane.labels.iter().filter(|it| scarce.contains_key(it.as_str()));
+            let class = Lane { labels: labels.cloned().collect(), ..lane.clone() };
+            let class = *classes.entry(class).or_insert(number);
+            let team = lane.team.as_str();
+            let new = || Line { team, room: self.room_of(team, now), looks, ..Line::default() };
+            let line = lines.entry(team).or_insert_with(new);
+            line.queues.insert(ranking.of(lane, first), Queue { lane, class, rest });
         }
-        // First the team that has gone longest without a place in a shared limit that has room.
-        let last_turn = |(name, team): &(&String, TeamQueues<'_>)| {
-            let spent = self.capacity.accounts().spent.get(*name);
-            let labels = team.firsts.values().flat_map(|(lane, _)| lane.labels.iter());
-            let open = labels.filter(|it| self.is_shared(it) && self.limits().room(it) > 0);
-            let turn = open.map(|label| spent.and_then(|it| it.turns.get(label).copied())).min();
-            // Among those, the one that has gone longest without slots. Neither may starve a team.
-            let is_starved = self.has_limited_nodes()
-                && team.firsts.iter().any(|(rank, _)| ranking.has_waited_long(rank.2));
-            (!is_starved, turn, spent.map(|it| it.slot_turn).unwrap_or_default())
-        };
-        let mut teams: Vec<_> = teams.into_iter().collect();
-        teams.sort_by_cached_key(last_turn);
-        let teams = teams.into_iter().map(|(_, team)| team).collect();
-        let (lane, follower, rest) = (None, None, None);
         NextToPlace {
             state: self,
             ranking,
-            teams,
-            room,
-            lane,
-            follower,
+            sorted: BTreeMap::new(),
+            unsorted: lines.into_values().collect(),
+            scarce,
+            blocked: BTreeSet::new(),
+            last: None,
+            turn: ExecutionId { claim: LogIndex(u64::MAX), slot: 0 },
             awaits_minute: false,
-            rest,
+            rest: None,
         }
     }
 
-    /// Returns whether the limit of a label counts the runs of all teams.
-    fn is_shared(&self, label: &str) -> bool {
-        self.teams().owner_of(label).is_none()
+    fn scarce_limits(&self) -> BTreeMap<&str, ScarceLimit<'_>> {
+        let mut limits: BTreeMap<&str, ScarceLimit<'_>> = BTreeMap::new();
+        for (lane, ids) in &self.capacity.queues().queues {
+            for label in lane.labels.iter() {
+                let limit = limits.entry(label).or_default();
+                limit.room = self.limits().room(label);
+                limit.waiting += ids.len();
+                limit.teams.insert(&lane.team);
+            }
+        }
+        limits.retain(|_, limit| limit.waiting > limit.room as usize);
+        limits
     }
 
-    /// Returns whether a new run of a job has to get in line behind runs that wait. What other
-    /// teams wait for holds a team up only if they have a limit in common.
-    pub(crate) fn others_wait_for_limits(&self, spec: &JobSpec) -> bool {
-        if self.teams().of_job(&spec.name).is_none() {
-            return !self.runs.waiting().is_empty();
+    /// Returns whether the runs that wait need all the room in a limit or a quota of this job, so
+    /// that a new run has to get in line.
+    pub(crate) fn is_room_taken_by_queue(&self, spec: &JobSpec, now: Wall) -> bool {
+        let (team, own) = (self.teams().owner_of(spec.name.as_str()), self.limits().of(spec));
+        let (all, for_quota) = (self.runs.waiting().len(), self.waiting_for_quota(&spec.name));
+        let waiting_for = |label: &str| -> usize {
+            let queues = self.capacity.queues().queues.iter();
+            let queues = queues.filter(|(lane, _)| lane.labels.iter().any(|it| it == label));
+            queues.map(|(_, ids)| ids.len()).sum()
+        };
+        if self.level < Level::FAIR_ORDER {
+            let others_wait = |label| all > 0 && (team.is_none() || waiting_for(label) > 0);
+            return for_quota > 0 || own.into_keys().any(others_wait);
         }
-        let own = self.limits().of(spec);
-        let mut labels = self.capacity.queues().queues.keys().flat_map(|lane| lane.labels.iter());
-        labels.any(|label| own.contains_key(label.as_str()))
+        let is_taken = |label| {
+            let room = self.limits().room(label) as usize;
+            all >= room && waiting_for(label) >= room
+        };
+        let mut quotas = team.into_iter().flat_map(|team| self.room_of(team, now));
+        quotas.any(|room| for_quota >= room as usize) || own.into_keys().any(is_taken)
     }
 
     /// Returns jobs that are due at or before `at`: up to `most` of each team, in turns. Of those,
@@ -212,68 +257,144 @@ impl State {
 }
 
 impl<'a> NextToPlace<'a> {
-    /// Returns the next execution: the first in the line of the team that has the turn.
+    /// Returns the next execution, as if no node had a limit.
     pub fn pop(&mut self) -> Option<&'a Arc<Execution>> {
-        while let Some(mut team) = self.teams.pop_front() {
-            if let Some(record) = self.pop_of(&mut team) {
-                self.teams.push_front(team);
-                return Some(record);
-            }
-        }
-        None
+        self.pop_for(|_| Vec::new())
     }
 
-    fn pop_of(&mut self, team: &mut TeamQueues<'a>) -> Option<&'a Arc<Execution>> {
-        while let Some(((_, _, id), (lane, mut queue))) = team.firsts.pop_first() {
-            self.awaits_minute |= lane.uses_quota && team.room[1] == 0;
-            if lane.labels.iter().any(|label| self.room.get(label.as_str()) == Some(&0))
-                || (lane.uses_quota && team.room.contains(&0))
-            {
-                continue;
+    /// Returns the next execution. `nodes_of` returns the shared nodes whose slots one would take.
+    pub(crate) fn pop_for(
+        &mut self,
+        nodes_of: impl Fn(&Execution) -> Vec<NodeId>,
+    ) -> Option<&'a Arc<Execution>> {
+        loop {
+            let has_rivals = self.sorted.len() + self.unsorted.len() > 1;
+            while let Some(mut line) = self.unsorted.pop() {
+                let Some((id, lane)) = self.head_of(&mut line) else { continue };
+                let head = has_rivals.then(|| self.state.open_execution(id)).flatten();
+                let turn = head.and_then(|it| self.last_turn(&line, lane, nodes_of(it)));
+                self.sorted.insert((turn.unwrap_or_default(), line.starts, line.team), line);
             }
-            let Some(looks) = team.looks.checked_sub(1) else {
-                self.rest =
-                    team.firsts.keys().map(|rank| rank.2).chain(self.rest).chain([id]).min();
-                return None;
-            };
-            team.looks = looks;
-            self.follower = queue.next().map(|next| self.ranking.of(lane, next));
-            if let Some(next) = self.follower {
-                team.firsts.insert(next, (lane, queue));
-            }
-            if let Some(record) = self.state.open_execution(id) {
-                self.lane = Some(lane);
-                return Some(record);
+            let (_, mut line) = self.sorted.pop_first()?;
+            let record = self.take_head(&mut line);
+            self.unsorted.push(line);
+            if record.is_some() {
+                return record;
             }
         }
-        None
+    }
+
+    /// Returns the first execution of a line whose queue is neither blocked nor at its quota.
+    fn head_of(&mut self, line: &mut Line<'a>) -> Option<(ExecutionId, &'a Lane)> {
+        loop {
+            let (&(.., id), &Queue { lane, class, .. }) = line.queues.first_key_value()?;
+            self.awaits_minute |= lane.uses_quota && line.room[1] == 0;
+            if !(self.blocked.contains(&class) || (lane.uses_quota && line.room.contains(&0))) {
+                return Some((id, lane));
+            }
+            line.queues.pop_first();
+        }
+    }
+
+    /// Returns the oldest turn of a team at the resources that a run would take. Any of `nodes`
+    /// will do for the run, so they count as one resource.
+    fn last_turn(
+        &self,
+        line: &Line<'a>,
+        lane: &'a Lane,
+        nodes: Vec<NodeId>,
+    ) -> Option<ExecutionId> {
+        let spent = self.state.capacity.accounts().spent.get(line.team);
+        let turn_at = |resource| {
+            let stored = spent.and_then(|spent| match resource {
+                Resource::Limit(label) => spent.turns.get(label),
+                Resource::Node(id) => spent.node_turns.get(&id).or(Some(&spent.slot_turn)),
+            });
+            line.turns.get(&resource).or(stored).copied().unwrap_or_default()
+        };
+        let limits = self.scarce_of(lane).filter(|(_, it)| it.room > 0 && it.teams.len() > 1);
+        let at_nodes = nodes.into_iter().map(|id| turn_at(Resource::Node(id))).max();
+        limits.map(|(label, _)| turn_at(Resource::Limit(label))).chain(at_nodes).min()
+    }
+
+    fn scarce_of(&self, lane: &'a Lane) -> impl Iterator<Item = (&'a str, &ScarceLimit<'a>)> {
+        lane.labels.iter().filter_map(|it| Some((it.as_str(), self.scarce.get(it.as_str())?)))
+    }
+
+    /// Removes the head of a line, and returns it unless a limit holds it back.
+    fn take_head(&mut self, line: &mut Line<'a>) -> Option<&'a Arc<Execution>> {
+        let ((.., id), mut queue) = line.queues.pop_first()?;
+        let (record, lane, class) = (self.state.open_execution(id)?, queue.lane, queue.class);
+        if self.scarce_of(lane).any(|(_, it)| it.room == 0) {
+            if lane.labels.len() > 1 && self.lacks_only_limits(record) {
+                self.reserve_limits(id, lane);
+            }
+            self.blocked.insert(class);
+            return None;
+        }
+        let Some(looks) = line.looks.checked_sub(1) else {
+            let left = std::mem::take(&mut line.queues).into_keys().map(|(.., id)| id);
+            self.rest = left.chain(self.rest).chain([id]).min();
+            return None;
+        };
+        line.looks = looks;
+        if let Some(next) = queue.rest.next() {
+            line.queues.insert(self.ranking.of(lane, next), queue);
+        }
+        self.last = Some((id, lane, class));
+        // The run of a step may hold what the owner of the reserved place waits for.
+        let gives_way = record.course.step.is_none()
+            && self.scarce_of(lane).any(|(_, it)| it.is_reserved && it.room == 1);
+        (!gives_way).then_some(record)
+    }
+
+    /// Returns whether an execution will start as soon as other runs leave its limits.
+    fn lacks_only_limits(&self, record: &Execution) -> bool {
+        let Some(job) = self.state.job_of(record) else { return false };
+        let hold = AdmissionView::new(self.state, self.ranking.now).rule_hold(&job, record);
+        matches!(hold, Some(Hold::Limit { .. }))
+            && self.state.limits().of(&job.spec).into_values().all(|max| max > 0)
+            && self.state.nodes_for(&job.spec).any(|node| node.drain.is_none())
+    }
+
+    /// Keeps a place in the limits of a run that has waited long. Otherwise all that it needs might
+    /// never be free at the same moment.
+    fn reserve_limits(&mut self, id: ExecutionId, lane: &Lane) {
+        for label in lane.labels.iter() {
+            if let Some(limit) = self.scarce.get_mut(label.as_str()) {
+                limit.is_reserved |= self.ranking.has_waited_long(id);
+            }
+        }
     }
 
     /// Leaves out the rest of the queue of the execution that was returned last, because the nodes
     /// that they all need are full.
     pub(crate) fn skip_queue(&mut self) {
-        if let (Some(team), Some(next)) = (self.teams.front_mut(), self.follower.take()) {
-            team.firsts.remove(&next);
+        if let Some((id, lane, class)) = self.last.take() {
+            self.blocked.insert(class);
+            self.reserve_limits(id, lane);
         }
     }
 
     /// Counts the execution that was returned last toward its limits and quotas, because it starts.
     pub fn start(&mut self) {
-        let Some(lane) = self.lane else { return };
+        self.start_on(&[]);
+    }
+
+    /// As [`Self::start`]. Its team has also had its turn at these nodes.
+    pub(crate) fn start_on(&mut self, nodes: &[Target]) {
+        let (Some((_, lane, _)), Some(line)) = (self.last.take(), self.unsorted.last_mut()) else {
+            return;
+        };
+        self.turn.slot += 1;
         for label in lane.labels.iter() {
-            if let Some(room) = self.room.get_mut(label.as_str()) {
-                *room = room.saturating_sub(1);
+            if let Some(limit) = self.scarce.get_mut(label.as_str()) {
+                limit.room = limit.room.saturating_sub(1);
+                line.turns.insert(Resource::Limit(label), self.turn);
             }
         }
-        let Some(mut team) = self.teams.pop_front() else { return };
-        team.room = team.room.map(|room| room.saturating_sub(lane.uses_quota.into()));
-        team.starts += 1;
-        // A team that waits for a shared limit keeps its turn until it has had a place in it.
-        let is_shared = |lane: &Lane| lane.labels.iter().any(|it| self.state.is_shared(it));
-        let waits = || team.firsts.values().any(|(lane, _)| is_shared(lane));
-        match team.starts < STARTS_PER_TURN && !is_shared(lane) && waits() {
-            true => self.teams.push_front(team),
-            false => self.teams.push_back(team),
-        }
+        line.turns.extend(nodes.iter().map(|node| (Resource::Node(node.id), self.turn)));
+        line.room = line.room.map(|room| room.saturating_sub(lane.uses_quota.into()));
+        line.starts += 1;
     }
 }

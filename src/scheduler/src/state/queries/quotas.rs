@@ -2,14 +2,17 @@
 //!
 //! A run beyond a quota waits, as for a [limit](crate::state::limits). Retries belong to their run.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::id::JobName;
+use crate::jobs::definitions::{Definition, Edit, Item};
 use crate::planted::stress::{Limit, limit};
 use crate::state::State;
 pub use crate::state::capacity::team_accounts::Usage;
 use crate::state::capacity::team_accounts::minute_of;
 use crate::state::command_result::Reject;
+use crate::state::level::Level;
 use crate::time::Wall;
 
 /// The most runs that wait for the quotas of one team. Further ones are skipped.
@@ -58,6 +61,45 @@ impl State {
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Returns the new jobs that are too many, after a change has made these edits. A team may stay
+    /// above its quota if it does not grow. A change that sets the quota, as a restore does, counts
+    /// as if it did so last.
+    pub(crate) fn jobs_beyond_quotas<'a>(
+        &self,
+        edits: impl Iterator<Item = &'a Edit>,
+    ) -> Vec<(&'a Edit, Reject)> {
+        #[derive(Default)]
+        struct Growth<'a> {
+            added: Vec<&'a Edit>,
+            removed: usize,
+            has_new_quota: bool,
+        }
+        if self.level < Level::WHOLE_CHANGES || self.teams().is_empty() {
+            return Vec::new();
+        }
+        let team_of = |item: &Item| self.teams().owner_of(item.job()?.name.as_str());
+        let quota_of = |team: &str| self.teams().get(team)?.quotas.jobs;
+        let mut teams: BTreeMap<Option<&str>, Growth<'a>> = BTreeMap::new();
+        for edit in edits {
+            let (from, to) = (team_of(&edit.before), team_of(&edit.after));
+            if let Definition::Team(name, old) = &edit.before.definition {
+                let old = old.as_ref().and_then(|it| it.quotas.jobs);
+                teams.entry(Some(name)).or_default().has_new_quota = old != quota_of(name);
+            } else if from != to {
+                teams.entry(from).or_default().removed += 1;
+                teams.entry(to).or_default().added.push(edit);
+            }
+        }
+        let judged = teams.into_iter().filter(|(_, it)| !it.has_new_quota);
+        let excess = judged.filter_map(|(team, Growth { added, removed, .. })| {
+            let most = quota_of(team?)?;
+            let excess = self.usage(team?, self.last_stamp).jobs.saturating_sub(most);
+            let last = added.into_iter().skip(removed).rev().take(excess as usize);
+            Some(last.map(move |edit| (edit, Reject::QuotaOfJobs(most))))
+        });
+        excess.flatten().collect()
     }
 
     /// Returns whether the team of a job has stored all the output that it may store today.

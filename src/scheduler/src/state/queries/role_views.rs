@@ -52,6 +52,9 @@ impl State {
 
     /// Returns whether a role may read the setting with this key, whether it exists or not.
     pub fn shows_setting(&self, role: &Role, Key { kind, name }: &Key) -> bool {
+        if let (DefinitionKind::Pause, Some(team)) = (kind, name.strip_prefix("team ")) {
+            return !role.is_narrow() || role.rank_in(team).is_some();
+        }
         let label = || name.strip_prefix("label ").unwrap_or_default();
         let name = if *kind == DefinitionKind::Pause { label() } else { name };
         if !role.reads(*kind) || !role.is_narrow() {
@@ -112,7 +115,10 @@ impl State {
         let is_hidden = |scope: &Scope| matches!(scope, Scope::Job(job) if !shows(job));
         state.catalog = self.catalog.view(&own.catalog, is_own, self.catalog.pass().clone());
         state.flows = self.flows.only(&own.flows, shows);
-        state.capacity.retain(is_own, shows);
+        let has_jobs = |team: &str| {
+            self.teams().get(team).is_some_and(|it| own.jobs_under(&it.prefixes).next().is_some())
+        };
+        state.capacity.retain(is_own, shows, has_jobs);
         state.capacity.count_jobs_of(&own.capacity);
         state.alerts.retain(is_own, shows);
         state.writes.retain(shows);
@@ -164,7 +170,7 @@ impl State {
         let prefixes: Vec<String> = role.teams.iter().flat_map(|it| it.prefixes.clone()).collect();
         let access = Arc::new(self.access_seen_by(role));
         let limits = self.limits().only(has_label, is_own_run).for_teams(&access.teams);
-        let pauses = self.pauses().only(has_label, |job| is_own(job.as_str()));
+        let pauses = self.pauses().only(has_label, |job| is_own(job.as_str()), is_member);
         let spent = only(&self.capacity.accounts().spent, |team| is_member(team));
         let (mut tally, mut totals) = (DailyCounts::default(), Totals::default());
         for spent in spent.values() {

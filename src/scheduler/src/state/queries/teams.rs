@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::id::JobName;
 use crate::jobs::access::{Access, Rank, Role};
-use crate::jobs::definitions::{DefinitionKind, Key};
+use crate::jobs::definitions::{DefinitionKind, Edit, Key};
 use crate::jobs::job::{Job, JobSpec};
 use crate::jobs::teams::{Team, Teams};
 use crate::state::State;
@@ -60,7 +60,7 @@ impl State {
 
     /// Returns a job as it is stored if `role` saves it in place of `old`. What a restricted role
     /// has written is confined. A job that it only enables, disables or saves unchanged stays as it
-    /// is.
+    /// is, and so does somebody else's that gets its parent back.
     pub fn as_saved_by(
         &self,
         role: &Role,
@@ -72,15 +72,13 @@ impl State {
         }
         let is_same = |old: &Arc<JobSpec>| {
             **old == JobSpec { disabled: old.disabled, ..JobSpec::clone(spec) }
+                || (!role.covers(old) && !regained_parents(old, spec).is_empty())
         };
         let was_confined = old.is_some_and(|old| old.rules().confined);
         if !was_confined && (self.is_confined(spec) || old.is_some_and(is_same)) {
             return Arc::clone(spec);
         }
-        let (mut spec, mut rules) = (JobSpec::clone(spec), spec.rules().clone());
-        rules.confined = true;
-        spec.set_rules(rules);
-        Arc::new(spec)
+        Arc::new(spec.confined())
     }
 
     /// Returns the children of a job, without those that are somebody else's for `role`.
@@ -98,8 +96,56 @@ impl State {
         self.flows.children().get(job).into_iter().flatten().filter(may_edit)
     }
 
+    /// Returns the children that a job loses if it is changed from `old` to `new`: those of the
+    /// teams with which it is not shared any more.
+    pub(crate) fn unshared_children(&self, old: &JobSpec, new: &JobSpec) -> Vec<JobName> {
+        let (before, after) = (&old.rules().shared_with, &new.rules().shared_with);
+        if before == after {
+            return Vec::new();
+        }
+        let has = |teams: &[String], team: &str| teams.iter().any(|it| it == team);
+        let is_cut_off = |child: &&JobName| {
+            let team = self.teams().owner_of(child.as_str());
+            team != self.teams().owner_of(new.name.as_str())
+                && team.is_some_and(|team| has(before, team) && !has(after, team))
+        };
+        self.children_of(&new.name).filter(is_cut_off).cloned().collect()
+    }
+
     /// Returns the tokens and roles. The pointer stays the same until one of them changes.
     pub fn access(&self) -> &Arc<Access> {
         self.security.access()
     }
+}
+
+/// Returns a job after it has lost these parents. It must not run without them, so it is disabled.
+pub(crate) fn detached(spec: &JobSpec, parents: &[&JobName]) -> JobSpec {
+    let (mut spec, mut rules) = (JobSpec { disabled: true, ..spec.clone() }, spec.rules().clone());
+    rules.parents.retain(|it| !parents.contains(&it));
+    if rules.parents.is_empty() {
+        "@manually".clone_into(&mut spec.schedule);
+    }
+    spec.set_rules(rules);
+    spec
+}
+
+/// Returns the parents that a job gets back, if its change only reverses [`detached`].
+fn regained_parents<'a>(old: &JobSpec, new: &'a JobSpec) -> Vec<&'a JobName> {
+    let gained = new.rules().parents.iter().filter(|it| !old.rules().parents.contains(it));
+    Some(Vec::from_iter(gained)).filter(|it| detached(new, it) == *old).unwrap_or_default()
+}
+
+/// Returns whether an edit only gives a child the parents back that `earlier` edits have created or
+/// shared again. Their owner could take them away, so its undo needs no role for the child. A plan
+/// still [forbids](State::check_edit) such an edit, so it can only come from the audit log.
+pub(crate) fn returns_child(earlier: &[Edit], edit: &Edit) -> bool {
+    let Some((old, new)) = edit.before.job().zip(edit.after.job()) else { return false };
+    let is_back = |parent: &&JobName| {
+        earlier.iter().any(|Edit { before, after, .. }| {
+            let [had, has] = [before, after].map(|it| Some(&it.job()?.rules().shared_with));
+            after.job().is_some_and(|it| it.name == **parent) && had != has
+        })
+    };
+    let parents = regained_parents(old, new);
+    edit.progress.is_none() && !parents.is_empty() && parents.iter().all(is_back)
 }

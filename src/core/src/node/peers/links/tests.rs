@@ -35,6 +35,7 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         dials_out: false,
         disk_stalled: false,
         unreached: Vec::new(),
+        restrictions: None,
     }
 }
 

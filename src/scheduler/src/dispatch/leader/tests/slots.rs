@@ -235,7 +235,7 @@ fn node_is_avoided_after_three_different_jobs_in_a_row_have_failed_to_start() {
         avoided.extend(bench.leader.watch_start(&bench.state, &report, &bench.nodes));
         bench.end_first(Outcome::Failed);
     }
-    bench.change(Command::Nodes(Box::new(changed!(NodeNews::default(), avoided = avoided))));
+    bench.change(Command::Nodes(Box::new(avoided.remove(0))));
     bench.define("own", json!({ "tags": { "host": "a:1" } }));
     bench.start(&["p", "p", "own"]);
     assert_eq!(bench.active(), ["p@b", "own@a"]);

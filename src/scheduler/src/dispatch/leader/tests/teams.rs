@@ -1,5 +1,9 @@
 //! Tests of teams: their nodes, secrets, quotas and turns, and what their members may do and see.
 
+mod changes;
+mod pauses;
+mod sharing;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -9,6 +13,7 @@ use crate::history::change::Change;
 use crate::jobs::access::{AccessChange, Credential, Denial, Rank, Role, Token};
 use crate::jobs::definitions::DefinitionKind;
 use crate::jobs::json::parse_job;
+use crate::jobs::nodes::{NodeNews, NodeProfile};
 use crate::jobs::secrets::{Secret, SecretUsers};
 use crate::jobs::teams::{Team, Teams};
 use crate::state::command::ClusterRule;
@@ -58,6 +63,27 @@ impl Bench {
             node.audience = Audience::new(self.state.teams(), &node.name, None, true);
         }
         applied
+    }
+
+    /// Makes the nodes known to the state, each after a `change`.
+    fn introduce(&mut self, change: impl Fn(&mut NodeProfile)) {
+        let mut news = NodeNews::default();
+        for node in &self.nodes {
+            let mut it =
+                changed!(NodeProfile::new(node.name.clone(), node.id), tags = node.tags.clone());
+            change(&mut it);
+            news.described.push(Arc::new(it));
+        }
+        self.learn(news);
+    }
+
+    fn learn(&mut self, news: NodeNews) {
+        self.apply(Command::Nodes(Box::new(news)));
+        for node in &mut self.nodes {
+            node.limits = self.state.limits_of(&node.name, node.id);
+            node.audience =
+                self.state.known_node(&node.name).unwrap().profile.audience(self.state.teams());
+        }
     }
 
     /// Applies a command of a client that has `role`.
