@@ -77,7 +77,7 @@ fn await_agreement(cluster: &Cluster, node: usize, pager: &Receiver, report: &Va
         failed,
         "{problems}"
     );
-    let overview = wait("the overview", || cluster.get(node, "/")).body;
+    let overview = wait("the overview", || cluster.get(node, "/")).text;
     assert_eq!(overview.contains(">Rerun</a>"), !failed.is_empty(), "{overview}");
     wait("the pager to agree", || {
         let heard = pager.heard.lock().expect("no holder of this lock panics").clone();
@@ -134,7 +134,7 @@ fn one_rerun_does_each_missing_piece_of_a_night_once_through_a_leader_kill() {
     pager.listens.store(true, Ordering::Relaxed);
     let saved =
         cluster.call(0, Method::PUT, "/v1/notifications/pager", rule.to_string().into()).unwrap();
-    assert_eq!(saved.status, 200, "{}", saved.body);
+    assert_eq!(saved.status, 200, "{}", saved.text);
     let (jobs, mut all) = bad_night(&cluster);
     let due = schedule(&cluster, jobs).format("%FT%T").to_string();
     await_agreement(
@@ -154,7 +154,8 @@ fn one_rerun_does_each_missing_piece_of_a_night_once_through_a_leader_kill() {
         serde_json::from_str(&says(&cluster, leader, "rerun --since 12h --yes --json", ""))
             .unwrap();
     wait("half of the work, and ten more runs", || {
-        (lines(&done).len() == 34 && cluster.get(leader, "/v1/busy")?.list()?.len() == 10)
+        (lines(&done).len() == 34
+            && cluster.get(leader, "/v1/busy")?.json().as_array()?.len() == 10)
             .then_some(())
     });
     cluster.kill(leader);

@@ -246,7 +246,10 @@ impl Case<'_> {
             let other = own.next();
             self.never(other.is_some(), record, "begins beside a live process of its job");
         }
-        if record.node.is_some() && Wants::of(&job.spec).is_some_and(|it| it.most.is_none()) {
+        if record.node.is_some()
+            && record.required_nodes().is_empty()
+            && Wants::of(&job.spec).is_some_and(|it| it.most.is_none())
+        {
             self.on_run_for_all(record, &job.spec);
         }
     }

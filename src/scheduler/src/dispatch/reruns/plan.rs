@@ -250,7 +250,7 @@ impl Draft<'_> {
                 .at(root, time.account.time)
                 .is_some_and(|it| !it.account.verdict().is_success() && !is_intended(it))
         };
-        ReasonKind::of(&time.reason) == Some(ReasonKind::ParentFailed)
+        cause_of(time) == Some(ReasonKind::ParentFailed)
             || self.times.state.firsts_of(&time.job).iter().any(has_failed)
     }
 }
@@ -259,8 +259,12 @@ impl Draft<'_> {
 fn is_intended(time: &ScheduledTime) -> bool {
     let verdict = time.account.verdict();
     matches!(verdict, Verdict::Skipped | Verdict::Cancelled)
-        || (verdict == Verdict::Missed
-            && ReasonKind::of(&time.reason) == Some(ReasonKind::Superseded))
+        || (verdict == Verdict::Missed && cause_of(time) == Some(ReasonKind::Superseded))
+}
+
+/// Returns why the regular run of a time did not start.
+fn cause_of(time: &ScheduledTime) -> Option<ReasonKind> {
+    ReasonKind::of(&time.records.first()?.reason)
 }
 
 /// Returns the results that a parent gives to its child: those of a run on one node.

@@ -153,6 +153,9 @@ impl State {
                 backfill.count(record.time(), has_succeeded);
             }
             let (rerun, planned) = (backfill.rerun_id(), backfill.take_planned_run(record.time()));
+            if planned.as_ref().is_some_and(|it| it.is_partial) {
+                backfill.reason = "other nodes are still missing".to_owned();
+            }
             self.flows.store_backfill(Arc::new(backfill));
             turn.stirred.insert(record.job.clone());
             turn.reruns.extend(rerun);
@@ -209,7 +212,8 @@ impl State {
             backfill.end(BackfillStatus::Done, turn.stamp);
         }
         // Runs that a rerun has left out are neither a success nor a new failure.
-        let is_news = backfill.rerun.is_none() || backfill.failed > 0 || backfill.left_out == 0;
+        let is_complete = backfill.left_out == 0 && backfill.reason.is_empty();
+        let is_news = backfill.rerun.is_none() || backfill.failed > 0 || is_complete;
         if backfill.status != before && is_news {
             self.notice_backfill(turn, &job, &backfill);
         }

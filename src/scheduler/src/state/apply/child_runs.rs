@@ -36,7 +36,10 @@ impl State {
             return self.follow_unmatched(turn, &row.job, group);
         }
         note_results(turn, row, group);
-        if !self.end_for_backfill(turn, row, group.status() == JobStatus::Success) {
+        // A rerun for some nodes has done its part, even if the other nodes are still missing.
+        let has_done_part = (1..=group.succeeded as usize).contains(&row.required_nodes().len());
+        if !self.end_for_backfill(turn, row, has_done_part || group.status() == JobStatus::Success)
+        {
             return;
         }
         let ending = match group.status() {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::turn::Turn;
 use crate::jobs::execution::{Outcome, Trigger};
 use crate::jobs::job::Job;
+use crate::jobs::run_status::Group;
 use crate::state::State;
 use crate::state::command_result::{Applied, Fate, Reject, Rows};
 use crate::state::run_command::MarkDone;
@@ -31,8 +32,7 @@ impl State {
         (record.outcome, record.reason) =
             (Outcome::Succeeded, format!("marked as done{by}: {}", mark.note));
         record.course.request = Some(Arc::clone(&it.request));
-        self.runs.begin_group(first, 1);
-        let ended = self.leave_group(&record);
+        let ended = Some(Group { id: first, open: 0, succeeded: 1, failed: 0 });
         self.limit_followers(turn, &record, &it.decided);
         self.end_in(turn, job, record, ended);
         Ok(Applied::Claimed(vec![Ok(Rows { first, count: 1, fate: Fate::Ends })]))

@@ -138,6 +138,8 @@ fn only_failed_nodes_run_and_lost_ones_need_the_flag() {
     assert_eq!(cluster.missing(|it| it.nodes = vec![NodeName::new("a").unwrap()]).total, 0);
     assert_eq!(cluster.rerun(|_| ()), ["job: on b", "Lost job: on c", "Blocked child: whole run"]);
     cluster.end_on("b", Outcome::Succeeded);
+    assert_eq!(cluster.bench.state.backfill_of(&job_name("job")).unwrap().succeeded, 1);
+    assert!(cluster.notices().iter().all(|it| it.0 != Occasion::Success));
     assert_eq!(cluster.active(), "");
     assert_eq!(
         cluster.rerun(|it| it.includes_lost = true),
