@@ -49,9 +49,11 @@ fn schedule(cluster: &Cluster, mut jobs: Vec<Value>) -> DateTime<Utc> {
         let file = cluster.path("jobs.json");
         fs::write(&file, json!(jobs).to_string()).expect("the directory is ours");
         says(cluster, 0, &format!("apply {} --yes --days 0", file.display()), "");
-        let report = cluster.get(0, "/v1/report")?.json();
-        let is_early = DateTime::<Utc>::from(SystemTime::now()).timestamp() < due.timestamp();
-        (is_early || report["scheduled"] != 0).then_some(due)
+        let name = jobs[0]["name"].as_str()?;
+        let next =
+            wait("the job", || cluster.get(0, &format!("/v1/jobs/{name}"))).json()["next"].take();
+        let is_next = next.as_str()?.starts_with(&due.format("%FT%T").to_string());
+        (is_next || !wait("its runs", || cluster.rows(0, name)).is_empty()).then_some(due)
     })
 }
 
@@ -110,7 +112,7 @@ fn bad_night(cluster: &Cluster) -> (Vec<Value>, Vec<String>) {
     let (mut bill, mut rotate) = (job("bill", "true"), job("rotate", ""));
     bill["parents"] = json!(["job-10", "job-69"]);
     rotate["tags"] = json!({ "kind": "agent" });
-    rotate["executor_config"] = work(cluster, "rotate-$CRONCLAVE_NODE", "! mkdir once");
+    rotate["executor_config"] = work(cluster, "rotate-$(basename $HOME)", "! mkdir once");
     let step = |name: &str, parents: &[&str], check| {
         let config = work(cluster, name, check);
         json!({ "name": name, "parents": parents, "executor_config": config })

@@ -131,7 +131,10 @@ pub(super) async fn claim(
     let name_of = name.clone();
     options.is_forced = asked.params.flag("force");
     // Older leaders do not know `RunAs`.
-    let is_plain = options.params.is_empty() && options.time.is_empty() && options.id.is_empty();
+    let is_plain = options.params.is_empty()
+        && options.time.is_empty()
+        && options.id.is_empty()
+        && options.nodes.is_empty();
     let write = match (options.settings.clone(), options.is_forced) {
         _ if !is_plain || options.is_checked() => Write::RunAs(name_of, Arc::new(options)),
         (Some(settings), is_forced) => Write::RunWith { name: name_of, is_forced, settings },
