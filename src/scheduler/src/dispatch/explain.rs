@@ -171,6 +171,9 @@ fn row_text(view: &mut AdmissionView<'_>, job: &Job, row: &Execution) -> String 
     let late = late.map_or_else(String::new, |late| format!(", {} s late", late.as_secs()));
     let late = if row.trigger == Trigger::Manual { format!(" by hand{late}") } else { late };
     match row.outcome {
+        Outcome::Succeeded if row.mark().is_some() && row.course.workflow.is_none() => {
+            format!("it was {reason} (execution {id})")
+        }
         Outcome::Succeeded => format!("it ran {on}{late}, and succeeded (execution {id})"),
         Outcome::Running => format!("it runs {on}{late} (execution {id})"),
         Outcome::Claimed if row.course.cancelled.is_some() => {
