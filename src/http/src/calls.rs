@@ -547,6 +547,7 @@ fn of_reruns() -> Vec<Call> {
             .gives::<reruns::RerunView>(),
         post("/v1/jobs/{job}/done", done_marks::time, "Mark a scheduled time as done")
             .by(Rank::Operator)
+            .asks(&[DRY])
             .takes::<done_marks::TimeDoneBody>()
             .gives::<done_marks::MarkedTime>(),
         post(STEP_DONE, done_marks::step, "Mark a failed step as done")

@@ -57,7 +57,7 @@ pub(super) struct MarkedTime {
     time: String,
 }
 
-/// `POST /v1/jobs/:job/done`: marks a scheduled time as done.
+/// `POST /v1/jobs/:job/done`: marks a scheduled time as done, or with `?dry_run` only finds it.
 pub(super) async fn time(
     path: Result<Path<String>, PathRejection>,
     asked: ApiCall,
@@ -77,13 +77,13 @@ pub(super) async fn time(
         let mark = compute(move || planner.mark(&job, decision)).await;
         let mark = mark.expect("a plan only reads").map_err(ApiError::Conflict)?;
         let time = mark.request.time.unwrap_or_default().to_string();
+        let answer = asked.answer(StatusCode::OK, &MarkedTime { job: name.to_string(), time });
+        if asked.params.flag("dry_run") {
+            return Ok(answer);
+        }
         let write = Write::Run(Box::new(RunCommand::MarkDone(mark)));
         match refusal(&asked.write(ApiCall::deadline(), write).await?) {
-            None => {
-                return Ok(
-                    asked.answer(StatusCode::OK, &MarkedTime { job: name.to_string(), time })
-                );
-            }
+            None => return Ok(answer),
             Some(Reject::Changed | Reject::StaleRevision(_)) => {}
             Some(reject) => return Err(rejected(&name, reject)),
         }

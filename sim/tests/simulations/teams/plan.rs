@@ -43,7 +43,8 @@ const ADMIN: &str = "web/admin";
 const IN_TWO_TEAMS: &str = "two";
 
 /// The placeholders for ids.
-const IDS: [&str; 6] = ["<ended>", "<running>", "<waiting>", "<failed>", "<backfill>", "<backup>"];
+const IDS: [&str; 7] =
+    ["<ended>", "<running>", "<waiting>", "<failed>", "<backfill>", "<rerun>", "<backup>"];
 
 /// The value of each placeholder for ids.
 type Ids = BTreeMap<&'static str, String>;
@@ -273,6 +274,7 @@ impl<'a> Run<'a> {
         self.grant(&token, &format!("{team}:admin"));
         self.must(ROOT, "PUT", "/v1/limits/common", &json!({ "max": 1_000 })).await;
         self.populate(ADMIN, &OWN).await;
+        self.fail_once(ADMIN, OWN.prefix).await;
         for name in ["b-shared", "b-dropped"] {
             let shared =
                 job(name, &format!("echo {word}"), "shared", &json!({ "shared_with": ["web"] }));
@@ -347,6 +349,26 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Lets the jobs `again` and `marked` fail at a scheduled time.
+    async fn fail_once(&mut self, token: &str, prefix: &str) {
+        let at =
+            Wall::from_secs((self.world.cluster.now() + Duration::from_millis(1_200)).as_secs());
+        for name in ["again", "marked"].map(|name| format!("{prefix}{name}")) {
+            let once = job(&name, "fail", "own", &json!({ "schedule": format!("@at {at}") }));
+            self.must(token, "POST", "/v1/jobs", &once).await;
+        }
+        self.world.until(at + Duration::from_millis(300));
+    }
+
+    /// Starts a rerun that does not end by itself, and returns its id.
+    async fn start_rerun(&mut self, token: &str, name: &str) -> String {
+        let selection = json!({ "since": "1h", "jobs": [name] });
+        self.must(token, "POST", "/v1/jobs", &job(name, "sleep", "own", &Value::Null)).await;
+        let answer = self.must(token, "POST", "/v1/reruns", &selection).await;
+        let plan: Value = serde_json::from_str(&answer.body).expect("JSON");
+        plan["id"].as_str().expect("an id").to_owned()
+    }
+
     /// Creates what a placeholder stands for, and returns its id.
     async fn new_id(&mut self, token: &str, prefix: &str, placeholder: &str) -> String {
         let job = match placeholder {
@@ -354,6 +376,7 @@ impl<'a> Run<'a> {
             "<running>" => "long",
             "<waiting>" => "flow",
             "<failed>" => "broken",
+            "<rerun>" => return self.start_rerun(token, &format!("{prefix}again")).await,
             "<backup>" => return self.must(token, "GET", "/v1/backup", &Value::Null).await.body,
             _ => {
                 let period = json!({ "from": "2026-11-20", "to": "2026-11-22" });
@@ -401,6 +424,7 @@ impl<'a> Run<'a> {
         }
         self.world.until(self.world.cluster.now() + Duration::from_secs(4));
         self.populate(&token, names).await;
+        self.fail_once(&token, names.prefix).await;
         for placeholder in IDS {
             let id = self.new_id(&token, names.prefix, placeholder).await;
             self.other_ids.insert(placeholder, id);
@@ -473,7 +497,7 @@ impl<'a> Run<'a> {
             let body: String = answer.body.chars().take(300).collect();
             seen.wrong = Some(format!("{} {}: {} {body}", seen.subject, line.body, answer.status));
         }
-        if has_worked && (line.target.ends_with("/cancel") || line.target.ends_with("/approval")) {
+        if has_worked && ["/cancel", "/approval"].iter().any(|it| line.target.ends_with(it)) {
             self.own_ids.retain(|placeholder, _| !ids.contains(placeholder));
         }
     }

@@ -212,7 +212,10 @@ impl Run {
             attempt: row.attempt,
             trigger: match (&row.course.step, row.backfill()) {
                 (Some(_), _) if row.attempt == 1 => "step",
-                (None, Some(_)) if row.attempt == 1 => "backfill",
+                (None, Some(_)) if row.attempt == 1 => {
+                    let rerun = row.course.request.as_ref().and_then(|it| it.rerun);
+                    if rerun.is_some() { "rerun" } else { "backfill" }
+                }
                 _ => row.trigger.as_str(),
             },
             is_late: row.course.marks.is_late,
