@@ -37,7 +37,7 @@ impl AdmissionView<'_> {
                 (Outcome::Missed, "its backfill has gone on without it")
             }
             Some(_) if !run.awaits_node() && state.is_time_taken_over(run) => {
-                (Outcome::Failed, "a rerun has taken its place")
+                (Outcome::Missed, "a rerun may have taken its place")
             }
             Some(job) if run.awaits_node() || run.finished_at.is_some() => {
                 if state.known_node(node).is_some_and(|it| state.expects(it, &job.spec)) {
