@@ -56,7 +56,7 @@ impl Client<'_> {
             options.time = Wall::from_secs(minute * 60).to_string();
         }
         let backfill = self.state.backfill_of(&name).filter(|_| !options.is_hook);
-        let planned = backfill.and_then(|it| it.plan.times.get(it.position as usize));
+        let planned = backfill.and_then(|it| it.plan.times.get(it.position));
         if let Some(time) = planned.filter(|_| self.happens(70)) {
             options.time = time.to_string();
         }
