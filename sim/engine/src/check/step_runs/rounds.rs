@@ -226,6 +226,9 @@ impl PartRecords {
         };
         if record.outcome == Outcome::Succeeded {
             self.successes.entry(first).or_insert_with(|| Arc::clone(record));
+        } else if record.is_left_out() {
+            // Its node was away, so the other nodes decide.
+            self.firsts.remove(&record.id);
         }
     }
 
