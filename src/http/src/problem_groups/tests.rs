@@ -18,6 +18,8 @@ fn failed(job: &str, node: &str, error: &str) -> JobProblem {
         reason: "exit code 1".to_owned(),
         last_line: String::new(),
         error_line: error.to_owned(),
+        time: Wall::EPOCH,
+        arrears: Default::default(),
     }
 }
 
