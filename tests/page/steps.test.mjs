@@ -99,9 +99,9 @@ test("a backfill is planned on a calendar, paused, resumed and cancelled", async
   await page.getByLabel("Last day").fill("2025-01-20");
   assert.equal(await page.locator("#plan .actions").isVisible(), false, "the old plan can be started");
   await button(page, "Show plan").click();
-  // The run for the 24th has succeeded.
-  await button(page, "Start 31 runs").click();
-  await shows(page, "#progress", /[1-9] of 31 runs succeeded/);
+  // The run for the 24th had other parameters, so it does not count.
+  await button(page, "Start 32 runs").click();
+  await shows(page, "#progress", /[1-9] of 32 runs succeeded/);
   await button(page, "Pause").click();
   await button(page, "Resume").waitFor();
   await inspectBoth(page, "steps-backfill");

@@ -3,12 +3,12 @@
 use askama::Template;
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
-use axum::response::Response;
+use axum::response::{IntoResponse, Redirect, Response};
 use cronclave_scheduler::dispatch::reruns::result::{LeftOut, Line};
 use serde_json::json;
 
 use super::backfill_progress::Progress;
-use super::formatting::{Moment, counted, link};
+use super::formatting::{Moment, address, counted, link};
 use super::{Frame, Look, page};
 use crate::error::ApiError;
 use crate::reruns::{self, NAMES_MAX, RerunBody, RerunView};
@@ -16,6 +16,9 @@ use crate::{ApiCall, problem_groups};
 
 /// Maximum number of rows of each table.
 const ROWS_MAX: usize = 200;
+
+/// Maximum length of the names of a group in a URL. Proxies limit the headers of an answer.
+const NAMES_LEN_MAX: usize = 2_000;
 
 #[derive(Template)]
 #[template(path = "rerun.html")]
@@ -94,6 +97,14 @@ pub(super) async fn plan(asked: ApiCall) -> Result<Response, ApiError> {
         skipped: params.flag("skipped"),
         ..RerunBody::default()
     };
+    // A group changes when one of its jobs is marked as done, and a list of names does not.
+    let names = form.jobs.join(",");
+    if group.is_some() && names.len() <= NAMES_LEN_MAX {
+        let mut query = vec![("job", names.as_str())];
+        let kept = ["since", "label", "node", "lost", "skipped", "team"];
+        query.extend(kept.map(|key| (key, params.value(key).unwrap_or_default())));
+        return Ok(Redirect::to(&address("rerun", &query)).into_response());
+    }
     page(&PlanPage {
         sections: sections(&asked, &look, &form).await.map_err(|error| error.to_string()),
         frame: look.frame("history", "Rerun", "rerun".to_owned()),
