@@ -93,8 +93,10 @@ impl WorkflowRuns {
         *self.ended.entry(key.clone()).or_default() |= row.outcome == Outcome::Succeeded;
         // A run by hand that is refused is an answer to its client, and no run of the workflow.
         let is_refused = row.trigger == Trigger::Manual && row.node.is_none();
+        // A rerun continues the run of its time, which owes nothing to children that came later.
+        let request = row.course.request.as_ref();
         let is_refused =
-            is_refused || row.course.request.as_ref().is_some_and(|it| it.is_without_children);
+            is_refused || request.is_some_and(|it| it.is_without_children || it.rerun.is_some());
         if parents_of(state, &row.job).is_empty() && !is_refused && !self.begun.contains_key(&key) {
             self.begun.insert(key.clone(), row.group.claim);
             self.unchecked.insert(key);
