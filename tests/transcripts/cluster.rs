@@ -322,6 +322,9 @@ impl Cluster {
                 .on_report(from, Report { execution, progress: Progress::Finished(result) });
         }
         let has_ended = matches!(report.progress, Progress::Finished(_));
+        if matches!(report.progress, Progress::Started(_)) {
+            leader.on_running(execution);
+        }
         if !has_ended || self.state.awaits_end(execution) {
             let Some(command) = leader.on_report(report) else { return };
             self.apply(command);

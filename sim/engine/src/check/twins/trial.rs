@@ -313,6 +313,7 @@ impl Bench {
         }
         for (_, message) in step.messages {
             let Message::Inquire { execution, .. } = message else { continue };
+            leader.on_running(execution);
             // Only a plain job can start late after the end of its run, so no node says "never".
             self.apply(match self.processes.contains_key(&execution) {
                 true => Command::Started { execution, at: now.wall },

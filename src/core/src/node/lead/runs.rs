@@ -225,6 +225,9 @@ impl Lead {
         }
         // Nodes repeat all starts every few seconds.
         if !has_ended && live.is_some_and(|record| record.outcome == Outcome::Running) {
+            if let Some(Leading { stage: Fresh::Yes(leader), .. }) = &mut self.leading {
+                leader.on_running(execution);
+            }
             return;
         }
         let nodes = self.nodes.of(context);

@@ -86,6 +86,14 @@ impl Leader {
         None
     }
 
+    /// A node has reported that an execution runs, so it is not asked again in this session.
+    #[doc(hidden)]
+    pub fn on_running(&mut self, id: ExecutionId) {
+        if let Some((Some(session), at)) = self.absences.asked.remove(&id) {
+            self.sent.insert(id, (session, at));
+        }
+    }
+
     /// Settles lost executions with `nodes`, and lets those start or end that have not started.
     pub(super) fn settle_absences(
         &mut self,
@@ -169,7 +177,8 @@ impl Leader {
         self.ask(now, (node, execution), message, step);
     }
 
-    fn ask(
+    /// Sends a message about an execution, and again from time to time while this is called.
+    pub(super) fn ask(
         &mut self,
         now: Now,
         (node, id): (&NodeView, ExecutionId),

@@ -144,12 +144,10 @@ impl Leader {
             }
             // In a new session, the node may be back with an older disk that lacks the execution.
             Some(&(session, node)) if execution.outcome == Outcome::Running => {
-                let known = self.sent.insert(execution.id, (session, now.mono));
-                if known.is_none_or(|(to, _)| to != session) && old_levels::can_withdraw(node) {
-                    step.messages.push((
-                        node.id,
-                        Message::Inquire { term: self.term, execution: execution.id },
-                    ));
+                let (term, execution) = (self.term, execution.id);
+                let is_new = self.sent.get(&execution).is_none_or(|(to, _)| *to != session);
+                if is_new && old_levels::can_withdraw(node) {
+                    self.ask(now, (node, execution), Message::Inquire { term, execution }, step);
                 }
             }
             Some(&session) => self.order(now, state, execution, session, step),

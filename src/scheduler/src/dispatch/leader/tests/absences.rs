@@ -290,7 +290,10 @@ fn running_execution_is_lost_if_its_node_returns_with_an_older_journal() {
     world.run();
     world.after(0);
     world.agents[1] = Agent::default();
-    world.come_back();
+    world.set_away(false);
+    // The first inquiry, or its answer, is lost.
+    world.bench.step();
+    world.after(5);
     assert_eq!((world.outcomes_on_b(), world.launched.len()), (vec![Outcome::Lost], 1));
 }
 
