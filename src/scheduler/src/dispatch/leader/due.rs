@@ -10,7 +10,7 @@
 //!   milliseconds. But if the node died in between, it could not say whether the process had
 //!   started, and a run that could have been late would be lost.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::backlog::{Gate, Sweep, Urgency};
@@ -276,7 +276,8 @@ impl Leader {
         let is_late =
             |name: &JobName| state.job(name).is_some_and(|job| !job.late.spans.is_empty());
         self.unmatched.retain(|name, _| is_late(name));
-        let newer: BTreeSet<JobName> = batch.claims.iter().map(|claim| claim.job.clone()).collect();
+        let newer: BTreeMap<JobName, Option<Wall>> =
+            batch.claims.iter().map(|claim| (claim.job.clone(), claim.next)).collect();
         let from = std::mem::replace(&mut self.late_next, JobName::least());
         let (mut gate, mut in_vain) = (Gate::new(state, batch.nodes), 0);
         for (looks, job) in state.late_from(&from).enumerate() {
@@ -293,14 +294,14 @@ impl Leader {
     }
 
     /// Decides about the oldest late times of `job`, if it is time for that. `newer` contains the
-    /// jobs whose newest due times were decided in this step.
+    /// jobs with due times that were decided in this step, each with its next time.
     fn claim_oldest<'a>(
         &mut self,
         now: Now,
         state: &State,
         job: &'a Job,
         (nodes, gate): (&[NodeView], &mut Gate<'a>),
-        newer: &BTreeSet<JobName>,
+        newer: &BTreeMap<JobName, Option<Wall>>,
         step: &mut Step,
     ) -> Option<Claim> {
         spend(1);
@@ -329,14 +330,14 @@ impl Leader {
             && !(is_newest && oldest.count == 1)
         {
             // Newer due times are decided first: in this step, or in the next if this one is full.
-            if is_due_again && !newer.contains(&job.spec.name) {
+            if is_due_again && !newer.contains_key(&job.spec.name) {
                 return None;
             }
             let until = if is_newest { oldest.last - TICK } else { oldest.last };
             let (span, next) = self.part(state, job, oldest, until);
             return Some(claim(job, oldest.first, next, why.plan(span)));
         }
-        let is_open = is_due_again || newer.contains(&job.spec.name);
+        let is_open = is_due_again || newer.contains_key(&job.spec.name);
         if rule.max.is_some() && is_open {
             // After that decision more times may be late, and then this one may not run any more.
             return None;
@@ -349,7 +350,9 @@ impl Leader {
         if now.wall < too_late {
             wake_at(step, now.mono + too_late.saturating_since(now.wall));
         }
-        if state.runs_late(job) {
+        // A pause can divide the due times among steps. The newest one still runs first.
+        let next = newer.get(&job.spec.name).copied().flatten();
+        if state.runs_late(job) || next.is_some_and(|next| next <= now.wall) {
             return None;
         }
         if gate.holds(&self.backlog, &job.spec, Urgency::Late) {
