@@ -164,6 +164,9 @@ fn backfill_runs_the_times_that_have_not_succeeded() {
 
     fs::remove_file(&ready).unwrap();
     let backfill = "job backfill daily --from 2024-01-01 --to 2024-01-06";
+    // The runs so far count only for a backfill with their parameters.
+    says(&cluster, &format!("{backfill} --dry-run"), "6 runs of daily");
+    let backfill = &format!("{backfill} --param size=7");
     says(&cluster, &format!("{backfill} --dry-run"), "5 runs of daily for 6 scheduled times");
     fails(&cluster, backfill, "--yes");
     let paused = fails(&cluster, &format!("{backfill} --yes"), "3 runs in a row have failed");
