@@ -80,8 +80,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// repeats a refused proposal.
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
-/// Number of the ReadIndex by which a new leader learns that its state is up to date, and at which a leader
-/// repeats a refused proposal.
+/// Number of the ReadIndex by which a new leader learns that its state is up to date.
 const READ_FRESH: u64 = 0;
 
 /// What the rest of the node has to do for the leader.
