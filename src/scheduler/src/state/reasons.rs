@@ -27,7 +27,7 @@ pub enum Hold {
     Paused(Pause),
     /// The concurrency policy lets another run of the job go first.
     EarlierRun { policy: Concurrency, execution: ExecutionId },
-    /// The previous attempt, or another run of its job, was given up as lost but still runs.
+    /// The previous attempt was given up as lost, but still runs.
     LostAttempt { execution: ExecutionId, node: Option<NodeName> },
     /// `max` runs with a label are in progress.
     Limit { label: String, max: u32 },

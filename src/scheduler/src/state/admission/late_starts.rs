@@ -132,9 +132,8 @@ impl AdmissionView<'_> {
                 && (self.begun_by(run).is_some() || steps.is_none_or(|(a, b)| a.name == b.name))
         })?;
         let whole = self.state.open_execution(run.run()).map_or(run, |it| it);
-        let node = found.node.as_ref().map(|node| node.name.clone());
         let waits = !whole.course.is_forced && !run.is_approval();
-        waits.then_some(Hold::LostAttempt { execution: found.id, node })
+        waits.then_some(Hold::EarlierRun { policy: job.spec.concurrency, execution: found.id })
     }
 
     /// Returns the job and the run that begin on a node with this execution: it is the first
