@@ -67,6 +67,11 @@ pub(crate) fn asked_anew(job: &Job, revision: Revision, stamp: Wall) -> Job {
 /// Returns the job after the clock was set back from `from` to `to`, which is before its cursor.
 pub(crate) fn put_back(job: &Job, is_interval: bool, from: Wall, to: Wall) -> Job {
     let mut job = job.clone();
+    // Its former schedules would no longer end where the present one begins.
+    let changed = job.recent.schedules.last().map(|it| it.until.max(job.anchor));
+    if changed.is_some_and(|changed| is_interval || changed > to) {
+        job.recent.edit(|recent| recent.schedules.clear());
+    }
     if is_interval {
         job.anchor = moved(job.anchor, from, to);
         job.cursor = moved(job.cursor, from, to);
