@@ -184,7 +184,9 @@ impl Case<'_> {
             let earlier = self.runs.ended.get(&new.id).and_then(|it| it.course.workflow.clone());
             if earlier.is_some() || (new.time() < new.due && new.trigger == Trigger::Manual) {
                 let is_cancelled = |it: &Execution| {
-                    it.course.cancelled.is_some() || it.outcome == Outcome::Cancelled
+                    // A workflow also ends as cancelled long after the cancel of one of its steps.
+                    it.course.cancelled.is_some()
+                        || (it.outcome == Outcome::Cancelled && it.started_at.is_none())
                 };
                 let mut later =
                     before.open_of(job).filter(|it| it.time() > new.time() && !is_cancelled(it));
@@ -463,9 +465,14 @@ impl Case<'_> {
             && required().all(|it| nodes.is_surely_there(at, it.profile.id));
         self.never(is_stranded, record, "is missed because the node of its run is drained");
         let holders = holders_for(state, record);
+        // The labels that a job has got since say nothing about the places that its run holds.
+        let is_holder = |it: &Execution| {
+            it.course.step.is_some()
+                || state.job(&it.job).is_some_and(|job| job.revision == it.revision)
+        };
         let is_own = !holders.is_empty()
             && record.reason.contains("limit")
-            && holders.iter().all(|it| it.run() == record.run());
+            && holders.iter().all(|it| it.run() == record.run() && is_holder(it));
         self.never(is_own, record, "is missed behind its own run");
         let waits_for_it = |holder: &&Arc<Execution>| {
             let steps = state.waiting().filter(|it| it.run() == holder.id && it.attempt == 1);
