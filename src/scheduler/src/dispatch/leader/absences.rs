@@ -271,7 +271,9 @@ impl Leader {
         let is_alone = whole.spec.concurrency != Concurrency::Allow;
         let mut waiting = state.open_of(whole).filter(|it| it.outcome == Outcome::Waiting);
         let run = state.open_execution(record.run()).filter(|_| record.course.step.is_some());
-        let wait = if is_alone && waiting.any(|it| it.run() != record.run()) {
+        // A forced run and its steps do not wait for this one.
+        let is_held = |it: &Execution| it.begins_run() && !it.course.is_forced;
+        let wait = if is_alone && waiting.any(|it| it.run() != record.run() && is_held(it)) {
             Duration::ZERO
         } else if state.is_quota_contested(&record.job)
             || holds_up_others(state, job, record)
