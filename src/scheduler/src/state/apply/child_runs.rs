@@ -75,8 +75,10 @@ impl State {
     /// Notes that a waiting run has ended before it got a node. For a child that is a failure,
     /// since jobs before it have run.
     pub(super) fn follow_unstarted(&mut self, turn: &mut Turn, row: &Execution, ending: Ending) {
-        // `follow_all` finds scheduled times that did not run by their records.
-        if self.level < Level::JOINS || row.trigger == Trigger::Schedule {
+        // `follow_all` finds scheduled times that did not run by their records. The round that a
+        // rerun begins keeps the trigger of its run, but has to be counted.
+        let is_scheduled = row.trigger == Trigger::Schedule && row.backfill().is_none();
+        if self.level < Level::JOINS || is_scheduled {
             return;
         }
         // The children of a repeat have been decided in an earlier round.

@@ -293,3 +293,17 @@ fn child_runs_by_itself_for_an_old_day() {
     cluster.succeed("job last");
     cluster.assert_repaired();
 }
+
+#[test]
+fn round_that_ends_before_it_begins_ends_its_rerun() {
+    let mut flow = daily("job", 13);
+    flow["steps"] = json!([{ "name": "pay" }]);
+    let mut cluster = night(&[flow]);
+    cluster.fail("pay");
+    let rerun = RunCommand::Rerun(cluster.missing(|_| ()).command);
+    cluster.record(Command::Run(Box::new(rerun)));
+    let round = cluster.bench.state.waiting().next().unwrap().id;
+    cluster.cancel(round);
+    let part = cluster.bench.state.backfill_of(&job_name("job")).unwrap();
+    assert_eq!((part.is_busy(), part.failed), (false, 1));
+}
