@@ -20,6 +20,7 @@ fn plan(bench: &Bench, role: &str, wanted: Vec<Item>) -> Plan {
     Plan::new(&bench.state.for_plans_of(&role), wanted, bench.now.wall, &role).unwrap()
 }
 
+#[expect(clippy::unwrap_in_result, reason = "only a rejection is a result here")]
 fn commit(bench: &mut Bench, role: &str, plan: &Plan) -> Result<Vec<Change>, Reject> {
     let edits = with_timings(&bench.state, &plan.edits, plan.now).unwrap();
     let (answer, changes) = bench.apply_as(role, Command::Transaction(Part::new(0, 1, edits)));
