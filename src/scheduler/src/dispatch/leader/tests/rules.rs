@@ -200,8 +200,8 @@ fn what_was_due_in_a_pause_is_skipped_after_an_instant_that_nobody_had_claimed()
             continue;
         }
         assert_eq!(all_told(&bench.claim()), [late]);
-        assert_eq!(all_told(&bench.claim()), [paused, ("run", 1, 1_010)]);
-        assert_eq!(all_told(&bench.claim()), [newest]);
+        assert_eq!(all_told(&bench.claim()), [paused]);
+        assert_eq!(all_told(&bench.claim()), [newest, ("run", 1, 1_010)]);
     }
 }
 
