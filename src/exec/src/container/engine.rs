@@ -211,6 +211,10 @@ impl Frames {
             let (head, after) = rest.split_at(rest.len().min(HEAD_LEN - self.head.len()));
             self.head.extend_from_slice(head);
             *rest = after;
+            // Podman can send an error as JSON in place of a frame. A later read gets the output.
+            if self.head.starts_with(b"{") {
+                return None;
+            }
             if let Ok([_, _, _, _, len @ ..]) = <[u8; HEAD_LEN]>::try_from(&self.head[..]) {
                 self.left = u32::from_be_bytes(len) as usize;
                 self.head.clear();
@@ -225,6 +229,14 @@ impl Frames {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_of_the_engine_is_no_output() {
+        let mut frames = Frames::default();
+        for mut rest in br#"{"cause":"no such process","response":500}"#.chunks(5) {
+            assert_eq!(frames.next(&mut rest), None);
+        }
+    }
 
     #[test]
     fn an_output_is_whole_in_whatever_pieces_it_comes() {
