@@ -166,6 +166,7 @@ fn one_rerun_does_each_missing_piece_of_a_night_once_through_a_leader_kill() {
     let (next, id) = (cluster.leader(), started["id"].as_str().unwrap());
     says(&cluster, next, &format!("rerun show {id} --wait 2m"), "63 of 63 runs succeeded");
     says(&cluster, next, "rerun --since 12h --yes", "there is nothing to run");
+    says(&cluster, next, "rerun --since 12h --node wbe3", r#"with --node "wbe3"; other work"#);
     await_agreement(
         &cluster,
         next,

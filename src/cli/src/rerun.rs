@@ -155,12 +155,22 @@ fn start(args: &RerunArgs, asking: &ClusterClient) -> Result<(), ExitError> {
         (Some(id), None) => asking.show(&plan, || {
             format!("rerun {id} has started; to follow it: cronclave rerun show {id}\n")
         }),
-        (None, _) if plan["total"] == 0 => {
-            asking.show(&plan, || "there is nothing to run\n".to_owned())
-        }
+        (None, _) if plan["total"] == 0 => asking.show(&plan, || nothing_to_run(args)),
         (None, _) => asking.show(&plan, || "nothing was changed\n".to_owned()),
     }
     Ok(())
+}
+
+/// Names the filters of an empty plan. The cluster accepts any label and node, also a misspelt one,
+/// because work may have failed on a node that it no longer knows.
+fn nothing_to_run(args: &RerunArgs) -> String {
+    let labels = args.label.iter().map(|it| format!(" --label {it:?}"));
+    let filters: String =
+        labels.chain(args.node.iter().map(|it| format!(" --node {it:?}"))).collect();
+    match filters.is_empty() {
+        true => "there is nothing to run\n".to_owned(),
+        false => format!("there is nothing to run with{filters}; other work may be missing\n"),
+    }
 }
 
 fn await_end(asking: &ClusterClient, rerun: Value, wait: Duration) -> Result<(), ExitError> {
