@@ -69,7 +69,7 @@ struct RoundView {
     outcome: &'static str,
     /// The beginning of its reason.
     reason: String,
-    /// When it ended.
+    /// The time at which the round ended.
     finished_at: Option<String>,
 }
 

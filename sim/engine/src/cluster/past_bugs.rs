@@ -25,8 +25,9 @@ const UNNOTICED: Duration = Duration::from_secs(5);
 /// What has to be remembered of a machine to detect these situations.
 #[derive(Debug, Default)]
 pub(super) struct Past {
-    /// When its node last went down, and became the leader.
+    /// The last time that the machine's node went down.
     fell: Mono,
+    /// The last time that the machine's node became the leader.
     elected: Mono,
     /// The machine on which a copy of its disk was started.
     copy: Option<usize>,
@@ -36,7 +37,7 @@ pub(super) struct Past {
     met: Vec<usize>,
     /// The order among the last records that it has written.
     order: Option<ExecutionId>,
-    /// When its log was last truncated, and from where.
+    /// The time of the last truncation of the log, and the first entry that was removed.
     cut: Option<(Mono, LogIndex)>,
     /// The last revision of a job that it was asked to change while several times were due.
     changed: Option<Revision>,

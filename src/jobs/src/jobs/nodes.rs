@@ -53,7 +53,7 @@ pub struct NodeProfile {
     pub dials_out: bool,
     /// Whether it has left the cluster.
     pub has_left: bool,
-    /// What it refuses to run; `None` below level 10, and for older versions.
+    /// The node's restrictions on jobs; `None` below level 10, and for older versions.
     #[doc(hidden)]
     #[serde(default, rename = "restrictions@2")]
     pub restrictions: Option<Arc<Restrictions>>,

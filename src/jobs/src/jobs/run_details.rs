@@ -65,9 +65,9 @@ pub struct EarlierRound {
     pub outcome: Outcome,
     /// The beginning of its reason.
     pub reason: String,
-    /// When it started.
+    /// The time at which the round started.
     pub started_at: Option<Wall>,
-    /// When it ended.
+    /// The time at which the round ended.
     pub finished_at: Option<Wall>,
     pub(crate) expect: Expect,
     /// Its parameters, unless they are those of the next round.

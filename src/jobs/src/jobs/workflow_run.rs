@@ -77,7 +77,7 @@ pub struct WorkflowRun {
     #[doc(hidden)]
     #[serde(default, rename = "start@2")]
     pub start: Option<Start>,
-    /// When a part that had got nodes last ended.
+    /// The last time that a step or item of this run ended on its nodes.
     #[doc(hidden)]
     #[serde(default, rename = "progressed_at@2")]
     pub progressed_at: Option<Wall>,

@@ -16,9 +16,9 @@ use crate::verdict::{Account, Accounts, Verdict};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Earlier {
-    /// It has no record. Its work may have been done by another schedule, or in another cluster.
+    /// The time has no record. Another schedule or cluster may have done its work.
     Unknown,
-    /// It has not run: it was missed or skipped.
+    /// The scheduled time was missed or skipped.
     NotRun,
     /// The job has run for this time, and not succeeded.
     Failed,

@@ -43,7 +43,7 @@ pub(crate) struct Runs {
     ended: BTreeMap<ExecutionId, Arc<Execution>>,
     /// When the nodes, their drains or their teams last changed.
     nodes_changed: Mono,
-    /// When a limit or the level last changed.
+    /// The time of the last change of a limit or of the cluster's level.
     limits_changed: Option<Wall>,
     /// How often the second team has got slots since the first one waits for them.
     overtaken: BTreeMap<(String, String), u32>,

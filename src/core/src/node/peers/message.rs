@@ -346,7 +346,7 @@ pub struct Hello {
     /// The voters that answer the leader, but from which this server hears nothing.
     #[serde(default)]
     pub unreached: Vec<NodeId>,
-    /// What it refuses to run.
+    /// The node's restrictions on the jobs that it runs.
     #[doc(hidden)]
     #[serde(default)]
     pub restrictions: Option<Arc<Restrictions>>,

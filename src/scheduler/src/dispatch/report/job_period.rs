@@ -25,7 +25,7 @@ use crate::verdict::{Account, Accounts};
 #[derive(Debug, Default)]
 pub(super) struct Records {
     pub(super) all: BTreeMap<ExecutionId, Arc<Execution>>,
-    /// What the limits of the history may have deleted.
+    /// Tells which records the limits of the history may have deleted.
     pub(super) scan: Scan,
 }
 

@@ -50,7 +50,7 @@ pub struct RerunPlan {
 pub enum LeftOut {
     /// Its node died, so it may have had its effect. It runs with `lost`.
     Lost,
-    /// It cannot run now. The reason says what it needs.
+    /// The work cannot run now. The reason names the cause.
     Blocked,
     /// A rule or a person has prevented it. It runs with `skipped`.
     Skipped,

@@ -30,9 +30,9 @@ pub enum Action<'a> {
     Save(&'a JobSpec),
     /// It affects one job, and needs this rank.
     OnJob(Rank, &'a JobName),
-    /// It deletes this job, and with that its pause.
+    /// The write deletes this job, and so ends the job's pause.
     Delete(&'a JobName),
-    /// It begins, changes or ends this pause.
+    /// The write begins, changes or ends this pause.
     OnPause(&'a Scope),
     /// It runs this job with these settings.
     RunWith(&'a JobName, &'a StringMap),
