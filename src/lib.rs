@@ -110,7 +110,7 @@
 //!   Identities, and which messages are accepted, are checked by the node.
 //! - **Clients.** Each request is answered once, within
 //!   [`REQUEST_TIMEOUT`](node::request::REQUEST_TIMEOUT).
-//! - **End.** After [`Stopped`](node::io::Output::Stopped),
+//! - **End.** After [`Stopped`](node::io::Output::Stopped), [`Rehome`](node::io::Output::Rehome),
 //!   [`Reincarnate`](node::io::Output::Reincarnate) or [`Halt`](node::io::Output::Halt) the node
 //!   does nothing more.
 //!

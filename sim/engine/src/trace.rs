@@ -112,6 +112,7 @@ fn hash_output(output: &Output) -> (&'static str, Hash) {
         Output::Reincarnate { reason, cluster, join } => {
             ("new-identity", Hash::of(&(reason, cluster, join)))
         }
+        Output::Rehome { cluster, join } => ("rehome", Hash::of(&(cluster, join))),
         Output::Halt { reason } => ("halt", Hash::of(reason)),
     }
 }

@@ -42,6 +42,13 @@ pub enum End {
         /// Addresses where the other nodes can be found.
         join: Vec<String>,
     },
+    /// It is an agent that has to start again in the cluster that has replaced its own.
+    Rehomed {
+        /// The new cluster.
+        cluster: ClusterId,
+        /// Addresses where its nodes can be found.
+        join: Vec<String>,
+    },
     /// The node could not continue, for this reason.
     Halted(String),
 }
@@ -413,6 +420,7 @@ impl World for TokioWorld {
                 self.has_told = true;
             }
             Output::Stopped => self.end = Some(End::Stopped),
+            Output::Rehome { cluster, join } => self.end = Some(End::Rehomed { cluster, join }),
             Output::Reincarnate { reason, cluster, join } => {
                 self.end = Some(End::Reborn { reason, cluster, join });
             }

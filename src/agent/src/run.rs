@@ -27,7 +27,7 @@ use cronclave_core::node::rescue::Position;
 use cronclave_core::node::{BootError, Node};
 use cronclave_core::time::Now;
 use cronclave_disk::{
-    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
+    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file, rehome,
 };
 use cronclave_exec as exec;
 use cronclave_exec::{Engine, ExecEvent, Executor, PluginDirs, Secrets, Terms};
@@ -118,8 +118,7 @@ async fn serve(config: AgentConfig, workers: &Handle, busy: &Arc<Busy>) -> Resul
 enum Life {
     /// The process ends.
     Over,
-    /// The node starts again with a new incarnation, these signal handlers, and these addresses to
-    /// join.
+    /// The node starts again with these signal handlers, and these addresses to join.
     Again(Signals, Vec<String>),
 }
 
@@ -176,7 +175,7 @@ async fn live(
     let http = http_config(config, &observed, auth, vault, notifier)?;
     let node_config = node_config(config, &data, known);
     tell_start(config, &node_config, &data);
-    let (now, policy) = (World::now(&mut world), policy(config, &data));
+    let (now, policy) = (World::now(&mut world), policy(config, &data, &running));
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
     let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
     let mut machine = boot(node_config, (recovered, state), history, policy, now)?;
@@ -293,7 +292,7 @@ fn runs_jobs(config: &AgentConfig) -> bool {
     matches!(config.settings().run_jobs.get(), Ok(true))
 }
 
-fn policy(config: &AgentConfig, data: &DataDir) -> Policy {
+fn policy(config: &AgentConfig, data: &DataDir, executor: &Executor) -> Policy {
     let mut policy = Policy::default();
     policy.last_peers = data.peers().to_vec();
     policy.dials_out = sockets::dials_out(config);
@@ -302,6 +301,7 @@ fn policy(config: &AgentConfig, data: &DataDir) -> Policy {
     confinement::report_restrictions(config, &mut policy);
     // Also without `live-restore`, since the last start may have had it.
     policy.takes_over = true;
+    policy.keeps_runs = executor.can_detach();
     policy.max_runs = config.settings().max_runs.get().ok().filter(|slots| *slots > 0);
     policy.leave_drain = patience(config.drain_timeout);
     policy.zone = config.zone_origin.clone();
@@ -502,6 +502,11 @@ fn what_follows(end: End, stop: Stop, data: DataDir, next: Signals) -> Result<Li
         }
         End::Reborn { reason, cluster, join } => {
             tell_rejoin(&reason, &data.put_aside(cluster)?);
+            Ok(Life::Again(next, join))
+        }
+        End::Rehomed { cluster, join } => {
+            rehome(data, cluster)?;
+            tracing::info!(%cluster, "this agent moves to its recovered cluster, with its runs");
             Ok(Life::Again(next, join))
         }
         End::Halted(reason) => Err(ExitError::Environment(format!(

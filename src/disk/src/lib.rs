@@ -62,7 +62,7 @@ pub use self::inspect::{At, FileView, Held, Inspection, Listed, Place};
 pub use self::log_files::LogFiles;
 pub use self::log_writer::{Completion, Disk, DiskEvent, DiskStopped};
 pub use self::offline::{Offline, ToolError, parse_cluster};
-pub use self::rescue::{RecoverPlan, RepairPlan, recover_by_peers_file, show};
+pub use self::rescue::{RecoverPlan, RepairPlan, recover_by_peers_file, rehome, show};
 pub use self::reserve::Reserve;
 pub use self::snapshot_files::{Blocks, PutBlock, SnapshotFiles};
 pub use self::snapshots::{History, SnapshotEvent, Snapshots, SnapshotsStopped};

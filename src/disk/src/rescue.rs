@@ -13,6 +13,7 @@ use cronclave_core::node::rescue;
 use cronclave_core::node::rescue::{NodeSurvey, RescueError};
 use serde::Deserialize;
 
+use super::data_dir::DataDir;
 use super::error::DataDirError;
 use super::files;
 use super::history::Depth;
@@ -134,6 +135,18 @@ impl RepairPlan {
         };
         dir.replace(stage)
     }
+}
+
+/// Moves the data of an agent that has stopped to `cluster`, as `cronclave log repair` does.
+///
+/// # Errors
+/// If something cannot be read, written or renamed.
+pub fn rehome(data: DataDir, cluster: ClusterId) -> Result<PathBuf, ToolError> {
+    let path = data.path().to_owned();
+    drop(data);
+    let dir = Offline::open(&path)?;
+    let name = read_whole(&dir)?.0.name;
+    Ok(RepairPlan::new(&dir, Some(cluster))?.perform(dir, &name)?)
 }
 
 /// How a single server continues alone after the others are permanently lost.

@@ -133,6 +133,8 @@ enum Line<'a> {
         node: &'a str,
         until: String,
     },
+    /// The id of a cluster that this one has replaced.
+    Predecessor(String),
     /// A member of the cluster, as this server knows it.
     Node {
         name: &'a str,
@@ -399,6 +401,9 @@ async fn write_access(view: &View, role: &Role, to: &mut Writer) -> Result<(), S
     }
     for (name, token) in &access.tokens {
         to.line(&Line::token(name, token)).await?;
+    }
+    for cluster in access.predecessors.clusters() {
+        to.line(&Line::Predecessor(cluster.to_string())).await?;
     }
     for (node, until) in &access.expelled {
         to.line(&Line::Expelled { node: node.as_str(), until: until.to_string() }).await?;

@@ -45,6 +45,7 @@ const THREATS: [(&str, &str); 5] = [
     ("disk_stalled", "A disk does not respond"),
     ("peer_port_blocked", "Servers cannot connect to each other"),
     ("server_missing", "The cluster cannot lose another server"),
+    ("agents_of_other_cluster", "Agents belong to another cluster"),
     ("certificate_ends", "A certificate has to be replaced"),
 ];
 

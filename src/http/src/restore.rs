@@ -16,13 +16,14 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use cronclave_core::codec::backup::{File, ReadError, Reader};
 use cronclave_core::dispatch::plan::restore::Restore;
-use cronclave_core::id::JobName;
-use cronclave_core::jobs::access::Rank;
+use cronclave_core::id::{ClusterId, JobName};
+use cronclave_core::jobs::access::{AccessChange, Rank};
 use cronclave_core::jobs::definitions::{DefinitionKind, Edit, Key};
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::node::request::{Consistency, RequestError, Transaction, Write};
 use cronclave_core::state::State;
-use cronclave_core::state::command_result::Reject;
+use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::level::Level;
 use cronclave_core::state::saved_rules::zone_rules;
 use cronclave_core::state::workflows::in_levels;
 use cronclave_scheduler::dispatch::plan::placements::{self, PlacementChange};
@@ -158,6 +159,14 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
         }
         break;
     }
+    // A backup of a restricted role does not say which agents were expelled.
+    let is_whole = !report.missing.iter().any(|part| part.contains("expelled agents"));
+    if is_whole && selected.is_empty() && !is_dry && !asked.caller.role.is_narrow()
+        && let Err(error) = take_over_agents(&asked, &content).await
+    {
+        let reason = format!("{error}: restore the backup again");
+        report.set_again.push(SetAgain { setting: "agents of the old cluster".into(), reason });
+    }
     let answer = move || match is_report {
         true => Answer::Report(Box::new(report)),
         false => {
@@ -166,6 +175,23 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
         }
     };
     slot.run(move || super::json(layout, StatusCode::OK, &answer())).await
+}
+
+/// Lets the agents of the backup's cluster join this one. It follows the restore, so that they find
+/// their teams, and expelled ones stay out.
+async fn take_over_agents(asked: &ApiCall, content: &Content) -> Result<(), ApiError> {
+    let ids = content.predecessors.iter().chain([&content.backup.cluster]);
+    for old in ids.filter_map(|id| u64::from_str_radix(id, 16).ok()).map(ClusterId) {
+        let state = asked.own_state(Consistency::Linearizable).await?;
+        let is_known = state.cluster() == Some(old) || state.access().predecessors.contains(old);
+        if !is_known && state.level() >= Level::SUCCESSION {
+            let write = Write::Access(AccessChange::Succeed(old));
+            if let Applied::Rejected(reject) = asked.write(ApiCall::deadline(), write).await? {
+                return Err(reject.into());
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the jobs that `?job=` names; none if the whole file is meant.

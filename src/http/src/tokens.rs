@@ -345,6 +345,7 @@ async fn change(asked: &ApiCall, change: AccessChange) -> Result<(), ApiError> {
         AccessChange::Revoke { name } | AccessChange::Used { name, .. } => {
             format!("token {name:?} does not exist")
         }
+        AccessChange::Succeed(cluster) => format!("cluster {cluster} does not exist"),
         AccessChange::SetRole { name, .. } | AccessChange::DropRole { name } => {
             format!("role {name:?} does not exist")
         }

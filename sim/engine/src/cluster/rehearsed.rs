@@ -302,6 +302,7 @@ impl Sim {
             | Output::Snapshot { .. }
             | Output::Reply { .. }
             | Output::Stopped
+            | Output::Rehome { .. }
             | Output::Reincarnate { .. } => return Some(output),
         }
         diverted.push((host, output));

@@ -636,6 +636,7 @@ impl Sim {
                 let life = Box::new(NewIdentity { incarnation, cluster, join });
                 self.after(NEW_IDENTITY_AFTER, Event::NewIdentity { host: index, life });
             }
+            Output::Rehome { .. } => self.halt(index, "it left a cluster that nobody recovered"),
             Output::Halt { reason } => self.halt(index, &reason),
         }
     }

@@ -129,10 +129,12 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<(), ExitError> {
     say(&format!(
         "\nDone. The old log is in {}.\n\
          1. Start this server. It is the only server of cluster {cluster}.\n\
-         2. On every other remaining server, and on every agent, run\n\
+         2. On every other remaining server, run\n\
          \x20     cronclave log repair DIR --cluster {cluster}\n\
          \x20  and start it. Servers fetch all data from this one, and vote again.\n\
-         3. New servers join this one: by retry-join and the same encrypt, or by a join token.\n",
+         3. New servers join this one: by retry-join and the same encrypt, or by a join token.\n\
+         4. Agents with a join token or encrypt follow by themselves. Move any that\n\
+         \x20  `cronclave members` does not show as alive after two minutes as in step 2.\n",
         aside.display()
     ));
     Ok(())

@@ -39,6 +39,9 @@ pub struct Holdings {
     pub jobs: u64,
     /// Time of the last entry applied.
     pub last: Wall,
+    /// The TCP port for sessions, if the node is a server.
+    #[serde(default, rename = "peer_port@2")]
+    pub peer_port: Option<u16>,
 }
 
 /// Receiver id for a node of which only the address is known. No node has this id.

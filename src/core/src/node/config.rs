@@ -69,6 +69,12 @@ pub enum NodeRole {
 }
 
 impl NodeConfig {
+    /// Returns whether only other servers can keep this one from founding a cluster. A server that
+    /// would found one alone, although it has nodes to join, listens to agents as well.
+    pub(super) fn is_founder(&self) -> bool {
+        self.expect() > 1 || self.expect() == 1 && self.join.is_empty()
+    }
+
     /// Returns the id of the node.
     pub fn id(&self) -> NodeId {
         NodeId::derive(&self.name, self.incarnation)

@@ -340,6 +340,14 @@ pub enum Output {
         /// cluster.
         join: Vec<String>,
     },
+    /// This agent's cluster was recovered under another id. Nothing follows. The driver has to
+    /// replace the log by that of [`rehome`](super::rescue::rehome), and start the node again.
+    Rehome {
+        /// The new cluster.
+        cluster: ClusterId,
+        /// Gossip addresses of its nodes, `ip:port`.
+        join: Vec<String>,
+    },
     /// The node cannot continue. Nothing follows. Restart it.
     Halt {
         /// The reason.

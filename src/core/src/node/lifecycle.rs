@@ -15,7 +15,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::io::Output;
+use super::io::{Event, Output};
+use super::peers::Invitation;
 use super::request::{Reply, Request, RequestError};
 use super::storage::Storage;
 use crate::consensus::Status;
@@ -58,6 +59,8 @@ pub(super) struct Lifecycle {
     stage: Stage,
     /// How long running executions may continue when the node leaves the cluster.
     leave_drain: Duration,
+    /// Whether executions continue while the node starts again.
+    keeps_runs: bool,
     effects: VecDeque<LifecycleEffect>,
 }
 
@@ -102,7 +105,11 @@ pub(super) enum Ending {
 
 impl Lifecycle {
     pub(super) fn new() -> Self {
-        Self { stage: Stage::Running, leave_drain: Duration::ZERO, effects: VecDeque::new() }
+        Self { stage: Stage::Running, leave_drain: Duration::ZERO, keeps_runs: false, effects: VecDeque::new() }
+    }
+
+    pub(super) fn set_keeps_runs(&mut self, keeps_runs: bool) {
+        self.keeps_runs = keeps_runs;
     }
 
     pub(super) fn set_leave_drain(&mut self, leave_drain: Duration) {
@@ -279,6 +286,27 @@ impl Lifecycle {
         );
         self.stage = Stage::Over;
         let output = Output::Reincarnate { reason, cluster, join };
+        self.effects.push_back(LifecycleEffect::Output(output));
+    }
+
+    /// Starts this agent again in the cluster that has replaced its own. If that would end an
+    /// execution or lose a record, it waits for the next invitation.
+    pub(super) fn on_invited(&mut self, invitation: Invitation, agent: &Agent, storage: &Storage) {
+        let (cluster, fits) = (invitation.to, invitation.fits(agent));
+        if self.stage != Stage::Running || !storage.is_idle() {
+            return;
+        }
+        let join = vec![invitation.gossip_addr];
+        let reason = format!("cluster {cluster} has replaced the cluster of this agent");
+        let output = if agent.is_settled() || fits && self.keeps_runs {
+            self.stage = Stage::Over;
+            match fits {
+                true => Output::Rehome { cluster, join },
+                false => Output::Reincarnate { reason, cluster, join },
+            }
+        } else {
+            Output::Event(Event::Refused(format!("{reason}, which moves when its runs have ended")))
+        };
         self.effects.push_back(LifecycleEffect::Output(output));
     }
 

@@ -217,6 +217,7 @@ impl Node {
         });
         self.agent.set_policy(policy.max_runs, policy.takes_over);
         self.lifecycle.set_leave_drain(policy.leave_drain);
+        self.lifecycle.set_keeps_runs(policy.keeps_runs);
         // All addresses in `retry-join` may be out of date, and the log may be gone.
         self.peers.remember_servers(&policy.last_peers);
         self.lead.set_policy(policy);

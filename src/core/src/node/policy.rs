@@ -37,6 +37,8 @@ pub struct Policy {
     /// Whether the driver keeps executions and their results while the node restarts: see
     /// [`Output::TakeOver`](super::io::Output::TakeOver).
     pub takes_over: bool,
+    /// Whether executions continue through [`Output::Rehome`](super::io::Output::Rehome).
+    pub keeps_runs: bool,
     /// Whether this agent listens on no port: it takes no part in gossip, and reaches the servers
     /// through [`ANY_SERVER`](super::io::ANY_SERVER).
     pub dials_out: bool,
@@ -71,6 +73,7 @@ impl Default for Policy {
             runs_jobs: true,
             max_runs: None,
             takes_over: false,
+            keeps_runs: false,
             dials_out: false,
             last_peers: Vec::new(),
             restrictions: None,

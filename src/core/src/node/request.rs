@@ -664,6 +664,8 @@ pub struct Observed {
     pub history_behind: bool,
     /// The separate clusters that were meant to be one, if there are several.
     pub division: Option<Division>,
+    /// Number of agents of other clusters that keep connecting, and are not taken over.
+    pub waiting_agents: usize,
     /// Agents whose certificates are revoked.
     pub expelled: Vec<NodeId>,
     /// The voters of `unable`, each with the reason.

@@ -39,6 +39,7 @@ mod peers;
 mod results;
 mod run_options;
 mod stop;
+mod succession;
 
 /// 2026-01-01T00:00:00Z.
 const START: Wall = Wall::from_secs(1_767_225_600);
@@ -67,6 +68,8 @@ struct Bench {
     sent: Vec<(SessionId, Bytes)>,
     closed: Vec<SessionId>,
     has_stopped: bool,
+    /// The output with which the node has ended in order to start again.
+    moved: Option<Output>,
 }
 
 pub(super) fn config(boot: u64) -> NodeConfig {
@@ -149,6 +152,7 @@ impl Bench {
             sent: Vec::new(),
             closed: Vec::new(),
             has_stopped: false,
+            moved: None,
         }
     }
 
@@ -226,8 +230,8 @@ impl Bench {
             | Output::Datagram { .. }
             | Output::Resolve { .. }
             | Output::Tell(_)
-            | Output::Release(_)
-            | Output::Reincarnate { .. } => {}
+            | Output::Release(_) => {}
+            Output::Rehome { .. } | Output::Reincarnate { .. } => self.moved = Some(output),
             Output::EndLeftover(execution) | Output::TakeOver(execution) => {
                 let result = lost(LEFT_ALONE);
                 self.node.push(self.now, Input::RunFinished { execution, result });

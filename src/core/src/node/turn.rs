@@ -194,6 +194,9 @@ impl Node {
             PeersEffect::Server(addr) => self.storage.keep_server(&addr, || self.peers.servers()),
             PeersEffect::Pledge(pledge) => self.storage.keep_pledge(pledge),
             PeersEffect::Found(proposal) => self.replica.found(&proposal),
+            PeersEffect::Invited(invitation) => {
+                self.lifecycle.on_invited(*invitation, &self.agent, &self.storage);
+            }
             PeersEffect::SetBack { by, cluster, seen } => {
                 if !self.storage.is_bound_elsewhere(cluster) {
                     let (boot, join) = (self.config.boot, self.peers.addrs());
@@ -207,7 +210,9 @@ impl Node {
     /// belong to yet.
     fn on_hello(&mut self, peer: NodeId) {
         let Some(hello) = self.peers.get(peer).map(|entry| &entry.hello) else { return };
-        let (cluster, standing) = (hello.cluster, hello.standing.clone());
+        // Agents outlive the servers of their cluster, and must not keep new ones from starting.
+        let cluster = if hello.server || !self.config.is_founder() { hello.cluster } else { None };
+        let standing = hello.standing.clone();
         self.replica.with(|engine| engine.on_standing(peer, standing));
         // A proposer that knows of a cluster never completes another one.
         let is_released = self.storage.is_only_pledged_to([self.peers.id(), peer]);
@@ -229,6 +234,7 @@ impl Node {
             // The sessions have handled these.
             Message::Hello(_)
             | Message::Refused(_)
+            | Message::Invite(_)
             | Message::SetBack { .. }
             | Message::Outlived { .. } => {}
             Message::Footing(footing) => self.peers.on_footing(from, footing),

@@ -21,6 +21,7 @@ use cronclave_core::state::command::ClusterRule;
 use cronclave_core::state::saved_rules::{calendar, limit, misfire, pause, text, texts, time};
 use cronclave_core::time::Wall;
 use cronclave_formats::wording::counted;
+use cronclave_jobs::jobs::predecessors::PREDECESSORS_MAX;
 use cronclave_net::trust::Vault;
 use serde_json::Value;
 
@@ -38,6 +39,8 @@ pub(super) struct Content {
     /// The settings that this cluster cannot use, with the reasons.
     pub(super) unusable: Vec<(Key, String)>,
     pub(super) unfinished: Vec<Unfinished>,
+    /// The ids of the clusters that the cluster of the backup has replaced.
+    pub(super) predecessors: Vec<String>,
     job_count: usize,
 }
 
@@ -145,6 +148,12 @@ impl Content {
             }
             "node" | "unfinished" => {
                 self.unfinished.extend(Unfinished::of_line(value));
+                return Ok(());
+            }
+            "predecessor" => {
+                if self.predecessors.len() < PREDECESSORS_MAX {
+                    self.predecessors.extend(value.as_str().map(str::to_owned));
+                }
                 return Ok(());
             }
             "timezone" => value.as_str().map(|zone| Definition::Timezone(zone.to_owned())),

@@ -18,7 +18,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::persistent_map;
-use crate::id::NodeName;
+use crate::id::{ClusterId, NodeName};
+use crate::jobs::predecessors::Predecessors;
 use crate::jobs::job::JobSpec;
 use crate::jobs::teams::{Team, Teams};
 use crate::jobs::wildcard::matches;
@@ -46,6 +47,10 @@ pub struct Access {
     /// The teams.
     #[serde(default, rename = "teams@2")]
     pub teams: Teams,
+    /// The clusters whose agents this one takes over.
+    #[doc(hidden)]
+    #[serde(default, rename = "predecessors@2")]
+    pub predecessors: Predecessors,
 }
 
 /// A token, as the cluster stores it.
@@ -351,6 +356,8 @@ pub enum AccessChange {
         /// The team as [`Team::checked`] returns it, or `None` to delete it.
         team: Option<Arc<Team>>,
     },
+    /// Takes over the agents of another cluster, whose backup was restored.
+    Succeed(ClusterId),
 }
 
 impl fmt::Display for AccessChange {
@@ -358,6 +365,7 @@ impl fmt::Display for AccessChange {
         match self {
             Self::Grant { name, token } => write!(f, "token {name} with the role {}", token.role),
             Self::Revoke { name } => write!(f, "token {name} revoked"),
+            Self::Succeed(cluster) => write!(f, "agents of cluster {cluster} taken over"),
             Self::SetRole { name, role } => write!(f, "role {name}: {role}"),
             Self::DropRole { name } => write!(f, "role {name} removed"),
             Self::Used { name, .. } => write!(f, "token {name} used"),

@@ -16,6 +16,7 @@
 //! | [`access`], [`pause_scope`], [`wildcard`] | tokens and roles; patterns for the names of jobs |
 //! | [`recent`] | the node of a sticky job, failures in a row, acknowledged problems |
 //! | [`nodes`], [`node_tags`] | what the cluster remembers of a node; how tags select nodes |
+//! | [`predecessors`] | the clusters that a recovery or a restore has replaced |
 //! | [`placement`], [`restrictions`] | where and as whom a job may run; what a node refuses |
 //! | [`absence`] | what the absence of a node means for an execution |
 //! | [`teams`] | the names, nodes and quotas of a team |
@@ -48,6 +49,7 @@ pub mod options;
 mod outcome;
 pub mod pause_scope;
 pub mod placement;
+pub mod predecessors;
 pub mod recent;
 pub mod rerun;
 pub mod restrictions;

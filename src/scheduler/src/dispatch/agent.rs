@@ -32,6 +32,7 @@ use super::message::{Order, Progress, Report};
 use super::outbox::Outbox;
 use crate::id::{ExecutionId, Term};
 use crate::jobs::execution::{Outcome, RunResult};
+use crate::jobs::predecessors::Fork;
 use crate::planted::stress::{Rare, is_provoked};
 use crate::planted::{Fault, is_planted};
 use crate::state::admission::Reason;
@@ -550,6 +551,16 @@ impl Agent {
             Stage::Running => self.is_detached,
             Stage::Ended(_) => true,
         })
+    }
+
+    /// Returns whether the journal is valid in a cluster that was recovered at `fork`, and that
+    /// waits for the results of `open`. It is not if the recovery has lost an order or a result of
+    /// this node: the cluster would use the id again, or wait for ever.
+    #[doc(hidden)]
+    pub fn continues_at(&self, fork: Fork, open: &[ExecutionId]) -> bool {
+        self.term_max <= fork.term
+            && self.journal.keys().chain([&self.forgotten_max]).all(|id| id.claim <= fork.index)
+            && !open.iter().any(|id| self.forgotten.contains(id))
     }
 
     /// Returns whether the journal contains executions that are not acknowledged.

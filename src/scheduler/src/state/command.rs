@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, NodeId, NodeName, Revision};
+use crate::jobs::predecessors::Fork;
 use crate::jobs::access::AccessChange;
 use crate::jobs::calendars::Calendar;
 use crate::jobs::definitions::{Definition, Edit, PauseOptions};
@@ -129,6 +130,9 @@ pub enum Command {
     Refound {
         /// The new id.
         cluster: ClusterId,
+        /// The last entry of the old cluster in this log.
+        #[serde(default, rename = "fork@2")]
+        fork: Option<Fork>,
     },
     /// Raises the level of the cluster. From here on, the log may hold the commands that came with
     /// it.

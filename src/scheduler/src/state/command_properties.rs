@@ -95,6 +95,7 @@ impl Command {
             Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
                 Level::TEAMS
             }
+            Self::Access(AccessChange::Succeed(_)) => Level::SUCCESSION,
             Self::Access(AccessChange::SetTeam { .. }) => Level::TEAMS,
             Self::Rule(ClusterRule::Secret { .. } | ClusterRule::Notify { .. })
             | Self::Told { .. } => Level::EXECUTORS,
@@ -149,7 +150,7 @@ impl Command {
                 Some(Definition::Token(name.clone(), None))
             }
             AccessChange::SetTeam { name, .. } => Some(Definition::Team(name.clone(), None)),
-            AccessChange::Used { .. } | AccessChange::Expel { .. } => None,
+            AccessChange::Used { .. } | AccessChange::Expel { .. } | AccessChange::Succeed(_) => None,
         }
     }
 
@@ -346,7 +347,7 @@ impl fmt::Display for Command {
             Self::Finished { execution, result } => {
                 write!(f, "execution {execution} {}", result.outcome.as_str())
             }
-            Self::Refound { cluster } => write!(f, "continue as cluster {cluster}"),
+            Self::Refound { cluster, .. } => write!(f, "continue as cluster {cluster}"),
             Self::Raise { level, by } => write!(f, "raise the level to {level}, by version {by}"),
             Self::SetClock { to } => write!(f, "set the clock to {to}"),
             Self::Rule(rule) => write!(f, "set a rule: {rule:?}"),

@@ -190,6 +190,10 @@ impl Level {
     #[doc(hidden)]
     pub const RERUNS: Self = Self(10);
 
+    /// A cluster remembers the clusters that it has replaced, and takes over their agents.
+    #[doc(hidden)]
+    pub const SUCCESSION: Self = Self(10);
+
     /// The first level at which a scheduled run has one deadline, whatever it waits for.
     pub(crate) const ONE_DEADLINE: Self = Self(10);
 

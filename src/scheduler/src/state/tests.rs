@@ -467,7 +467,7 @@ fn a_recovered_cluster_has_another_id_and_keeps_everything_else() {
     let mut bench = Bench::default();
     bench.run(Command::Found { cluster: ClusterId(7) });
     bench.at(3).put(spec("a"));
-    let refound = Command::Refound { cluster: ClusterId(8) };
+    let refound = Command::Refound { cluster: ClusterId(8), fork: None };
     assert_eq!(bench.run(refound), Applied::Founded(ClusterId(8)));
     assert_eq!(bench.state.cluster(), Some(ClusterId(8)));
     assert_eq!(bench.state.job_count(), 1);

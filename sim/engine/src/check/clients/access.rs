@@ -56,6 +56,7 @@ impl AccessRules {
                 coverage.note(Situation::RoleInUseChanged)
             }
             AccessChange::Grant { .. }
+            | AccessChange::Succeed(_)
             | AccessChange::SetRole { .. }
             | AccessChange::DropRole { .. }
             | AccessChange::SetTeam { .. }

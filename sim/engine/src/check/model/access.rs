@@ -32,6 +32,7 @@ impl ExpectedAccess {
                 self.tokens.extend(has_role.then(|| (name.clone(), token.clone())));
                 has_role
             }
+            AccessChange::Succeed(_) => true,
             AccessChange::Revoke { name } => self.tokens.remove(name).is_some(),
             AccessChange::SetRole { name, role } => {
                 self.roles.insert(name.clone(), role.clone());

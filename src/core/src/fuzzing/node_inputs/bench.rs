@@ -280,7 +280,7 @@ impl Bench {
             // No message of a peer, request of a client or clock may halt a node. It rejects
             // everything that contradicts its log, and this disk never fails.
             Output::Halt { reason } => panic!("the node halts: {reason}"),
-            Output::Reincarnate { .. } => self.over = true,
+            Output::Reincarnate { .. } | Output::Rehome { .. } => self.over = true,
         }
     }
 

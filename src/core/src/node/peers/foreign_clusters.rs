@@ -107,7 +107,8 @@ impl Peers {
     /// Tells a node of another cluster what this one holds, as soon as this one has read its log.
     pub(super) fn send_holdings(&mut self, to: SocketAddr, replica: &Replica) {
         if let Some(holds) = replica.holdings() {
-            self.roster.introduce(to, &holds);
+            let peer_port = self.config.is_server().then(|| self.config.peer_addr.port());
+            self.roster.introduce(to, &Holdings { peer_port, ..holds });
         } else if self.foreign_clusters.waiting.len() < WAITING_MAX {
             self.foreign_clusters.waiting.insert(to);
             self.foreign_clusters.check_at = Some(self.now + CHECK_EVERY);
@@ -165,8 +166,9 @@ fn describe(own: &Own, strangers: &[Stranger]) -> Option<Division> {
         return Some(Division {
             what: format!("{found} than this agent"),
             remedy: format!(
-                "to move this agent there, stop it, run `cronclave log repair DIR --cluster \
-                 {theirs}` with its data-dir, and start it again"
+                "an agent with a certificate moves by itself after a recovery or a restore. \
+                 Otherwise, to move this agent there, stop it, run `cronclave log repair DIR \
+                 --cluster {theirs}` with its data-dir, and start it again"
             ),
         });
     }
@@ -227,7 +229,7 @@ struct Held<'a>(&'a Holdings);
 
 impl fmt::Display for Held<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Holdings { entries, jobs, last } = self.0;
+        let Holdings { entries, jobs, last, .. } = self.0;
         if *entries == 0 {
             return f.write_str("no entries");
         }
@@ -258,7 +260,7 @@ mod tests {
     const OURS: ClusterId = ClusterId(0xabc);
 
     fn holds(jobs: u64, secs: i64) -> Holdings {
-        Holdings { entries: jobs + 4, jobs, last: Wall::from_secs(secs) }
+        Holdings { entries: jobs + 4, jobs, last: Wall::from_secs(secs), peer_port: None }
     }
 
     fn stranger(addr: &str, cluster: u64, holds: Option<Holdings>) -> Stranger {

@@ -34,6 +34,8 @@ pub(super) struct Leadership {
     /// The last observations that a leader has made of its servers, and the id of that leader.
     watch: Option<(NodeId, Watch)>,
     notice_at: Mono,
+    /// When the leader or the term changed last.
+    changed_at: Mono,
     /// Whether this node learns of leaders from its own Raft.
     follows_raft: bool,
 }
@@ -47,6 +49,7 @@ impl Leadership {
             claimed: None,
             watch: None,
             notice_at: now + NOTICE_EVERY,
+            changed_at: now,
             follows_raft,
         }
     }
@@ -77,6 +80,11 @@ impl Leadership {
             self.watch = Some((by, watch));
         }
         is_news
+    }
+
+    /// Returns since when this node knows no leader.
+    pub(super) fn missing_since(&self) -> Option<Mono> {
+        self.leader.is_none().then_some(self.changed_at)
     }
 
     /// Returns when to report next what is missing, while there is no leader.
@@ -153,6 +161,7 @@ impl Leadership {
             return false;
         }
         (self.term, self.leader) = (term, leader);
+        self.changed_at = now;
         self.notice_at = now + NOTICE_EVERY;
         true
     }

@@ -28,6 +28,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use self::objections::{Objection, impostor};
+use super::invitation::{ForeignAgent, Invitation};
 use super::message::{Envelope, Hello, Message};
 use super::pace::Pace;
 use crate::codec::frame::{FRAME_LEN_MAX, Lane};
@@ -90,6 +91,10 @@ pub(super) enum LinkEvent {
     /// A server of this cluster reports that this node held more in an earlier boot, or that it has
     /// seen a later boot: its disk was reset to an earlier state.
     SetBack { by: NodeName, cluster: ClusterId, seen: Boot },
+    /// This server has refused an agent only because of its cluster.
+    Foreign(ForeignAgent),
+    /// A server of another cluster has invited this agent.
+    Invited(Box<Invitation>),
     /// A frame or a message was invalid.
     Garbled { peer: Option<NodeId>, reason: String },
 }
@@ -406,7 +411,7 @@ impl Links {
         payload: &[u8],
         known: impl Fn(NodeId) -> Known,
     ) -> Vec<LinkEvent> {
-        let mut events = Vec::new();
+        let mut events = Vec::from_iter(self.invitation_in(session, payload));
         let peer = match self.sessions.get(&session) {
             None => return events,
             Some(entry) if entry.refused => return events,
@@ -468,6 +473,19 @@ impl Links {
         events
     }
 
+    /// Returns the invitation in a frame of a proven server. It is the one message that counts
+    /// after a refusal.
+    fn invitation_in(&self, session: SessionId, payload: &[u8]) -> Option<LinkEvent> {
+        let entry = self.sessions.get(&session)?;
+        if self.me.server || entry.peer.is_some() || !entry.remote.identity.as_ref()?.is_server {
+            return None;
+        }
+        decode::<Envelope>("envelope", payload).ok()?.messages.into_iter().find_map(|message| {
+            let Message::Invite(invitation) = message else { return None };
+            Some(LinkEvent::Invited(invitation))
+        })
+    }
+
     fn on_hello(
         &mut self,
         now: Mono,
@@ -486,6 +504,13 @@ impl Links {
             true => Some(Objection::Refused(EXPELLED.to_owned())),
             false => impostor(identity, &hello),
         });
+        let is_proven_agent = identity.is_some() && objection.is_none() && !hello.server;
+        if let (true, Some(mine), Some(cluster)) = (is_proven_agent, self.me.cluster, hello.cluster)
+            && mine != cluster
+        {
+            let agent = ForeignAgent { session, id: hello.id, cluster, level: hello.level };
+            events.push(LinkEvent::Foreign(agent));
+        }
         let objection = objection.or_else(|| self.objection(&hello, known(hello.id)));
         if let Some(objection) = objection {
             let (reason, message) = objection.tell(hello.boot);
@@ -607,7 +632,8 @@ impl Links {
         }
     }
 
-    fn say(&mut self, session: SessionId, message: Message) {
+    /// Queues a message for a session, even a refused one.
+    pub(super) fn say(&mut self, session: SessionId, message: Message) {
         self.outgoing.entry((session, message.lane())).or_default().push(message);
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cronclave_jobs::jobs::restrictions::Restrictions;
 use serde::{Deserialize, Serialize};
 
+use super::invitation::Invitation;
 use crate::codec::frame::Lane;
 use crate::consensus::{self, DurablePosition, PeerLogState, Promise};
 use crate::dispatch::output::{Answer, Question};
@@ -178,6 +179,8 @@ pub enum Message {
     /// The servers that the sender knows, with their peer addresses. Only to an agent that dials
     /// out, which has no gossip.
     Servers(Vec<(NodeId, String)>),
+    /// The sender's cluster has replaced that of the receiver, an agent. It follows a refusal.
+    Invite(Box<Invitation>),
 }
 
 impl Message {
@@ -211,6 +214,7 @@ impl Message {
             | Self::Needed(_)
             | Self::Dismiss { .. }
             | Self::Dismissed { .. }
+            | Self::Invite(_)
             | Self::Retire
             | Self::AskOutput { .. }
             | Self::Servers(_)

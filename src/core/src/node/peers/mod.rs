@@ -11,6 +11,7 @@
 //! | [`dial_out`] | agents that listen on no port |
 //! | [`pace`] | round trips between servers, and the factor for Raft's timeouts |
 //! | [`foreign_clusters`] | nodes of other clusters |
+//! | [`succession`], [`invitation`] | agents that follow a recovered or restored cluster |
 //! | [`members`], [`observed`] | answers to users about the other nodes |
 //!
 //! [`Peers::poll_effect`] returns what concerns the rest of the node: messages, new and lost peers,
@@ -21,6 +22,7 @@ mod dial_out;
 mod foreign_clusters;
 mod founding;
 pub(super) mod health;
+mod invitation;
 mod leadership;
 mod links;
 mod members;
@@ -29,6 +31,7 @@ mod observed;
 mod pace;
 pub mod problems;
 mod stalled_leader;
+mod succession;
 #[cfg(test)]
 pub(in crate::node) mod tests;
 
@@ -44,6 +47,8 @@ use self::dial_out::DialOut;
 use self::foreign_clusters::ForeignClusters;
 use self::founding::Founding;
 use self::health::MissingSessions;
+pub(super) use self::invitation::Invitation;
+use self::succession::WaitingAgents;
 use self::leadership::Leadership;
 use self::links::{LinkEvent, Links};
 pub(super) use self::links::{Peer, Remote};
@@ -98,6 +103,8 @@ pub(super) enum PeersEffect {
     Pledge(Option<Pledge>),
     /// Found the cluster to which all its members have pledged themselves.
     Found(Proposal),
+    /// Move this agent to the cluster that has replaced its own.
+    Invited(Box<Invitation>),
     /// A server of this cluster has seen a later boot of this node, or more data on its disk.
     SetBack { by: NodeName, cluster: ClusterId, seen: Boot },
 }
@@ -128,6 +135,7 @@ pub(super) struct Peers {
     /// On an agent: the servers that a leader has named last.
     named_servers: Vec<(NodeId, String)>,
     foreign_clusters: ForeignClusters,
+    waiting_agents: WaitingAgents,
     dial_basis: Option<DialBasis>,
     /// When peers are informed next how far this server's disk has got.
     footing_at: Mono,
@@ -165,6 +173,7 @@ impl Peers {
             dial_out: DialOut::default(),
             named_servers: Vec::new(),
             foreign_clusters: ForeignClusters::default(),
+            waiting_agents: WaitingAgents::new(),
             dial_basis: None,
             footing_at: now,
             events: VecDeque::new(),
@@ -326,7 +335,9 @@ impl Peers {
         replica: &Replica,
     ) {
         self.now = now;
-        self.events.extend(self.links.on_frame(now, session, payload, |id| replica.known(id)));
+        let events = self.links.on_frame(now, session, payload, |id| replica.known(id));
+        self.invite(&events, replica);
+        self.events.extend(events);
     }
 
     /// Handles a datagram.
@@ -486,7 +497,7 @@ impl Peers {
         for them in self.roster.members().filter(dials) {
             targets.insert(them.id, them.peer_addr().to_string());
         }
-
+        targets.extend(self.possible_successors());
         targets
     }
 
@@ -523,7 +534,10 @@ impl Peers {
                     self.on_rejected(from, &reason, replica);
                 }
                 RosterEffect::Introduce { to } => self.send_holdings(to, replica),
-                RosterEffect::Introduced => self.notice_division(replica),
+                RosterEffect::Introduced => {
+self.dial_basis = None;
+self.notice_division(replica);
+}
                 RosterEffect::Left => {}
             }
         }
@@ -580,6 +594,9 @@ impl Peers {
             LinkEvent::SetBack { by, cluster, seen } => {
                 self.effects.push_back(PeersEffect::SetBack { by, cluster, seen });
             }
+            // `invite` has answered it.
+            LinkEvent::Foreign(_) => {}
+            LinkEvent::Invited(invitation) => self.on_invitation(invitation),
             LinkEvent::Garbled { peer, reason } => self.event(Event::Rejected { peer, reason }),
         }
     }

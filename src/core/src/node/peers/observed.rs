@@ -54,6 +54,7 @@ impl Peers {
             founders: if is_founded { 0 } else { self.config.expect() },
             history_behind,
             division: self.division(replica),
+            waiting_agents: self.waiting_agent_count(),
         }
     }
 

@@ -27,7 +27,8 @@ use crate::state::State;
 use crate::time::Wall;
 
 /// The names of all problems, for metrics, which also show those that do not exist at the moment.
-pub const NAMES: [&str; 33] = [
+pub const NAMES: [&str; 34] = [
+    "agents_of_other_cluster",
     "certificate_ends",
     "clock_off",
     "disk_full",
@@ -291,6 +292,14 @@ impl Found {
         if let Some(division) = &observed.division {
             let name = ("separate_clusters", Severity::Critical);
             self.add(name, &division.what, &division.remedy);
+        }
+        if let count @ 1.. = observed.waiting_agents {
+            let agents = if count == 1 { "agent belongs" } else { "agents belong" };
+            self.add(
+                ("agents_of_other_cluster", Severity::Warning),
+                format!("{count} {agents} to another cluster, and cannot join this one"),
+                "if this cluster replaces theirs, restore its backup: cronclave restore FILE",
+            );
         }
         if status.leader.is_some() {
             return;

@@ -10,6 +10,7 @@
 //!   again.
 
 use bytes::Bytes;
+use cronclave_jobs::jobs::predecessors::Fork;
 
 use super::facts::{Fact, Facts};
 use crate::codec::record::{Record, Recovered};
@@ -61,7 +62,8 @@ pub fn refound(
 ) -> Result<Vec<Record>, RescueError> {
     // The state uses the stamp of the entry before if that is later.
     let stamp = Wall::default();
-    let entry = Stamped { stamp, id: None, command: Command::Refound { cluster }, by: None };
+    let fork = consensus::survey(recovered)?.last.map(|at| Fork { term: at.term, index: at.index });
+    let entry = Stamped { stamp, id: None, command: Command::Refound { cluster, fork }, by: None };
     let raft = consensus::rescue(recovered, me, addr, &[encode(&entry)])?;
     let mut records = rehome(recovered, cluster);
     records.extend(raft);

@@ -142,8 +142,12 @@ impl State {
             Command::Claim(claims) => Ok(self.claim_all(turn, claims)),
             Command::Started { execution, at } => self.started(turn, *execution, *at),
             Command::Finished { execution, result } => self.finished(turn, *execution, result),
-            Command::Refound { cluster } => {
-                self.cluster = Some(*cluster);
+            Command::Refound { cluster, fork } => {
+                if let Some(old) = self.cluster.replace(*cluster)
+                    && self.level >= Level::SUCCESSION
+                {
+                    self.security.succeed(old, *fork);
+                }
                 Ok(Applied::Founded(*cluster))
             }
             Command::Raise { level, by } => Ok(self.raise(turn, *level, by)),

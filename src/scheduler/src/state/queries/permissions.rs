@@ -128,6 +128,7 @@ impl<'a> Action<'a> {
             AccessChange::Grant { name, token } => Self::OnToken(name, Some(token)),
             AccessChange::Revoke { name } => Self::OnToken(name, None),
             AccessChange::SetRole { .. }
+            | AccessChange::Succeed(_)
             | AccessChange::DropRole { .. }
             | AccessChange::Used { .. }
             | AccessChange::Expel { .. }

@@ -215,6 +215,7 @@ impl State {
         let managed = role.teams.iter().filter(|it| it.rank == Rank::Admin);
         let tokens = managed.flat_map(|it| self.access().tokens_of(&it.team));
         Access {
+            predecessors: Default::default(),
             tokens: tokens.map(|(name, token)| (name.clone(), token.clone())).collect(),
             is_closed: self.access().is_closed,
             teams: teams.into(),

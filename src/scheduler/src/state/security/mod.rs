@@ -8,6 +8,8 @@ use imbl::OrdMap;
 
 use crate::jobs::access::{Access, AccessChange, TOKENS_MAX};
 use crate::jobs::definitions::Definition;
+use crate::id::ClusterId;
+use crate::jobs::predecessors::Fork;
 use crate::jobs::secrets::Secret;
 use crate::jobs::teams::{TEAMS_MAX, Team};
 use crate::state::collections::readers;
@@ -53,6 +55,7 @@ impl Security {
             AccessChange::Revoke { name } | AccessChange::Used { name, .. } => {
                 access.tokens.get(name).ok_or(Reject::RuleNotFound)?;
             }
+            AccessChange::Succeed(_) => {}
             AccessChange::SetRole { name, .. } => {
                 is_full(access.roles.len(), !access.roles.contains_key(name))?;
             }
@@ -77,6 +80,7 @@ impl Security {
             AccessChange::SetRole { name, role } => {
                 access.roles.insert(name.clone(), role.clone());
             }
+            AccessChange::Succeed(cluster) => access.predecessors.add(*cluster, None),
             AccessChange::DropRole { name } => drop(access.roles.remove(name)),
             AccessChange::Used { name, at } => {
                 if let Some(token) = access.tokens.get_mut(name) {
@@ -89,6 +93,11 @@ impl Security {
             }
         }
         Ok(())
+    }
+
+    /// Takes over the agents of the cluster that a recovery has replaced.
+    pub(crate) fn succeed(&mut self, cluster: ClusterId, fork: Option<Fork>) {
+        Arc::make_mut(&mut self.access).predecessors.add(cluster, fork);
     }
 
     /// Saves or deletes a team.

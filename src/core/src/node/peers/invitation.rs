@@ -1,0 +1,41 @@
+//! What sessions pass on when a cluster takes over the agents of another: [`Invitation`].
+
+use cronclave_jobs::jobs::predecessors::Fork;
+use serde::{Deserialize, Serialize};
+
+use crate::dispatch::agent::Agent;
+use crate::id::{ClusterId, ExecutionId, NodeId, SessionId};
+use crate::state::level::Level;
+
+/// A server's offer to an agent of a cluster that its own has replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Invitation {
+    /// The cluster of the agent.
+    pub(super) from: ClusterId,
+    /// The cluster of the server.
+    pub(in crate::node) to: ClusterId,
+    /// Gossip address of the server.
+    pub(in crate::node) gossip_addr: String,
+    /// The end of what both logs have in common; `None` after a restore.
+    pub(super) fork: Option<Fork>,
+    /// The executions whose results the new cluster expects from the agent.
+    pub(super) open: Vec<ExecutionId>,
+}
+
+impl Invitation {
+    /// Returns whether the agent can keep its identity, with its runs and their results.
+    pub(in crate::node) fn fits(&self, agent: &Agent) -> bool {
+        self.fork.is_some_and(|fork| agent.continues_at(fork, &self.open))
+    }
+}
+
+/// An agent of another cluster, which has shown a valid certificate and was refused.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ForeignAgent {
+    pub(super) session: SessionId,
+    pub(super) id: NodeId,
+    pub(super) cluster: ClusterId,
+    /// The newest level that it supports.
+    pub(super) level: Level,
+}
+

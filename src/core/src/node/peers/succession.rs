@@ -1,0 +1,102 @@
+//! Agents follow their cluster through `raft recover`, and through a restore into a new cluster.
+//!
+//! Both give the cluster a new id, and record the old one as a predecessor in the replicated state.
+//! A server refuses an agent of a predecessor like any node of another cluster, and adds an
+//! [`Invitation`] to the refusal. The agent then starts again as a member of the new cluster.
+//!
+//! **Invariants**
+//! - Only agents move. No vote and no log entry passes from one cluster to another.
+//! - Both sides have proved their roles with certificates, and the agent is not expelled.
+//! - An agent moves only after [`WITHOUT_LEADER`] without a leader, and only to a server at an
+//!   address where it searches for its own cluster. So a copy of a live cluster takes no agents.
+//! - An agent keeps its journal only if each id in it means the same in the new cluster.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::invitation::{ForeignAgent, Invitation};
+use super::links::LinkEvent;
+use super::message::Message;
+use super::{Peers, PeersEffect};
+use crate::dispatch::agent::JOURNAL_LEN_MAX;
+use crate::id::NodeId;
+use crate::membership::roster::{MEMBERS_MAX, Stranger};
+use crate::node::replica::Replica;
+use crate::state::State;
+use crate::state::level::Level;
+use crate::time::Mono;
+
+/// How long an agent has to be without a leader before it moves. An election takes less.
+const WITHOUT_LEADER: Duration = Duration::from_secs(10);
+
+/// How long a refused agent counts as waiting. It connects several times in this period.
+const WAITS_FOR: Duration = Duration::from_secs(20);
+
+/// On a server: the agents of other clusters, with the time of their last attempt to connect.
+pub(super) type WaitingAgents = BTreeMap<NodeId, Mono>;
+
+impl Peers {
+    /// Invites the agents among `events` whose cluster this one has replaced.
+    pub(super) fn invite(&mut self, events: &[LinkEvent], replica: &Replica) {
+        for event in events {
+            let LinkEvent::Foreign(agent) = *event else { continue };
+            // Without a leader, the state may lack the entry that has expelled the agent.
+            if self.leader().is_none() {
+                continue;
+            }
+            if let Some(Some(invitation)) = replica.read(|state| self.invitation(agent, state)) {
+                self.links.say(agent.session, Message::Invite(Box::new(invitation)));
+                self.waiting_agents.remove(&agent.id);
+                continue;
+            }
+            self.waiting_agents.insert(agent.id, self.now);
+            if self.waiting_agents.len() > MEMBERS_MAX {
+                self.waiting_agents.pop_first();
+            }
+        }
+    }
+
+    fn invitation(&self, agent: ForeignAgent, state: &State) -> Option<Invitation> {
+        let predecessors = &state.access().predecessors;
+        if agent.level < Level::SUCCESSION || !predecessors.contains(agent.cluster) {
+            return None;
+        }
+        let open = state.open().filter(|it| it.node.as_ref().is_some_and(|on| on.id == agent.id));
+        Some(Invitation {
+            from: agent.cluster,
+            to: self.me().cluster?,
+            gossip_addr: self.me().gossip_addr.clone(),
+            fork: predecessors.fork(agent.cluster),
+            open: open.map(|it| it.id).take(JOURNAL_LEN_MAX).collect(),
+        })
+    }
+
+    /// Returns how many agents of other clusters keep connecting, and are not invited.
+    pub(super) fn waiting_agent_count(&self) -> usize {
+        self.waiting_agents.values().filter(|at| self.now < **at + WAITS_FOR).count()
+    }
+
+    /// Handles an invitation, which the server repeats at each attempt to connect.
+    pub(super) fn on_invitation(&mut self, invitation: Box<Invitation>) {
+        let since = self.leadership.missing_since();
+        let is_orphaned = since.is_some_and(|since| self.now >= since + WITHOUT_LEADER);
+        if is_orphaned && self.me().cluster == Some(invitation.from) {
+            self.effects.push_back(PeersEffect::Invited(invitation));
+        }
+    }
+
+    /// Returns the servers of other clusters that an agent without a leader asks for an invitation.
+    /// Their ids are unknown, so small numbers stand for them.
+    pub(super) fn possible_successors(&self) -> Vec<(NodeId, String)> {
+        if self.me().server || self.leader().is_some() {
+            return Vec::new();
+        }
+        let peer_addr = |it: Stranger| {
+            let is_sought = it.is_sought || self.roster.servers().any(|addr| addr == it.addr);
+            let port = it.holds?.peer_port?;
+            is_sought.then(|| SocketAddr::new(it.addr.ip(), port).to_string())
+        };
+        (1..).map(NodeId).zip(self.roster.strangers().into_iter().filter_map(peer_addr)).collect()
+    }
+}

@@ -1,0 +1,175 @@
+//! Tests of which nodes move to a recovered or restored cluster, with real nodes on both sides.
+
+use super::*;
+use crate::id::ClusterId;
+use crate::jobs::access::AccessChange;
+use crate::node::io::Identity;
+use crate::node::rescue::refound;
+
+const NEW: ClusterId = ClusterId(77);
+const OUTAGE: Duration = Duration::from_secs(11);
+
+/// Returns the certificate of a node.
+fn proof(bench: &Bench) -> Option<Identity> {
+    let config = &bench.node.config;
+    let (name, is_server) = (config.name.clone(), config.is_server());
+    Some(Identity { name, is_server, issued: Some(START), team: None })
+}
+
+/// Opens a session on which each node has shown one of `proofs`.
+fn connect(session: u64, mut nodes: [&mut Bench; 2], proofs: [Option<Identity>; 2]) {
+    let (session, remote) = (SessionId(session), SocketAddr::from(([10, 0, 0, 9], 1)));
+    for (node, identity) in nodes.iter_mut().rev().zip(proofs) {
+        node.input(Input::Connected { session, dial: None, remote, identity });
+    }
+    exchange(nodes);
+}
+
+fn meet(session: u64, server: &mut Bench, other: &mut Bench) {
+    let proofs = [proof(server), proof(other)];
+    connect(session, [server, other], proofs);
+}
+
+fn exchange(nodes: [&mut Bench; 2]) {
+    for turn in 0..20 {
+        nodes[turn % 2].pass(Duration::from_millis(50));
+        for (session, payload) in std::mem::take(&mut nodes[turn % 2].sent) {
+            nodes[1 - turn % 2].input(Input::Frame { session, payload });
+        }
+    }
+}
+
+/// A server, and an agent that runs its jobs.
+struct OldCluster {
+    server: Bench,
+    agent: Bench,
+}
+
+impl OldCluster {
+    fn start() -> Self {
+        let name = NodeName::new("a1").unwrap();
+        let mut agent = Bench::boot(NodeConfig { name, role: NodeRole::Agent, ..config(1) });
+        agent.node.set_policy(Policy { keeps_runs: true, ..Policy::default() });
+        let mut server = Bench::start();
+        meet(1, &mut server, &mut agent);
+        server.write(Write::PutJob(spec("job")));
+        Self { server, agent }
+    }
+
+    fn run(&mut self) -> ExecutionId {
+        self.server.ask(Request::Write(Write::RunJob(name("job"))));
+        exchange([&mut self.server, &mut self.agent]);
+        self.agent.launched.pop_front().expect("the agent runs the job")
+    }
+
+    fn finish(&mut self, execution: ExecutionId) {
+        self.agent.finish(execution, 1);
+        exchange([&mut self.server, &mut self.agent]);
+    }
+
+    /// Returns a server that was recovered from the log as it is now.
+    fn recovered(&self) -> Bench {
+        let log = self.server.disk.clone().recover().unwrap();
+        let mut new = Bench::boot(config(1));
+        new.disk.write(&refound(&log, self.server.node.id(), None, NEW).unwrap(), None).unwrap();
+        new.disk.finish();
+        new.restart();
+        new.lead();
+        new
+    }
+
+    /// Returns the agent, which has been without its server for `time`.
+    fn lost_for(mut self, time: Duration) -> Bench {
+        self.agent.input(Input::Disconnected { session: SessionId(1), reason: String::new() });
+        self.agent.pass(time);
+        self.agent
+    }
+}
+
+#[test]
+fn agent_takes_its_runs_to_the_recovered_cluster() {
+    let mut old = OldCluster::start();
+    old.run();
+    let (mut new, mut agent) = (old.recovered(), old.lost_for(OUTAGE));
+    meet(2, &mut new, &mut agent);
+    assert!(matches!(agent.moved, Some(Output::Rehome { cluster: NEW, .. })), "{:?}", agent.moved);
+    assert_eq!(agent.killed, []);
+}
+
+#[test]
+fn agent_whose_order_was_lost_finishes_its_run_and_joins_as_a_new_node() {
+    let mut old = OldCluster::start();
+    let (mut new, execution) = (old.recovered(), old.run());
+    let mut agent = old.lost_for(OUTAGE);
+    meet(2, &mut new, &mut agent);
+    assert!(agent.moved.is_none() && agent.killed.is_empty());
+    agent.finish(execution, 1);
+    meet(3, &mut new, &mut agent);
+    assert!(matches!(agent.moved, Some(Output::Reincarnate { cluster: NEW, .. })));
+}
+
+#[test]
+fn agent_whose_acknowledged_result_was_lost_joins_as_a_new_node() {
+    let mut old = OldCluster::start();
+    let (execution, mut new) = (old.run(), old.recovered());
+    old.finish(execution);
+    let mut agent = old.lost_for(OUTAGE);
+    meet(2, &mut new, &mut agent);
+    assert!(matches!(agent.moved, Some(Output::Reincarnate { cluster: NEW, .. })));
+}
+
+#[test]
+fn agent_stays_with_a_live_cluster_and_through_an_election() {
+    let mut old = OldCluster::start();
+    let mut new = old.recovered();
+    old.agent.pass(OUTAGE);
+    meet(2, &mut new, &mut old.agent);
+    let mut agent = old.lost_for(OUTAGE / 2);
+    meet(3, &mut new, &mut agent);
+    assert!(agent.moved.is_none());
+    agent.pass(OUTAGE / 2);
+    meet(4, &mut new, &mut agent);
+    assert!(agent.moved.is_some());
+}
+
+#[test]
+fn nobody_moves_without_valid_certificates_and_no_server_does() {
+    let old = OldCluster::start();
+    let joins = old.server.node.cluster();
+    let (mut new, mut agent) = (old.recovered(), old.lost_for(OUTAGE));
+    let (of_server, of_agent) = (proof(&new), proof(&agent));
+    let wrong = [[None, of_agent.clone()], [of_server, None], [of_agent.clone(), of_agent]];
+    for (session, proofs) in (2..).zip(wrong) {
+        connect(session, [&mut new, &mut agent], proofs);
+        assert!(agent.moved.is_none(), "session {session}");
+    }
+    let node = agent.node.config.name.clone();
+    new.write(Write::Access(AccessChange::Expel { node, at: new.now.wall }));
+    meet(5, &mut new, &mut agent);
+    assert!(agent.moved.is_none(), "it is expelled");
+    let name = NodeName::new("s2").unwrap();
+    let mut server = Bench::boot(NodeConfig { name, joins, ..config(1) });
+    server.pass(OUTAGE);
+    meet(6, &mut new, &mut server);
+    assert!(server.moved.is_none() && server.node.cluster() == joins);
+}
+
+#[test]
+fn agent_leaves_new_servers_alone_until_its_backup_is_restored() {
+    let mut agent = OldCluster::start().lost_for(OUTAGE);
+    let role = NodeRole::Server { bootstrap_expect: 3 };
+    let mut founder = Bench::boot(NodeConfig { role, incarnation: Incarnation(2), ..config(1) });
+    meet(2, &mut founder, &mut agent);
+    assert_eq!(founder.node.cluster(), None);
+
+    // Another boot draws another cluster id.
+    let mut new = Bench::boot(config(1));
+    new.restart();
+    new.lead();
+    let waiting = |new: &Bench| new.node.peers.observed(&new.node.replica, false).waiting_agents;
+    meet(3, &mut new, &mut agent);
+    assert!(agent.moved.is_none() && waiting(&new) == 1);
+    new.write(Write::Access(AccessChange::Succeed(agent.node.cluster().unwrap())));
+    meet(4, &mut new, &mut agent);
+    assert!(matches!(agent.moved, Some(Output::Reincarnate { .. })) && waiting(&new) == 0);
+}
