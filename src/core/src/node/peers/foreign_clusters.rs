@@ -144,13 +144,17 @@ impl Peers {
 }
 
 /// Returns what is wrong, and the remedy. Nodes of other clusters for which this node does not look
-/// matter only while its own cluster has fewer voters than `bootstrap-expect`.
+/// matter only while its own cluster has fewer voters than `bootstrap-expect`, or if they have jobs
+/// while it is alone without any, as after the loss of its disk.
 fn describe(own: &Own, strangers: &[Stranger]) -> Option<Division> {
     let Own { cluster: ours, expect, voters, holds } = *own;
     let missing = voters.filter(|&voters| {
         voters > 0 && usize::try_from(expect).is_ok_and(|expect| expect > voters)
     });
-    let concerns = |stranger: &&Stranger| stranger.is_sought || missing.is_some();
+    let is_empty = voters == Some(1) && holds.jobs == 0;
+    let concerns = |it: &&Stranger| {
+        it.is_sought || missing.is_some() || is_empty && it.holds.is_some_and(|it| it.jobs > 0)
+    };
     let strangers: Vec<&Stranger> = strangers.iter().filter(concerns).collect();
     let mut clusters: BTreeMap<ClusterId, Option<Holdings>> = BTreeMap::new();
     for stranger in &strangers {
@@ -352,6 +356,8 @@ mod tests {
         assert_eq!(describe(&Own { voters: None, ..server(0, 0, some) }, &[passer]), None);
         assert_eq!(describe(&server(3, 0, some), &[passer]), None, "it has not been admitted yet");
         assert!(describe(&server(3, 1, some), &[passer]).is_some());
+        assert!(describe(&server(1, 1, holds(0, 9)), &[passer]).is_some(), "its disk was wiped");
+        assert_eq!(describe(&server(1, 1, some), &[passer]), None);
         assert_eq!(describe(&server(3, 1, some), &[]), None);
     }
 

@@ -252,11 +252,23 @@ impl Found {
         }
     }
 
-    fn in_encryption(&mut self, Known { status, upkeep, .. }: &Known<'_>) {
-        // Anybody can send a datagram, so a mismatch counts only while it explains an outage.
-        if let Some(text) = upkeep.key_mismatch.as_ref().filter(|_| status.leader.is_none()) {
-            let remedy = "set encrypt to the same key on all nodes, or use a join token";
-            self.add(("key_mismatch", Severity::Critical), text, remedy);
+    fn in_encryption(&mut self, Known { status, state, upkeep, .. }: &Known<'_>) {
+        // Anybody can send a datagram, so a mismatch counts only while it explains an outage, or a
+        // cluster that nobody has used.
+        let is_unused = |state: &State| state.job_count() == 0 && state.access().tokens.is_empty();
+        let name = ("key_mismatch", Severity::Critical);
+        match &upkeep.key_mismatch {
+            Some(text) if status.leader.is_none() => {
+                self.add(name, text, "set encrypt to the same key on all nodes, or use a join token");
+            }
+            Some(text) if status.voters.len() == 1 && state.is_some_and(is_unused) => self.add(
+                name,
+                format!("{} is alone in an empty cluster, and {text}", status.name),
+                "if this server has lost its disk, stop it, empty its data-dir, and start it without \
+                 bootstrap-expect, with a token from cronclave join-token create --for server. \
+                 Otherwise give both nodes the same key",
+            ),
+            Some(_) | None => {}
         }
         if let Some((effect, next)) = upkeep.encryption_step {
             let text = format!("{} {effect}", status.name);

@@ -395,3 +395,15 @@ fn reached_limit_of_executions_members_or_node_names_is_a_problem() {
     };
     assert!(text(&[], (0..NODE_COUNT_MAX).map(admit).collect()).contains("node names"));
 }
+
+#[test]
+fn nodes_with_other_keys_are_a_problem_of_a_server_that_leads_nothing() {
+    let upkeep = &Upkeep { key_mismatch: Some("it has a key".to_owned()), ..Upkeep::default() };
+    let has_it = |voters: &[&str], state: &State| {
+        let (status, state) = (&status(voters), Some(state));
+        names_of(&find(&Known { status, members: &[], state, upkeep, now: NOW }))
+            .contains(&"key_mismatch")
+    };
+    assert!(has_it(&["s1"], &State::default()));
+    assert!(!has_it(&["s1", "s2"], &State::default()) && !has_it(&["s1"], &state(Vec::new())));
+}
