@@ -3,6 +3,7 @@
 mod advertised_name;
 mod confinement;
 mod disk_space;
+mod https;
 mod server_storage;
 mod signals;
 mod sockets;
@@ -36,7 +37,6 @@ use cronclave_handle::dkron_metrics::DKRON;
 use cronclave_handle::event_feed::Feed;
 use cronclave_handle::http_auth::HttpAuth;
 use cronclave_http::HttpConfig;
-use cronclave_net::tls;
 use cronclave_net::tls::HttpCert;
 use cronclave_net::trust::{Role, Trust, Vault};
 use cronclave_notify::{MailOAuth, Notifier};
@@ -179,7 +179,7 @@ async fn live(
     let offer = policy.zone_rules.clone().map(|rules| (node.clone(), rules));
     let state = with_space(&reserve, &mut signals, || Ok(data.state_of(&recovered)?)).await?;
     let mut machine = boot(node_config, (recovered, state), history, policy, now)?;
-    let tls = resources.https.clone().map(tls::acceptor);
+    let tls = https::acceptor(config, &trust, resources.https.clone())?;
     sockets.http.publish(config);
     let servers = HttpServers::start(sockets.http, tls, entry, node, http, workers);
     // Dropping this set aborts all its tasks.

@@ -175,6 +175,7 @@ fn http(
 ) -> Result<(SocketAddr, bool), ExitError> {
     let addr = address(&settings.http_addr, around, HTTP_PORT, 0)?;
     let is_open = settings.http_open.get()?;
+    check_https_names(settings)?;
     if settings.server.get()? && is_open && !addr.ip().is_loopback() {
         warnings.push(format!(
             "http-open is true, and http-addr {addr} is not a loopback address: everybody who can \
@@ -182,6 +183,19 @@ fn http(
         ));
     }
     Ok((addr, is_open))
+}
+
+fn check_https_names(settings: &Settings) -> Result<(), ExitError> {
+    /// Each handshake carries all names.
+    const HTTPS_NAMES_MAX: usize = 100;
+    let (setting, names) = (&settings.https_names, settings.https_names.list());
+    if names.len() > HTTPS_NAMES_MAX {
+        let right = format!("at most {HTTPS_NAMES_MAX} names");
+        return Err(setting.wrong_part(&format!("{} names", names.len()), right));
+    }
+    let is_wrong = |name: &&String| rustls::pki_types::ServerName::try_from(name.trim()).is_err();
+    let right = "a host name or an IP address, without a scheme, a port or *";
+    names.iter().find(is_wrong).map_or(Ok(()), |name| Err(setting.wrong_part(name, right)))
 }
 
 fn advertise_rpc_port(settings: &Settings) -> Result<u16, ExitError> {
@@ -490,6 +504,8 @@ pub(super) struct Place {
     pub(super) addrs: ServerAddrs,
     /// The setting `encrypt`.
     pub(super) key: Option<Vec<u8>>,
+    /// Whether the settings give the node other keys than a secret of its own.
+    pub(super) has_other_keys: bool,
 }
 
 /// Returns data directory and addresses of a server, which are known without a cluster.
@@ -500,6 +516,7 @@ pub(crate) fn place(settings: &Settings, around: &Surroundings) -> Result<Place,
     let (_, advertise) = gossip_addrs(settings, around)?;
     let port = advertise_rpc_port(settings)?;
     Ok(Place {
+        has_other_keys: settings.join_token.get()?.is_some() || settings.tls_cert_file.optional().is_some(),
         key: settings.encrypt.get()?,
         data_dir: data_dir::choose(settings, around, &mut Vec::new()),
         addrs: ServerAddrs {

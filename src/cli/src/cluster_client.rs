@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use crate::http_client::{Client, failure, local_url, not_from_api, send, wait_for};
 use crate::server_choice::Candidates;
+use crate::stored_login::Login;
 use crate::terminal::{Tone, has_colours, paint};
 
 /// Default time within which a server has to answer.
@@ -29,7 +30,7 @@ const COLOURED: [&str; 3] = ["STATUS", "OUTCOME", "RESULT"];
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClusterClient {
     /// HTTP addresses of servers of the cluster, separated by commas; the first that is ready is
-    /// asked (default: $CRONCLAVE_ADDR, or the server on this machine)
+    /// asked (default: $CRONCLAVE_ADDR, those of login, or the server on this machine)
     #[arg(long, visible_alias = "http-addr", value_name = "URL,...", global = true)]
     addr: Option<String>,
     /// Data directory of a server on this machine, instead of its address
@@ -38,8 +39,8 @@ pub(crate) struct ClusterClient {
     /// Read the state of the server that answers, which works without a leader but can be outdated
     #[arg(long, global = true, hide_short_help = true)]
     stale: bool,
-    /// Token to authenticate with (default: $CRONCLAVE_TOKEN, or the secret of the server on this
-    /// machine)
+    /// Token to authenticate with (default: $CRONCLAVE_TOKEN, that of login, or the secret of the
+    /// server on this machine)
     #[arg(long, value_name = "TOKEN", global = true, hide_short_help = true)]
     token: Option<String>,
     /// Output format
@@ -120,7 +121,7 @@ impl Answer {
         }
         let reason = self.body["error"].as_str().unwrap_or("no reason given");
         let hint = match self.body["code"].as_str() {
-            Some("unauthorized") => "; commands take a token from --token or CRONCLAVE_TOKEN",
+            Some("unauthorized") => "; commands take a token from --token or CRONCLAVE_TOKEN, or from cronclave login",
             Some("no_leader") => "; see cronclave status, and add --stale to read without a leader",
             Some(_) | None => "",
         };
@@ -178,13 +179,17 @@ impl ClusterClient {
         Self { addr: self.addr.clone().or_else(chosen), ..self.clone() }
     }
 
-    fn servers(&self) -> Result<Vec<String>, ExitError> {
-        let variable = || std::env::var(VARIABLE).ok().filter(|_| self.data_dir.is_none());
-        let Some(said) = self.addr.clone().or_else(variable) else {
-            return Ok(vec![local_url(self.data_dir.as_deref())?]);
-        };
-        let servers = said.split(|c: char| c == ',' || c.is_whitespace());
-        Ok(servers.filter(|addr| !addr.is_empty()).map(str::to_owned).collect())
+    /// Returns the addresses of the servers to ask.
+    pub(super) fn servers(&self) -> Result<Vec<String>, ExitError> {
+        let variable = std::env::var(VARIABLE).ok();
+        Ok(match (&self.addr, &self.data_dir, &variable) {
+            (Some(said), ..) | (None, None, Some(said)) => split_servers(said),
+            (None, Some(dir), _) => vec![local_url(Some(dir))?],
+            (None, None, None) => match Login::stored()? {
+                Some(login) => login.servers.clone(),
+                None => vec![local_url(None)?],
+            },
+        })
     }
 
     /// Calls `attempt` with the request for one server after the other, until one has answered it.
@@ -222,7 +227,7 @@ impl ClusterClient {
                 }
             }
         }
-        candidates.failures.push(format!("the servers are set with --addr or {VARIABLE}"));
+        candidates.failures.push(format!("the servers are set with --addr or {VARIABLE}, or by login"));
         refusal.ok_or_else(|| ExitError::Environment(candidates.failures.join("; ")))
     }
 
@@ -379,6 +384,12 @@ impl ClusterClient {
             Format::Yaml => yaml(value),
         });
     }
+}
+
+/// Returns the addresses in a list.
+pub(super) fn split_servers(list: &str) -> Vec<String> {
+    let servers = list.split(|c: char| c == ',' || c.is_whitespace());
+    servers.filter(|addr| !addr.is_empty()).map(str::to_owned).collect()
 }
 
 fn header(response: &Response, name: &str) -> Option<String> {

@@ -2,7 +2,8 @@
 
 use std::error::Error;
 use std::future::Future;
-use std::path::Path;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 use std::{fs, io};
@@ -10,6 +11,7 @@ use std::{fs, io};
 use cronclave_handle::http_auth::URL_FILE;
 use cronclave_net::outbound::same_request_only;
 use cronclave_net::tls;
+use cronclave_net::tls::pinned::{AUTHORITY_FILE, Pin};
 use cronclave_net::url::HTTP_PORT;
 use cronclave_process::exit::ExitError;
 use reqwest::redirect::Policy;
@@ -18,9 +20,10 @@ use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
 use crate::addr::is_loopback_host;
 #[cfg(target_os = "linux")]
 use crate::agent::data_dir as data_dir_of_agent;
+use crate::stored_login::Login;
 
 /// Time limit for a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of characters shown of an error's reason.
 const REASON_LEN_MAX: usize = 4_000;
 
@@ -31,20 +34,25 @@ const TOKEN_VARIABLE: &str = "CRONCLAVE_TOKEN";
 /// addition to those of this machine.
 const CA_VARIABLE: &str = "CRONCLAVE_CA_FILE";
 
-/// Sends a request with `token`, or else with the token from the environment. If there is none and
-/// a server on this machine requires one, the request is repeated with that server's own secret:
-/// anybody who can read its data directory has full access.
+/// Returns `token`, or without one that of the environment, unless it is empty.
+pub(super) fn given_token(token: Option<&str>) -> Option<String> {
+    let given = token.map(str::to_owned).or_else(|| std::env::var(TOKEN_VARIABLE).ok())?;
+    Some(given.trim_start_matches('\u{feff}').trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+/// Sends a request with `token`, or else with that of the environment or of the login to its
+/// server. If there is none and a server on this machine requires one, the request is repeated with
+/// that server's own secret: anybody who can read its data directory has full access.
 pub(super) async fn send(
     request: RequestBuilder,
     token: Option<&str>,
 ) -> Result<Response, reqwest::Error> {
-    let given = token.map(str::to_owned).or_else(|| std::env::var(TOKEN_VARIABLE).ok());
-    let given = given.as_deref().map(|token| token.trim_start_matches('\u{feff}'));
-    if let Some(token) = given.filter(|token| !token.trim().is_empty()) {
-        return request.bearer_auth(token.trim()).send().await;
-    }
     let (client, request) = request.build_split();
     let request = request?;
+    let login = if token.is_none() { Login::of(request.url()) } else { None };
+    if let Some(token) = given_token(token).or(login.map(|login| login.token.clone())) {
+        return RequestBuilder::from_parts(client, request).bearer_auth(token).send().await;
+    }
     let Some(first) = request.try_clone().filter(|_| request.url().path() != "/health") else {
         // A streamed body can be sent only once, and `/health` leaves out its details instead of
         // asking for a token. So another request finds out whether one is needed.
@@ -93,14 +101,15 @@ fn data_dir_of_agent() -> Option<std::path::PathBuf> {
 }
 
 /// Describes why a request to `addr` got no answer.
-pub(super) fn failure(addr: &str, error: &reqwest::Error) -> String {
+pub(super) fn failure(addr: &str, error: &(dyn Error + 'static)) -> String {
     let cause = innermost(error);
     if let Some(tls) = find::<rustls::Error>(error) {
         if let rustls::Error::InvalidCertificate(why) = tls {
             return match *why == rustls::CertificateError::UnknownIssuer {
                 true => format!(
                     "the certificate of {addr} is not trusted: set {CA_VARIABLE} to the PEM file \
-                     of the authority that has issued it, or to the certificate itself"
+                     of the authority that has issued it, or to the certificate itself. For the \
+                     cluster's own authority, run cronclave login"
                 ),
                 false => format!("the certificate of {addr} is not accepted: {why}"),
             };
@@ -147,14 +156,66 @@ fn clients() -> Result<Clients, ExitError> {
     if let Some(clients) = CLIENTS.get() {
         return Ok(clients.clone());
     }
-    let clients = make()?;
+    let clients = make(Roots::Machine(ca_file()))?;
     Ok(CLIENTS.get_or_init(|| clients).clone())
 }
 
-fn make() -> Result<Clients, ExitError> {
-    let more = std::env::var_os(CA_VARIABLE).filter(|path| !path.is_empty());
-    let tls = tls::client(more.as_deref().map(Path::new));
-    let tls = tls.map_err(|cause| ExitError::Environment(format!("{CA_VARIABLE}: {cause}")))?;
+/// Returns the file with certificate authorities that the environment names.
+pub(super) fn ca_file() -> Option<PathBuf> {
+    std::env::var_os(CA_VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// The authorities that a command trusts for a server.
+pub(super) enum Roots {
+    /// Those of this machine, and those in a file.
+    Machine(Option<PathBuf>),
+    /// Only the authority of the server's cluster.
+    Pinned(Pin),
+}
+
+impl Roots {
+    /// Returns those of the login to a server, or of its data directory, or of the environment.
+    pub(super) fn of(url: &Url) -> Result<Self, ExitError> {
+        if let Some(login) = Login::of(url) {
+            return Self::of_login(login);
+        }
+        let local = if url.scheme() == "https" { local_authority(url) } else { None };
+        Ok(local.map_or_else(|| Self::Machine(ca_file()), Self::Pinned))
+    }
+
+    pub(super) fn of_login(login: &Login) -> Result<Self, ExitError> {
+        let Some(pem) = &login.authority else {
+            return Ok(Self::Machine(ca_file().or_else(|| login.ca_file.clone())));
+        };
+        let text = "the stored certificate authority is damaged: run cronclave login again";
+        Pin::parse(pem).map(Self::Pinned).ok_or_else(|| ExitError::Environment(text.to_owned()))
+    }
+
+    pub(super) fn tls(self) -> Result<rustls::ClientConfig, ExitError> {
+        match self {
+            Self::Machine(more) => tls::client(more.as_deref())
+                .map_err(|cause| ExitError::Environment(format!("{CA_VARIABLE}: {cause}"))),
+            Self::Pinned(pin) => pin.client().map_err(ExitError::Environment),
+        }
+    }
+}
+
+/// Returns the authority in the data directory of a server, if that is on this machine.
+fn local_authority(url: &Url) -> Option<Pin> {
+    let read = |dir: &Path| Pin::read(&dir.join(AUTHORITY_FILE));
+    let host = url.host_str()?.trim_matches(['[', ']']);
+    let ip: IpAddr = if host == "localhost" { "127.0.0.1" } else { host }.parse().ok()?;
+    #[cfg(target_os = "linux")]
+    if let Some(pin) = crate::local_token::in_data_dir((ip, url.port().unwrap_or(443)).into(), read) {
+        return Some(pin);
+    }
+    let dir = data_dir_of_agent()?;
+    let is_it = ip.is_loopback() && base(&local_url(Some(&dir)).ok()?).ok()?.port() == url.port();
+    if is_it { read(&dir) } else { None }
+}
+
+fn make(roots: Roots) -> Result<Clients, ExitError> {
+    let tls = roots.tls()?;
     let client = |redirects| {
         let client = cronclave_net::outbound::builder(tls.clone()).no_proxy().redirect(redirects);
         client.connect_timeout(CONNECT_TIMEOUT).build().map_err(|cause| {
@@ -225,7 +286,15 @@ impl Client {
     /// # Errors
     /// If `addr` is not a valid address.
     pub(super) fn new(addr: &str) -> Result<Self, ExitError> {
-        Ok(Self { http: clients()?, base: base(addr)? })
+        let base = base(addr)?;
+        let roots = Roots::of(&base)?;
+        Self::trusting(base, roots)
+    }
+
+    /// Like [`Client::new`], with other authorities than the usual ones of that server.
+    pub(super) fn trusting(base: Url, roots: Roots) -> Result<Self, ExitError> {
+        let is_shared = matches!(&roots, Roots::Machine(file) if *file == ca_file());
+        Ok(Self { http: if is_shared { clients()? } else { make(roots)? }, base })
     }
 
     /// Returns a request for a path. Special characters in its parts are escaped.
@@ -286,7 +355,8 @@ fn innermost(error: &dyn Error) -> String {
     error.to_string()
 }
 
-fn base(addr: &str) -> Result<Url, ExitError> {
+/// Parses the address of a server.
+pub(super) fn base(addr: &str) -> Result<Url, ExitError> {
     let bare = addr.trim();
     let text = if bare.contains("://") { bare.to_owned() } else { format!("http://{bare}") };
     let wrong = || {

@@ -10,6 +10,7 @@ use cronclave_net::trust::{Authority, JoinToken, Role};
 use cronclave_process::exit::ExitError;
 
 use crate::agent::AgentArgs;
+use crate::agent_config::Place;
 use crate::data_owner::AsOwner;
 use crate::{agent, complain, say};
 
@@ -55,12 +56,23 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
     args.team.iter().try_for_each(|team| check_team(team, args.kind))?;
     let place = agent::place(args.settings)?;
     let _owner = AsOwner::of(&place.data_dir)?;
+    let is_new = place.key.is_none() && !has(&place, "trust/secret")?;
+    if is_new {
+        check_unused(&place)?;
+    }
     // A server with `encrypt` uses that key, whatever its data directory holds.
     let authority = match &place.key {
         Some(key) => Authority::of_key(key),
         None => trust::init(&place.data_dir),
     };
     let authority = authority.map_err(|error| ExitError::Environment(error.to_string()))?;
+    if is_new {
+        complain(&format!(
+            "Created the secret of a NEW cluster in {}. If you wanted a token for a cluster that \
+             exists, delete that directory, and run cronclave join-token create.\n",
+            place.data_dir.join(trust::TRUST_DIR).display()
+        ));
+    }
     let role = match args.kind {
         Kind::Server => Role::Server,
         Kind::Agent => Role::Agent,
@@ -87,6 +99,27 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
         ));
     }
     Ok(())
+}
+
+/// Checks that a new secret would not lock a node out of its cluster.
+fn check_unused(place: &Place) -> Result<(), ExitError> {
+    let cause = if has(place, "node.json")? || has(place, "trust/node.pem")? {
+        format!("{} belongs to a node that has no secret of a cluster", place.data_dir.display())
+    } else if place.has_other_keys {
+        "join-token or tls-cert-file is set on this machine".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(ExitError::Environment(format!(
+        "nothing was created: {cause}, and a new secret would not fit its cluster. For a join \
+         token, run cronclave join-token create. A cluster without keys needs encrypt first"
+    )))
+}
+
+fn has(place: &Place, file: &str) -> Result<bool, ExitError> {
+    let path = place.data_dir.join(file);
+    let fail = |cause| ExitError::Environment(format!("{}: {cause}", path.display()));
+    path.try_exists().map_err(fail)
 }
 
 fn check_team(name: &str, kind: Kind) -> Result<(), ExitError> {

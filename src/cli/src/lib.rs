@@ -21,6 +21,7 @@
 //! | `server_choice` | finds the server that is ready among several |
 //! | `terminal` | colours and progress bars |
 //! | `http_client` | sends requests to one server |
+//! | `stored_login` | the file that `login` writes |
 //! | `local_token` | finds the secret of a server that runs on this machine |
 //! | `job_definitions` | compares and saves jobs, from files or from another system |
 //! | `job_problems` | prints the problems of jobs for `status` |
@@ -42,6 +43,7 @@
 //! | `job` | `job`: shows, changes and runs jobs |
 //! | `leave` | `leave` |
 //! | `log` | `log`: inspects, verifies and repairs a data directory |
+//! | `login` | `login`, `logout`, `ca` |
 //! | `manual` | `completions`, `man` |
 //! | `node` | `node`, `members`: the nodes and their maintenance |
 //! | `notify` | `notify`: notification rules |
@@ -113,6 +115,7 @@ mod local_token;
 mod log;
 #[cfg(target_os = "linux")]
 pub mod logging;
+mod login;
 mod machine_timezone;
 mod manual;
 mod node;
@@ -132,6 +135,7 @@ mod secret;
 mod server_choice;
 #[cfg(target_os = "linux")]
 mod setting_sources;
+mod stored_login;
 mod team;
 mod terminal;
 mod timezone;
@@ -180,6 +184,8 @@ enum Command {
     /// Run a demo cluster on this machine: three servers and an agent, shown in a table
     #[cfg(target_os = "linux")]
     Demo(demo::DemoArgs),
+    #[command(flatten)]
+    Account(login::LoginCommand),
     /// Show, change and run jobs
     Job {
         #[command(subcommand)]
@@ -408,6 +414,7 @@ fn carry_out(
         Command::Raft(command) => raft::run(&command),
         #[cfg(target_os = "linux")]
         Command::Demo(args) => demo::run(&args),
+        Command::Account(command) => login::run(&command),
         Command::Job { command, asking } => job::run(&command, &asking, code),
         Command::Run { command, asking } => runs::run(&command, &asking),
         Command::Rerun { args, asking } => rerun::run(&args, &asking),

@@ -20,6 +20,11 @@ const LOCK_FILE: &str = "lock";
 /// Returns the secret of the server that listens at `addr`, if it runs on this machine and the
 /// current user can read the secret.
 pub(super) fn of_server(addr: SocketAddr) -> Option<String> {
+    in_data_dir(addr, read)
+}
+
+/// Returns what `read` finds in the data directory of the server that listens at `addr`.
+pub(super) fn in_data_dir<T>(addr: SocketAddr, read: impl Fn(&Path) -> Option<T>) -> Option<T> {
     if !is_own(addr.ip().to_canonical()) {
         return None;
     }

@@ -94,7 +94,9 @@ fn http_addr(rpc_addr: &str, known: &[String]) -> String {
         return rpc_addr.to_owned();
     };
     let same = known.iter().find(|addr| host(addr).as_ref() == Some(&wanted));
-    same.cloned().unwrap_or_else(|| format!("http://{wanted}:{HTTP_PORT}"))
+    let is_https = !known.is_empty() && known.iter().all(|addr| addr.starts_with("https://"));
+let scheme = if is_https { "https" } else { "http" };
+    same.cloned().unwrap_or_else(|| format!("{scheme}://{wanted}:{HTTP_PORT}"))
 }
 
 /// Runs a subcommand of `cronclave raft`.

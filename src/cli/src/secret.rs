@@ -151,7 +151,7 @@ fn rekey(asking: &ClusterClient) -> Result<(), ExitError> {
 }
 
 /// Reads standard input without its last line end. On a terminal the input is not shown.
-fn read(name: &str) -> std::io::Result<String> {
+pub(super) fn read(name: &str) -> std::io::Result<String> {
     let input = stdin();
     if !input.is_terminal() {
         let mut bytes = Vec::new();

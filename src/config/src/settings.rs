@@ -157,6 +157,13 @@ settings! {
     /// URL of the web UI, for links in notifications (default: oidc-page).
     /// Such as https://cron.example.com/. Set it on all servers.
     page_url: Text;
+    /// Answer HTTPS with a certificate of the cluster's own authority.
+    /// The server renews it by itself. Needs the key of the cluster; http-cert-file takes
+    /// precedence. See security.md.
+    https: Switch = "false";
+    /// Another host name or IP address for that certificate; repeatable.
+    /// Up to 100, such as that of a load balancer. The server's own names are always in it.
+    https_names: List;
     /// Certificate for HTTPS (PEM).
     /// Needs http-key-file. Read again on SIGHUP.
     http_cert_file: Text;

@@ -1,6 +1,8 @@
 //! TLS settings for all parts of the program, and HTTPS certificates.
 
 mod client_verifier;
+#[doc(hidden)]
+pub mod pinned;
 mod server_verifier;
 mod trusted;
 
@@ -259,6 +261,12 @@ impl ResolvesServerCert for HttpCert {
 
 /// Returns the TLS settings for HTTP clients.
 pub fn acceptor(cert: Arc<HttpCert>) -> TlsAcceptor {
+    acceptor_of(cert)
+}
+
+/// Like [`acceptor`], for any source of certificates.
+#[doc(hidden)]
+pub fn acceptor_of(cert: Arc<dyn ResolvesServerCert>) -> TlsAcceptor {
     let server = ServerConfig::builder_with_provider(provider());
     let server = server.with_safe_default_protocol_versions().expect("the provider knows them");
     let mut server = server.with_no_client_auth().with_cert_resolver(cert);

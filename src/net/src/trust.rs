@@ -17,6 +17,7 @@
 mod authority;
 mod fuzzing;
 mod gossip_encryption;
+mod https;
 mod join;
 mod key_mismatch;
 mod node_names;
@@ -50,6 +51,8 @@ pub use self::authority::{Authority, Role};
 #[doc(hidden)]
 pub use self::fuzzing::fuzz_stranger;
 pub use self::gossip_encryption::{SEAL_LEN, Seal};
+#[doc(hidden)]
+pub use self::https::ClusterCert;
 pub use self::join::fuzzing::fuzz_join;
 pub use self::join::joined_at;
 pub use self::join::{JoinToken, ServerAddrs, TokenError};

@@ -32,7 +32,7 @@ pub(super) async fn follow(config: AgentConfig, node: mpsc::Sender<Input>) {
 }
 
 /// Returns the host of an address in the settings, if it is neither an IP address nor a template.
-fn host_name(text: &str) -> Option<&str> {
+pub(super) fn host_name(text: &str) -> Option<&str> {
     let text = text.trim();
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
     let is_name = !text.contains(['{', '[']) && !host.contains(':') && !host.is_empty();

@@ -20,6 +20,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
 
+use super::https;
+
 /// The environment variable with the certificate authorities that commands trust.
 const CA_VARIABLE: &str = "CRONCLAVE_CA_FILE";
 
@@ -60,7 +62,7 @@ impl Sockets {
             tracing::info!("metrics on http://{addr}/metrics");
         }
         if let Some(addr) = api.as_ref().and_then(|listener| listener.local_addr().ok()) {
-            let scheme = if config.http_cert.is_some() { "https" } else { "http" };
+            let scheme = https::scheme(config);
             tracing::info!("HTTP on {scheme}://{addr}");
             if config.mode == Mode::Dev {
                 introduce(addr);
@@ -129,7 +131,7 @@ impl HttpSockets {
                 Ipv6Addr::LOCALHOST.into()
             });
         }
-        let scheme = if config.http_cert.is_some() { "https" } else { "http" };
+        let scheme = https::scheme(config);
         let path = config.data_dir.join(http_auth::URL_FILE);
         if let Err(error) = http_auth::write(&path, format!("{scheme}://{addr}\n").as_bytes()) {
             tracing::warn!(%error, "cannot write {}: commands may need --addr", path.display());

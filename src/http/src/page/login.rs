@@ -13,6 +13,7 @@ use cronclave_handle::http_auth::Origin;
 use cronclave_net::url::escape;
 use serde::Deserialize;
 
+use crate::public_url::OverTls;
 use crate::Api;
 use crate::authorization::COOKIE;
 use crate::error::ApiError;
@@ -57,9 +58,9 @@ pub(super) fn place(to: &str) -> String {
 }
 
 /// Returns the cookie with the token of a user, or without one to remove it.
-pub(super) fn cookie(token: &str, secs: u32, headers: &HeaderMap) -> HeaderValue {
+pub(super) fn cookie(token: &str, secs: u32, headers: &HeaderMap, is_tls: bool) -> HeaderValue {
     // A proxy that terminates TLS sets this header.
-    let is_secure = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    let is_secure = is_tls || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
     let text = cookie_of(COOKIE, token, secs, "Strict", is_secure);
     HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static(""))
 }
@@ -80,6 +81,7 @@ pub(super) fn cookie_of(
 pub(super) async fn sign_in(
     State(api): State<Api>,
     headers: HeaderMap,
+    tls: Option<axum::Extension<OverTls>>,
     form: Result<Form<Entry>, FormRejection>,
 ) -> Result<Response, ApiError> {
     let Form(entry) = form.map_err(|error| ApiError::BadRequest(error.body_text()))?;
@@ -88,7 +90,7 @@ pub(super) async fn sign_in(
     let admitted = api.config.auth.check(Some(token), Origin::default(), api.now(), Rank::Viewer);
     match admitted.map_err(|error| error.to_string()) {
         Ok(_) if is_text => {
-            let cookie = cookie(token, STAY_SECS, &headers);
+            let cookie = cookie(token, STAY_SECS, &headers, tls.is_some());
             Ok(([(header::SET_COOKIE, cookie)], Redirect::to(&place(&entry.to))).into_response())
         }
         other => {

@@ -14,6 +14,6 @@ pub(super) async fn sign_out(State(api): State<Api>, headers: HeaderMap) -> Resp
     if let Some(token) = token(&headers) {
         oidc_login::end_session(&api, token).await;
     }
-    let cookie = cookie("", 0, &headers);
+    let cookie = cookie("", 0, &headers, false);
     ([(header::SET_COOKIE, cookie)], Redirect::to("./")).into_response()
 }

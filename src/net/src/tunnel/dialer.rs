@@ -30,7 +30,8 @@ const UPGRADE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Dialer {
     routes: Vec<Route>,
-    tls: Arc<ClientConfig>,
+    server_tls: Arc<ClientConfig>,
+    proxy_tls: Arc<ClientConfig>,
     /// Index of the route that is tried first. It begins at random, so that agents spread.
     next: AtomicUsize,
 }
@@ -77,7 +78,12 @@ impl Dialer {
         let mut tls = tls::client(ca_file)?;
         // HTTP/2 has no upgrades.
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Ok(Self { routes, tls: Arc::new(tls), next: any() })
+        let proxy_tls = Arc::new(tls.clone());
+        if ca_file.is_none() {
+            // The tunnel carries only mutual TLS, with the authority in the agent's join token.
+            tls::pinned::accept_any_cluster(&mut tls);
+        }
+        Ok(Self { routes, server_tls: Arc::new(tls), proxy_tls, next: any() })
     }
 
     /// Tries each URL and each of its addresses once, until `talk` succeeds on the first stream of
@@ -124,10 +130,11 @@ impl Dialer {
         let upgraded = timeout(UPGRADE_TIMEOUT, async {
             let mut stream: Box<dyn Connection> = Box::new(stream);
             if let Some(proxy) = &route.proxy {
-                stream = self.encrypt(stream, &proxy.url).await?;
+                stream = Self::encrypt(&self.proxy_tls, stream, &proxy.url).await?;
                 stream = upgrade::pass(stream, proxy, &route.server).await?;
             }
-            upgrade::switch(self.encrypt(stream, &route.server).await?, &route.server).await
+            let stream = Self::encrypt(&self.server_tls, stream, &route.server).await?;
+upgrade::switch(stream, &route.server).await
         });
         let late = |_| format!("connected, but no answer within {UPGRADE_TIMEOUT:?}");
         Ok(Tunnel::of_agent(upgraded.await.map_err(late)??).await)
@@ -135,7 +142,7 @@ impl Dialer {
 
     /// Starts TLS, if `url` asks for it.
     async fn encrypt(
-        &self,
+        tls: &Arc<ClientConfig>,
         stream: Box<dyn Connection>,
         url: &ServerUrl,
     ) -> Result<Box<dyn Connection>, String> {
@@ -145,7 +152,7 @@ impl Dialer {
         let host = url.host.trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| format!("{host} is not a valid name for a certificate"))?;
-        let stream = TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await;
+        let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await;
         Ok(Box::new(stream.map_err(|error| tls_failure(host, &error))?))
     }
 }

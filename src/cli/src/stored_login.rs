@@ -1,0 +1,94 @@
+//! What `cronclave login` stores for later commands: [`Login`].
+
+use std::fs;
+use std::io::{self, ErrorKind, Write as _};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use cronclave_core::codec::text_encoding::plain;
+use cronclave_process::exit::ExitError;
+use reqwest::Url;
+use serde::{Deserialize, Serialize};
+
+/// The environment variable with another path of the file, such as one for each cluster.
+const FILE_VARIABLE: &str = "CRONCLAVE_LOGIN_FILE";
+
+/// The servers of one cluster, and the credentials that are used only for them.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Login {
+    /// Scheme, host and port of each server.
+    pub(super) servers: Vec<String>,
+    /// The cluster's own authority, as PEM.
+    pub(super) authority: Option<String>,
+    /// The file with other trusted authorities.
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) token: String,
+}
+
+impl Login {
+    /// Returns the stored login, if there is one.
+    ///
+    /// # Errors
+    /// If its file is damaged. A command must not ask another cluster instead.
+    pub(super) fn stored() -> Result<Option<&'static Self>, ExitError> {
+        static STORED: OnceLock<Result<Option<Login>, String>> = OnceLock::new();
+        let stored = STORED.get_or_init(Self::read).as_ref();
+        stored.map(Option::as_ref).map_err(|text| ExitError::Environment(text.clone()))
+    }
+
+    /// Returns the stored login, if `url` is at one of its servers.
+    pub(super) fn of(url: &Url) -> Option<&'static Self> {
+        Self::stored().ok()?.filter(|it| it.servers.contains(&url.origin().ascii_serialization()))
+    }
+
+    fn read() -> Result<Option<Self>, String> {
+        // A job or a service may have no home directory, or one that it cannot enter.
+        let Some(path) = Self::path().ok().filter(|path| path.exists()) else { return Ok(None) };
+        let fail = |cause: &dyn std::fmt::Display| {
+            format!("cannot read {}: {cause}; run cronclave login again", path.display())
+        };
+        let bytes = fs::read(&path).map_err(|cause| fail(&cause))?;
+        // The text of the error could quote the token.
+        let login = serde_json::from_slice(&plain(&bytes));
+        login.map(Some).map_err(|cause| fail(&format!("line {} is not valid", cause.line())))
+    }
+
+    fn path() -> Result<PathBuf, ExitError> {
+        let variable = |name| std::env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let home = || Some(variable("HOME")?.join(".config"));
+        let folder = variable("XDG_CONFIG_HOME").or_else(home).or_else(|| variable("APPDATA"));
+        let path = variable(FILE_VARIABLE).or(folder.map(|it| it.join("cronclave/login.json")));
+        path.and_then(|path| std::path::absolute(path).ok()).ok_or_else(|| {
+            ExitError::Environment(format!("HOME is not set: set it, or {FILE_VARIABLE}"))
+        })
+    }
+
+    /// Replaces the file by one that only its owner can read, and returns its path.
+    pub(super) fn store(&self) -> Result<PathBuf, ExitError> {
+        let path = Self::path()?;
+        let write = || -> io::Result<()> {
+            let folder = path.parent().ok_or(ErrorKind::IsADirectory)?;
+            fs::create_dir_all(folder)?;
+            let mut file = tempfile::NamedTempFile::new_in(folder)?;
+            writeln!(file, "{}", serde_json::to_string_pretty(self)?)?;
+            file.as_file().sync_all()?;
+            Ok(file.persist(&path).map(drop)?)
+        };
+        let fail = |why| ExitError::Environment(format!("cannot write {}: {why}", path.display()));
+        write().map_err(fail)?;
+        Ok(path)
+    }
+
+    /// Deletes the file, and returns whether there was one.
+    pub(super) fn delete() -> Result<bool, ExitError> {
+        let path = Self::path()?;
+        match fs::remove_file(&path) {
+            Ok(()) => Ok(true),
+            Err(cause) if cause.kind() == ErrorKind::NotFound => Ok(false),
+            Err(cause) => {
+                Err(ExitError::Environment(format!("cannot delete {}: {cause}", path.display())))
+            }
+        }
+    }
+}
