@@ -14,8 +14,12 @@ data-dir: /var/lib/cronclave
 #- 10.0.0.1
 #- 10.0.0.2
 
-# A key that all nodes have in common, by which they speak encrypted: `cronclave keygen` prints one.
+# On servers: the key of the cluster, which `cronclave keygen` prints, and HTTPS from its own authority.
 #encrypt: KEY
+#https: true
+
+# On agents: the output of `cronclave join-token create`.
+#join-token: TOKEN
 
 # Where a server answers HTTP: callers from other machines need a token, which
 # `cronclave token create` makes.

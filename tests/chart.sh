@@ -20,4 +20,13 @@ has 'agents: {replicas: 1, tags: {site: New York}}' 'has a space'
 has 'terminationGracePeriodSeconds: 1000000' 'terminationGracePeriodSeconds: 1000000'
 has 'ipv6: true' 'value: "[::]:8080"'
 has 'ipv6: false' 'value: "0.0.0.0:8080"'
+has 'secure: true' 'secure needs encryptSecret'
+has 'secure: false' 'scheme: HTTP }'
+secure='{secure: true, encryptSecret: key, agents: {replicas: 1}}'
+has "$secure" 'scheme: HTTPS }'
+has "$secure" 'CRONCLAVE_RUN_JOBS, value: "false"'
+has "$secure" 'name: "cron-join", key: join-token'
+keys() { render "$1" | grep -c CRONCLAVE_ENCRYPT; }
+[ "$(keys "$secure") $(keys '{encryptSecret: key, agents: {replicas: 1}}')" = '1 2' ] ||
+    { echo "chart: agents have to get the key, except with secure" >&2; exit 1; }
 echo "chart: all is well"

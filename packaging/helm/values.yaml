@@ -10,9 +10,13 @@ servers: 3
 agents:
   replicas: 0
   tags: {}
+  joinSecret: ""         # with `secure`: a Secret with the key `join-token`; RELEASE-join unless another one is set
 
 # A Secret with the key `encrypt`, which `cronclave keygen` prints, so that nodes speak encrypted.
 encryptSecret: ""
+
+# The recommended set-up: servers answer HTTPS, run no jobs, and alone have the key. Agents join by token.
+secure: false
 
 # Whether jobs may run pods (`executor: kubernetes`) in the namespace of the release.
 runPods: false

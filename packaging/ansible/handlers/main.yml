@@ -10,10 +10,13 @@
 - name: Wait for the server
   ansible.builtin.uri:
     url: "{{ cronclave_ready_url }}"
+    ca_path: >-
+      {{ cronclave_node['data-dir'] ~ '/https-ca.pem'
+         if cronclave_node.https | default(false) and 'http-cert-file' not in cronclave_node else omit }}
   register: cronclave_ready
   until: cronclave_ready is succeeded
   retries: 60
   delay: 2
   when:
     - cronclave_was_running
-    - cronclave_settings.server | default(false)
+    - cronclave_node.server | default(false)

@@ -1,5 +1,12 @@
 ---
 # Upgrade and reconfigure a cluster with `serial: 1` in the play, so that one server restarts after the other.
+- name: Check that a server has the key
+  ansible.builtin.assert:
+    that: cronclave_key | length > 0
+    fail_msg: cronclave_servers needs cronclave_key, the output of cronclave keygen
+    quiet: true
+  when: cronclave_kind == 'server'
+
 - name: Look for a running node
   ansible.builtin.service_facts:
 
@@ -39,9 +46,13 @@
       when: ansible_facts.pkg_mgr != 'apt'
       notify: Wait for the server
 
+    - name: Find the join token of an agent
+      ansible.builtin.include_tasks: join_token.yml
+      when: cronclave_kind == 'agent' and not cronclave_join_token
+
     - name: Write the settings
       ansible.builtin.copy:
-        content: "{{ {'data-dir': '/var/lib/cronclave'} | combine(cronclave_settings) | to_nice_yaml }}"
+        content: "{{ cronclave_node | to_nice_yaml }}"
         dest: /etc/cronclave/cronclave.yml
         owner: root
         group: cronclave

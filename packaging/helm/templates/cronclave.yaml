@@ -5,8 +5,19 @@
 {{- $join = append $join (printf "%s-%d.%s" $.Release.Name $n $peers) }}
 {{- end }}
 {{- $any := ternary "[::]" "0.0.0.0" (eq (toString .Values.ipv6) "true") }}
+{{- $secure := eq (toString .Values.secure) "true" }}
+{{- if and $secure (not .Values.encryptSecret) }}{{ fail "secure needs encryptSecret: a Secret with the key encrypt" }}{{ end }}
+{{- $settings := default dict .Values.settings }}
+{{- $https := or (eq (toString (dig "https" $secure $settings)) "true") (hasKey $settings "http-cert-file") }}
+{{- $scheme := ternary "HTTPS" "HTTP" $https }}
 {{- /* Helm reads each number as a float, which it would print as 1e+06. */}}
 {{- define "cronclave.text" }}{{ kindIs "string" . | ternary . (toJson .) }}{{ end }}
+{{- define "cronclave.key" }}
+{{- with .Values.encryptSecret }}
+- name: CRONCLAVE_ENCRYPT
+  valueFrom: { secretKeyRef: { name: {{ . | quote }}, key: encrypt } }
+{{- end }}
+{{- end }}
 {{- define "cronclave.env" }}
 - name: CRONCLAVE_NODE_NAME
   valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -14,10 +25,6 @@
   valueFrom: { fieldRef: { fieldPath: status.podIP } }
 - name: CRONCLAVE_BIND_ADDR
   value: $(POD_IP)
-{{- with .Values.encryptSecret }}
-- name: CRONCLAVE_ENCRYPT
-  valueFrom: { secretKeyRef: { name: {{ . | quote }}, key: encrypt } }
-{{- end }}
 {{- range $name, $value := .Values.settings }}
 {{- if kindIs "map" $value }}{{ fail (printf "settings.%s is a map: write a value or a list" $name) }}{{ end }}
 {{- $entries := list }}
@@ -148,14 +155,24 @@ spec:
             - { name: CRONCLAVE_RETRY_INTERVAL, value: 5s }
             - { name: CRONCLAVE_HTTP_ADDR, value: "{{ $any }}:8080" }
             - { name: CRONCLAVE_METRICS_ADDR, value: "{{ $any }}:9422" }
+            {{- if $secure }}
+            {{- $service := printf "%s.%s" .Release.Name .Release.Namespace }}
+            {{- $names := printf "%s,%s,%s.svc,%s.svc.cluster.local" .Release.Name $service $service $service }}
+            {{- range $name, $value := dict "https" "true" "https-names" $names "run-jobs" "false" }}
+            {{- if not (hasKey $settings $name) }}
+            - { name: CRONCLAVE_{{ $name | upper | replace "-" "_" }}, value: {{ $value | quote }} }
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- include "cronclave.key" . | indent 12 }}
             {{- include "cronclave.env" . | indent 12 }}
           ports:
             - { name: http, containerPort: 8080 }
             - { name: metrics, containerPort: 9422 }
             - { name: peers, containerPort: 6868 }
             - { name: gossip, containerPort: 8946, protocol: UDP }
-          readinessProbe: { httpGet: { path: "/health?ready", port: http }, periodSeconds: 5 }
-          livenessProbe: { httpGet: { path: /health, port: http }, periodSeconds: 10, failureThreshold: 6 }
+          readinessProbe: { httpGet: { path: "/health?ready", port: http, scheme: {{ $scheme }} }, periodSeconds: 5 }
+          livenessProbe: { httpGet: { path: /health, port: http, scheme: {{ $scheme }} }, periodSeconds: 10, failureThreshold: 6 }
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           volumeMounts: [{ name: data, mountPath: /data }]
@@ -204,6 +221,12 @@ spec:
             {{- $tags = append $tags $tag }}
             {{- end }}
             - { name: CRONCLAVE_TAG, value: {{ join " " $tags | quote }} }
+            {{- end }}
+            {{- if $secure }}
+            - name: CRONCLAVE_JOIN_TOKEN
+              valueFrom: { secretKeyRef: { name: {{ default (printf "%s-join" .Release.Name) .Values.agents.joinSecret | quote }}, key: join-token } }
+            {{- else }}
+            {{- include "cronclave.key" . | indent 12 }}
             {{- end }}
             {{- include "cronclave.env" . | indent 12 }}
           ports:
