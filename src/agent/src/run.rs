@@ -28,7 +28,8 @@ use cronclave_core::node::rescue::Position;
 use cronclave_core::node::{BootError, Node};
 use cronclave_core::time::Now;
 use cronclave_disk::{
-    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file, rehome,
+    DataDir, DataDirError, Disk, DiskEvent, LogFiles, Reserve, is_full, recover_by_peers_file,
+    rehome,
 };
 use cronclave_exec as exec;
 use cronclave_exec::{Engine, ExecEvent, Executor, PluginDirs, Secrets, Terms};

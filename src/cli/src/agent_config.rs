@@ -516,7 +516,8 @@ pub(crate) fn place(settings: &Settings, around: &Surroundings) -> Result<Place,
     let (_, advertise) = gossip_addrs(settings, around)?;
     let port = advertise_rpc_port(settings)?;
     Ok(Place {
-        has_other_keys: settings.join_token.get()?.is_some() || settings.tls_cert_file.optional().is_some(),
+        has_other_keys: settings.join_token.get()?.is_some()
+            || settings.tls_cert_file.optional().is_some(),
         key: settings.encrypt.get()?,
         data_dir: data_dir::choose(settings, around, &mut Vec::new()),
         addrs: ServerAddrs {

@@ -121,7 +121,9 @@ impl Answer {
         }
         let reason = self.body["error"].as_str().unwrap_or("no reason given");
         let hint = match self.body["code"].as_str() {
-            Some("unauthorized") => "; commands take a token from --token or CRONCLAVE_TOKEN, or from cronclave login",
+            Some("unauthorized") => {
+                "; commands take a token from --token or CRONCLAVE_TOKEN, or from cronclave login"
+            }
             Some("no_leader") => "; see cronclave status, and add --stale to read without a leader",
             Some(_) | None => "",
         };
@@ -227,7 +229,9 @@ impl ClusterClient {
                 }
             }
         }
-        candidates.failures.push(format!("the servers are set with --addr or {VARIABLE}, or by login"));
+        candidates
+            .failures
+            .push(format!("the servers are set with --addr or {VARIABLE}, or by login"));
         refusal.ok_or_else(|| ExitError::Environment(candidates.failures.join("; ")))
     }
 

@@ -206,7 +206,8 @@ fn local_authority(url: &Url) -> Option<Pin> {
     let host = url.host_str()?.trim_matches(['[', ']']);
     let ip: IpAddr = if host == "localhost" { "127.0.0.1" } else { host }.parse().ok()?;
     #[cfg(target_os = "linux")]
-    if let Some(pin) = crate::local_token::in_data_dir((ip, url.port().unwrap_or(443)).into(), read) {
+    if let Some(pin) = crate::local_token::in_data_dir((ip, url.port().unwrap_or(443)).into(), read)
+    {
         return Some(pin);
     }
     let dir = data_dir_of_agent()?;

@@ -65,7 +65,8 @@ pub(crate) fn run(command: &LoginCommand) -> Result<(), ExitError> {
         LoginCommand::Logout if Login::delete()? => say("logged out\n"),
         LoginCommand::Logout => say("not logged in\n"),
         LoginCommand::Ca { fingerprint, asking } => {
-            let urls = asking.servers()?.iter().map(|it| base(it)).collect::<Result<Vec<_>, _>>()?;
+            let urls =
+                asking.servers()?.iter().map(|it| base(it)).collect::<Result<Vec<_>, _>>()?;
             let pin = first_answer(&urls, |url| fetch(url, Roots::of(url)?.tls()?))?;
             let pin = pin.ok_or_else(no_authority)?;
             let value = json!({ "fingerprint": pin.fingerprint(), "certificate": pin.pem() });
@@ -176,7 +177,8 @@ fn first_answer<T>(
     ask: impl Fn(&Url) -> Result<T, ExitError>,
 ) -> Result<T, ExitError> {
     let mut errors = Vec::new();
-    let answer = urls.iter().find_map(|url| ask(url).map_err(|it| errors.push(it.to_string())).ok());
+    let answer =
+        urls.iter().find_map(|url| ask(url).map_err(|it| errors.push(it.to_string())).ok());
     answer.ok_or_else(|| ExitError::Environment(plain(&errors.join("; "))))
 }
 

@@ -95,7 +95,7 @@ fn http_addr(rpc_addr: &str, known: &[String]) -> String {
     };
     let same = known.iter().find(|addr| host(addr).as_ref() == Some(&wanted));
     let is_https = !known.is_empty() && known.iter().all(|addr| addr.starts_with("https://"));
-let scheme = if is_https { "https" } else { "http" };
+    let scheme = if is_https { "https" } else { "http" };
     same.cloned().unwrap_or_else(|| format!("{scheme}://{wanted}:{HTTP_PORT}"))
 }
 

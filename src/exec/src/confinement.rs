@@ -61,8 +61,16 @@ const CREDENTIAL_VARIABLES: [&str; 8] = [
 ];
 
 /// Usual places of credentials. Relative ones are in the home directory of the agent.
-const CREDENTIAL_PATHS: [&str; 8] =
-    ["/run/secrets", "/var/run/secrets", ".aws", ".config/cronclave", ".config/gcloud", ".docker", ".kube", ".ssh"];
+const CREDENTIAL_PATHS: [&str; 8] = [
+    "/run/secrets",
+    "/var/run/secrets",
+    ".aws",
+    ".config/cronclave",
+    ".config/gcloud",
+    ".docker",
+    ".kube",
+    ".ssh",
+];
 
 /// Sockets of container engines, which give the rights of root.
 const ENGINES: [&str; 3] =

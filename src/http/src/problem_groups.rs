@@ -40,7 +40,7 @@ const OUTAGES: [(&str, &str); 7] = [
 ];
 
 /// The headlines of other problems, for the time in which they are critical.
-const THREATS: [(&str, &str); 5] = [
+const THREATS: [(&str, &str); 6] = [
     ("disk_full", "A disk is full"),
     ("disk_stalled", "A disk does not respond"),
     ("peer_port_blocked", "Servers cannot connect to each other"),

@@ -161,7 +161,10 @@ pub(super) async fn restore(asked: ApiCall, call: Call) -> Result<Response, ApiE
     }
     // A backup of a restricted role does not say which agents were expelled.
     let is_whole = !report.missing.iter().any(|part| part.contains("expelled agents"));
-    if is_whole && selected.is_empty() && !is_dry && !asked.caller.role.is_narrow()
+    if is_whole
+        && selected.is_empty()
+        && !is_dry
+        && !asked.caller.role.is_narrow()
         && let Err(error) = take_over_agents(&asked, &content).await
     {
         let reason = format!("{error}: restore the backup again");

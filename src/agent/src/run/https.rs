@@ -36,7 +36,8 @@ pub(super) fn acceptor(
         return Ok(files.map(tls::acceptor));
     }
     let cert = ClusterCert::new(Arc::clone(trust), hosts(config), authority_file);
-    let cert = cert.map_err(|cause| ExitError::Environment(format!("https is set, but {cause}")))?;
+    let cert =
+        cert.map_err(|cause| ExitError::Environment(format!("https is set, but {cause}")))?;
     Ok(Some(tls::acceptor_of(Arc::new(cert))))
 }
 

@@ -105,7 +105,12 @@ pub(super) enum Ending {
 
 impl Lifecycle {
     pub(super) fn new() -> Self {
-        Self { stage: Stage::Running, leave_drain: Duration::ZERO, keeps_runs: false, effects: VecDeque::new() }
+        Self {
+            stage: Stage::Running,
+            leave_drain: Duration::ZERO,
+            keeps_runs: false,
+            effects: VecDeque::new(),
+        }
     }
 
     pub(super) fn set_keeps_runs(&mut self, keeps_runs: bool) {

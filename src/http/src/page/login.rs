@@ -13,10 +13,10 @@ use cronclave_handle::http_auth::Origin;
 use cronclave_net::url::escape;
 use serde::Deserialize;
 
-use crate::public_url::OverTls;
 use crate::Api;
 use crate::authorization::COOKIE;
 use crate::error::ApiError;
+use crate::public_url::OverTls;
 
 /// Maximum time for which a user stays signed in, in seconds. A token can expire earlier.
 const STAY_SECS: u32 = 30 * 86_400;
@@ -60,7 +60,8 @@ pub(super) fn place(to: &str) -> String {
 /// Returns the cookie with the token of a user, or without one to remove it.
 pub(super) fn cookie(token: &str, secs: u32, headers: &HeaderMap, is_tls: bool) -> HeaderValue {
     // A proxy that terminates TLS sets this header.
-    let is_secure = is_tls || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+    let is_secure =
+        is_tls || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
     let text = cookie_of(COOKIE, token, secs, "Strict", is_secure);
     HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static(""))
 }

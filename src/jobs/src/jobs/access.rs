@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::persistent_map;
 use crate::id::{ClusterId, NodeName};
-use crate::jobs::predecessors::Predecessors;
 use crate::jobs::job::JobSpec;
+use crate::jobs::predecessors::Predecessors;
 use crate::jobs::teams::{Team, Teams};
 use crate::jobs::wildcard::matches;
 use crate::time::Wall;

@@ -134,7 +134,7 @@ impl Dialer {
                 stream = upgrade::pass(stream, proxy, &route.server).await?;
             }
             let stream = Self::encrypt(&self.server_tls, stream, &route.server).await?;
-upgrade::switch(stream, &route.server).await
+            upgrade::switch(stream, &route.server).await
         });
         let late = |_| format!("connected, but no answer within {UPGRADE_TIMEOUT:?}");
         Ok(Tunnel::of_agent(upgraded.await.map_err(late)??).await)

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, ExecutionId, JobName, NodeId, NodeName, Revision};
-use crate::jobs::predecessors::Fork;
 use crate::jobs::access::AccessChange;
 use crate::jobs::calendars::Calendar;
 use crate::jobs::definitions::{Definition, Edit, PauseOptions};
@@ -27,6 +26,7 @@ use crate::jobs::nodes::{NodeChange, NodeNews};
 use crate::jobs::notifications::Notify;
 use crate::jobs::options::Misfire;
 use crate::jobs::pause_scope::{PauseEnd, Scope};
+use crate::jobs::predecessors::Fork;
 use crate::jobs::recent::Acknowledge;
 use crate::jobs::run_details::RunTimes;
 pub use crate::jobs::run_status::Counts;

@@ -150,7 +150,9 @@ impl Command {
                 Some(Definition::Token(name.clone(), None))
             }
             AccessChange::SetTeam { name, .. } => Some(Definition::Team(name.clone(), None)),
-            AccessChange::Used { .. } | AccessChange::Expel { .. } | AccessChange::Succeed(_) => None,
+            AccessChange::Used { .. } | AccessChange::Expel { .. } | AccessChange::Succeed(_) => {
+                None
+            }
         }
     }
 

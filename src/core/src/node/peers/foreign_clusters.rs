@@ -167,14 +167,7 @@ fn describe(own: &Own, strangers: &[Stranger]) -> Option<Division> {
     let whose = if clusters.len() == 1 { "another cluster" } else { "other clusters" };
     let found = format!("{} {verb} to {whose}", names(&strangers));
     if voters.is_none() {
-        return Some(Division {
-            what: format!("{found} than this agent"),
-            remedy: format!(
-                "an agent with a certificate moves by itself after a recovery or a restore. \
-                 Otherwise, to move this agent there, stop it, run `cronclave log repair DIR \
-                 --cluster {theirs}` with its data-dir, and start it again"
-            ),
-        });
+        return Some(of_agent(&found, theirs));
     }
     let count = match missing {
         Some(1) => format!("bootstrap-expect is {expect}, but this cluster has 1 voter; "),
@@ -221,6 +214,18 @@ fn describe(own: &Own, strangers: &[Stranger]) -> Option<Division> {
         )
     };
     Some(Division { what, remedy })
+}
+
+/// Returns the advice for an agent that has `found` servers of the cluster `theirs`.
+fn of_agent(found: &str, theirs: ClusterId) -> Division {
+    Division {
+        what: format!("{found} than this agent"),
+        remedy: format!(
+            "an agent with a certificate moves by itself after a recovery or a restore. \
+             Otherwise, to move this agent there, stop it, run `cronclave log repair DIR \
+             --cluster {theirs}` with its data-dir, and start it again"
+        ),
+    }
 }
 
 /// Returns a key by which the cluster to keep is chosen: the greater one wins.

@@ -38,4 +38,3 @@ pub(super) struct ForeignAgent {
     /// The newest level that it supports.
     pub(super) level: Level,
 }
-

@@ -48,12 +48,12 @@ use self::foreign_clusters::ForeignClusters;
 use self::founding::Founding;
 use self::health::MissingSessions;
 pub(super) use self::invitation::Invitation;
-use self::succession::WaitingAgents;
 use self::leadership::Leadership;
 use self::links::{LinkEvent, Links};
 pub(super) use self::links::{Peer, Remote};
 use self::message::{Hello, Message};
 use self::stalled_leader::StalledLeader;
+use self::succession::WaitingAgents;
 use super::config::NodeConfig;
 use super::io::{DialId, Event, Output};
 use super::replica::{News, Replica};
@@ -535,9 +535,9 @@ impl Peers {
                 }
                 RosterEffect::Introduce { to } => self.send_holdings(to, replica),
                 RosterEffect::Introduced => {
-self.dial_basis = None;
-self.notice_division(replica);
-}
+                    self.dial_basis = None;
+                    self.notice_division(replica);
+                }
                 RosterEffect::Left => {}
             }
         }

@@ -259,14 +259,15 @@ impl Found {
         let name = ("key_mismatch", Severity::Critical);
         match &upkeep.key_mismatch {
             Some(text) if status.leader.is_none() => {
-                self.add(name, text, "set encrypt to the same key on all nodes, or use a join token");
+                let remedy = "set encrypt to the same key on all nodes, or use a join token";
+                self.add(name, text, remedy);
             }
             Some(text) if status.voters.len() == 1 && state.is_some_and(is_unused) => self.add(
                 name,
                 format!("{} is alone in an empty cluster, and {text}", status.name),
-                "if this server has lost its disk, stop it, empty its data-dir, and start it without \
-                 bootstrap-expect, with a token from cronclave join-token create --for server. \
-                 Otherwise give both nodes the same key",
+                "if this server has lost its disk, stop it, empty its data-dir, and start it \
+                 without bootstrap-expect, with a token from cronclave join-token create --for \
+                 server. Otherwise give both nodes the same key",
             ),
             Some(_) | None => {}
         }
@@ -277,6 +278,14 @@ impl Found {
     }
 
     fn in_connections(&mut self, status: &NodeStatus) {
+        if let count @ 1.. = status.observed.waiting_agents {
+            let agents = if count == 1 { "agent belongs" } else { "agents belong" };
+            self.add(
+                ("agents_of_other_cluster", Severity::Warning),
+                format!("{count} {agents} to another cluster, and cannot join this one"),
+                "if this cluster replaces theirs, restore its backup: cronclave restore FILE",
+            );
+        }
         if !status.observed.blocked.is_empty() {
             let severity =
                 if status.leader.is_none() { Severity::Critical } else { Severity::Warning };
@@ -304,14 +313,6 @@ impl Found {
         if let Some(division) = &observed.division {
             let name = ("separate_clusters", Severity::Critical);
             self.add(name, &division.what, &division.remedy);
-        }
-        if let count @ 1.. = observed.waiting_agents {
-            let agents = if count == 1 { "agent belongs" } else { "agents belong" };
-            self.add(
-                ("agents_of_other_cluster", Severity::Warning),
-                format!("{count} {agents} to another cluster, and cannot join this one"),
-                "if this cluster replaces theirs, restore its backup: cronclave restore FILE",
-            );
         }
         if status.leader.is_some() {
             return;

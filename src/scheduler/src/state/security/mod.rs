@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 
+use crate::id::ClusterId;
 use crate::jobs::access::{Access, AccessChange, TOKENS_MAX};
 use crate::jobs::definitions::Definition;
-use crate::id::ClusterId;
 use crate::jobs::predecessors::Fork;
 use crate::jobs::secrets::Secret;
 use crate::jobs::teams::{TEAMS_MAX, Team};
