@@ -262,11 +262,36 @@ impl Past {
         }
     }
 
+    /// As [`Self::keep_older_children`], for the children that the role cannot see.
+    fn older_foreign_children(&self, edits: &[Edit]) -> Vec<Edit> {
+        let mut children: BTreeSet<JobName> = BTreeSet::new();
+        for edit in edits {
+            if let (Some(old), Some(new)) = (edit.before.job(), edit.after.job()) {
+                children.extend(self.state.unshared_children(old, new));
+            }
+        }
+        let mut kept = Vec::new();
+        for job in children.iter().filter_map(|name| self.state.job(name)) {
+            let is_older = self.own_entry.is_some_and(|entry| job.revision.0 < entry.0);
+            // A rename of a parent would change it before this edit.
+            if is_older && self.renames.is_empty() && !self.role.covers(&job.spec) {
+                let item = Item::from(Arc::clone(&job.spec));
+                kept.push(Edit::new(item.clone(), item));
+            }
+        }
+        kept
+    }
+
     /// Completes a plan for saving: the jobs of others get the parents back that it restores,
     /// unless they were changed since. The client must not see these edits.
     #[doc(hidden)]
     pub fn return_foreign_children(&self, plan: &mut Plan) {
-        if self.foreign_children.is_empty() || self.state.level() < Level::WHOLE_CHANGES {
+        if self.state.level() < Level::WHOLE_CHANGES {
+            return;
+        }
+        let kept = self.older_foreign_children(&plan.edits);
+        plan.edits.extend(kept);
+        if self.foreign_children.is_empty() {
             return;
         }
         let mut whole = self.state.clone();

@@ -146,6 +146,10 @@ pub(crate) fn returns_child(earlier: &[Edit], edit: &Edit) -> bool {
             after.job().is_some_and(|it| it.name == **parent) && had != has
         })
     };
+    if old == new {
+        // It keeps a parent that it has followed before that was shared.
+        return edit.progress.is_none() && new.rules().parents.iter().any(|it| is_back(&it));
+    }
     let parents = regained_parents(old, new);
     edit.progress.is_none() && !parents.is_empty() && parents.iter().all(is_back)
 }
