@@ -57,6 +57,7 @@ use crate::jobs::nodes::NodeLimits;
 use crate::jobs::placement::{Demand, Host};
 use crate::jobs::teams::Audience;
 use crate::planted::stress::{Limit, limit};
+use crate::state::Place;
 use crate::state::State;
 use crate::state::admission::Hold;
 use crate::state::claim::{Claim, Plan};
@@ -207,7 +208,7 @@ pub struct Leader {
     /// The same for a step of a pass.
     is_passing: bool,
     /// The waiting execution at which the next step begins to look for nodes.
-    place_next: ExecutionId,
+    place_next: Place,
     /// When to look next for runs that have waited too long.
     late_look_at: Mono,
     /// When to look next for runs that start or end later than expected.
@@ -258,7 +259,7 @@ impl Leader {
             is_marking: false,
             is_ending_pauses: false,
             is_passing: false,
-            place_next: ExecutionId::default(),
+            place_next: Place::default(),
             late_look_at: since.mono,
             mark_look_at: since.mono,
             unplaced: BTreeMap::new(),

@@ -21,7 +21,7 @@ impl State {
         runs.check()?;
         security.check()?;
         same("capacity.teams", capacity.teams(), self.teams())?;
-        let open = self.open().map(|record| (record, self.job_of(record)));
+        let open = self.open().map(|record| (record, self.job_of(record), self.place_of(record)));
         capacity.check(catalog.jobs().keys(), open, runs.lost().values())?;
         flows.check(catalog)?;
         alerts.check()?;

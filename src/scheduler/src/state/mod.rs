@@ -63,6 +63,7 @@ mod writes;
 pub use self::alerts::{outlet, run_counts, run_problems};
 pub use self::apply::step_runs;
 pub use self::capacity::node_table::NODE_COUNT_MAX;
+pub(crate) use self::capacity::run_queues::Place;
 pub use self::capacity::{limits, node_table, pauses};
 pub use self::cluster_state::{LOST_COUNT_MAX, NodeRecord, State};
 pub(crate) use self::flows::joins;

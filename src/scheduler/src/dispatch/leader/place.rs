@@ -19,6 +19,7 @@ use crate::id::{ExecutionId, JobName, NodeId, NodeName};
 use crate::jobs::execution::{Execution, Phase, Target};
 use crate::jobs::job::{Concurrency, Job};
 use crate::planted::stress::{Limit, limit};
+use crate::state::Place;
 use crate::state::State;
 use crate::state::admission::{
     AdmissionView, Deadline, Hold, Reason, begins_workflow, needs_room_at_once, placed_as,
@@ -130,7 +131,7 @@ impl Leader {
             return;
         }
         let from = std::mem::take(&mut self.place_next);
-        if from > ExecutionId::default() {
+        if from > Place::default() {
             wake_at(step, now.mono + LOOKS_EVERY);
         }
         let at = (now.wall, self.patience.misfire_grace);

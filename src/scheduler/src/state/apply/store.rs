@@ -133,7 +133,7 @@ impl State {
 
     fn enqueue(&mut self, ids: impl IntoIterator<Item = ExecutionId>) {
         for record in ids.into_iter().filter_map(|id| self.runs.open().get(&id)) {
-            self.capacity.enqueue(record, self.job_of(record).as_ref());
+            self.capacity.enqueue(record, self.job_of(record).as_ref(), self.place_of(record));
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::run_queues::Place;
 use super::{Capacity, is_queued};
 use crate::id::JobName;
 use crate::jobs::execution::Execution;
@@ -13,7 +14,7 @@ impl Capacity {
     pub(crate) fn check<'a>(
         &self,
         jobs: impl Iterator<Item = &'a JobName>,
-        open: impl Iterator<Item = (&'a Arc<Execution>, Option<Arc<Job>>)>,
+        open: impl Iterator<Item = (&'a Arc<Execution>, Option<Arc<Job>>, Place)>,
         lost: impl Iterator<Item = &'a Arc<Execution>>,
     ) -> Checked {
         // These copies are made from the stored fields alone.
@@ -23,10 +24,10 @@ impl Capacity {
         let mut rebuilt = Self::new(limits, pauses, nodes, self.accounts.spent.clone());
         jobs.for_each(|name| rebuilt.hold_job(name, 1));
         lost.for_each(|record| rebuilt.count_lost(Some(record), None));
-        for (record, job) in open {
+        for (record, job, place) in open {
             rebuilt.add_open(record, None);
             if is_queued(record) {
-                rebuilt.enqueue(record, job.as_ref());
+                rebuilt.enqueue(record, job.as_ref(), place);
             }
         }
         same("capacity.limits", &self.limits, &rebuilt.limits)?;

@@ -15,7 +15,7 @@ use imbl::OrdMap;
 use self::limits::Limits;
 use self::node_table::KnownNodes;
 use self::pauses::Pauses;
-use self::run_queues::{Need, Queues, Rule};
+use self::run_queues::{Need, Place, Queues, Rule};
 use self::team_accounts::{Accounts, Spent};
 use crate::id::{ExecutionId, JobName, NodeId};
 use crate::jobs::execution::{Execution, Outcome};
@@ -102,24 +102,24 @@ impl Capacity {
     }
 
     /// Puts a waiting execution into its queue. For a step, `job` has the step's settings.
-    pub(crate) fn enqueue(&mut self, record: &Execution, job: Option<&Arc<Job>>) {
+    pub(crate) fn enqueue(&mut self, record: &Execution, job: Option<&Arc<Job>>, place: Place) {
         debug_assert!(is_queued(record), "{} does not wait", record.id);
         let rule = || Rule::new(job, &self.limits);
         if let Some(node) = record.node.as_ref().filter(|_| record.course.awaits_slots) {
             let mut rule = rule().without_limits();
             rule.lane.need = Need::Node(node.id);
-            self.queues.insert_apart(record, rule);
+            self.queues.insert_apart(record, rule, place);
         } else if record.course.step.is_some() {
             let mut rule = rule();
             if record.is_approval() {
                 (rule.lane.uses_quota, rule.lane.need) = (false, Need::Nothing);
             }
-            self.queues.insert_apart(record, rule);
+            self.queues.insert_apart(record, rule, place);
         } else if record.course.is_forced || record.course.in_turn.is_some() {
             // A forced run that has had to wait for slots still needs its quota.
             let mut rule = rule().without_limits();
             rule.lane.uses_quota = !rule.lane.team.is_empty() && rule.lane.need != Need::Nothing;
-            self.queues.insert_apart(record, rule);
+            self.queues.insert_apart(record, rule, place);
         } else {
             self.queues.insert(record, rule);
         }

@@ -57,9 +57,9 @@ pub(crate) enum Need {
 /// The waiting executions, by job and by set of limited labels.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Queues {
-    pub(crate) queues: OrdMap<Lane, OrdSet<ExecutionId>>,
+    pub(crate) queues: OrdMap<Lane, OrdSet<Place>>,
     pub(crate) jobs: OrdMap<JobName, Waiting>,
-    pub(crate) apart: OrdMap<ExecutionId, Rule>,
+    pub(crate) apart: OrdMap<ExecutionId, (Rule, Place)>,
 }
 
 /// The waiting executions of one job.
@@ -80,10 +80,11 @@ pub(crate) struct Rule {
 
 /// A waiting execution. The order keeps the executions of one run together, and puts older runs
 /// first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    /// Its run or, for the first attempt of a later step, that step.
     run: ExecutionId,
-    id: ExecutionId,
+    pub(crate) id: ExecutionId,
     /// Whether it is a retry. Its run has begun then, and already counts toward the limits.
     is_retry: bool,
 }
@@ -113,8 +114,16 @@ impl Rule {
 }
 
 impl Place {
-    fn of(record: &Execution) -> Self {
-        Self { run: record.group, id: record.id, is_retry: record.is_retry() }
+    /// A retry is as old as its run, so it does not get in line a second time. Neither does a run
+    /// on its further nodes, or a first step of a workflow.
+    pub(crate) fn of(record: &Execution, is_first_step: bool) -> Self {
+        let run = if record.is_retry() || is_first_step { record.run() } else { record.group };
+        Self { run, id: record.id, is_retry: record.is_retry() }
+    }
+
+    /// Returns the place ahead of all executions of a run.
+    pub(crate) fn ahead_of(run: ExecutionId) -> Self {
+        Self { run, ..Self::default() }
     }
 }
 
@@ -132,24 +141,24 @@ impl Queues {
     pub(super) fn insert(&mut self, record: &Execution, rule: impl FnOnce() -> Rule) {
         let new = || Waiting { rule: rule(), runs: OrdSet::new() };
         let mut waiting = self.jobs.remove(&record.job).unwrap_or_else(new);
-        self.change(&mut waiting, OrdSet::insert, Place::of(record));
+        self.change(&mut waiting, OrdSet::insert, Place::of(record, false));
         self.jobs.insert(record.job.clone(), waiting);
     }
 
     /// Adds a waiting execution that does not wait for other runs of its job.
-    pub(super) fn insert_apart(&mut self, record: &Execution, rule: Rule) {
+    pub(super) fn insert_apart(&mut self, record: &Execution, rule: Rule, place: Place) {
         self.remove(record);
-        self.enqueue(&rule, Place::of(record));
-        self.apart.insert(record.id, rule);
+        self.enqueue(&rule, place);
+        self.apart.insert(record.id, (rule, place));
     }
 
     /// Removes an execution that does not wait any more.
     pub(super) fn remove(&mut self, record: &Execution) {
-        if let Some(rule) = self.apart.remove(&record.id) {
-            return self.dequeue(&rule, Place::of(record));
+        if let Some((rule, place)) = self.apart.remove(&record.id) {
+            return self.dequeue(&rule, place);
         }
         let Some(mut waiting) = self.jobs.remove(&record.job) else { return };
-        self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(record));
+        self.change(&mut waiting, |runs, place| runs.remove(&place), Place::of(record, false));
         if !waiting.runs.is_empty() {
             self.jobs.insert(record.job.clone(), waiting);
         }
@@ -194,13 +203,13 @@ impl Queues {
     }
 
     fn enqueue(&mut self, rule: &Rule, place: Place) {
-        self.queues.entry(queue_of(rule, place)).or_default().insert(place.id);
+        self.queues.entry(queue_of(rule, place)).or_default().insert(place);
     }
 
     fn dequeue(&mut self, rule: &Rule, place: Place) {
         let lane = queue_of(rule, place);
         let Some(queue) = self.queues.get_mut(&lane) else { return };
-        queue.remove(&place.id);
+        queue.remove(&place);
         if queue.is_empty() {
             self.queues.remove(&lane);
         }

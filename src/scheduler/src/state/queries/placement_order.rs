@@ -22,15 +22,15 @@ use crate::jobs::execution::{Execution, Target};
 use crate::jobs::job::JobSpec;
 use crate::state::State;
 use crate::state::admission::{AdmissionView, Deadline, Hold};
-use crate::state::capacity::run_queues::Lane;
+use crate::state::capacity::run_queues::{Lane, Place};
 use crate::state::level::Level;
 use crate::time::{TICK, Wall};
 
 /// The most due jobs that are looked at to choose those of one entry.
 const DUE_LOOKS_MAX: usize = 16_384;
 
-/// The place of an execution in the line of its team: its priority, its age and its id.
-type Rank = (Reverse<i32>, ExecutionId, ExecutionId);
+/// The place of an execution in the line of its team: its priority and its age.
+type Rank = (Reverse<i32>, Place);
 
 /// The place of a line among the others: its last turn, its starts in this pass, and its team.
 type Standing<'a> = (ExecutionId, usize, &'a str);
@@ -55,16 +55,9 @@ impl Ranking<'_> {
         end.is_some_and(|end| self.now.saturating_since(end.from) >= end.grace / 2)
     }
 
-    fn of(&self, lane: &Lane, id: ExecutionId) -> Rank {
-        let is_raised = lane.priority < self.highest && self.has_waited_long(id);
-        // A retry is as old as its run, so it does not get in line for slots a second time. Neither
-        // does the first step of a workflow.
-        let record =
-            self.state.has_limited_nodes().then(|| self.state.open_execution(id)).flatten();
-        let has_queued =
-            |it: &&Arc<Execution>| lane.are_retries || self.state.run_started_by(it).is_some();
-        let run = record.filter(has_queued).map(|it| it.run());
-        (Reverse(if is_raised { self.highest } else { lane.priority }), run.unwrap_or(id), id)
+    fn of(&self, lane: &Lane, place: Place) -> Rank {
+        let is_raised = lane.priority < self.highest && self.has_waited_long(place.id);
+        (Reverse(if is_raised { self.highest } else { lane.priority }), place)
     }
 }
 
@@ -78,16 +71,16 @@ pub struct NextToPlace<'a> {
     unsorted: Vec<Line<'a>>,
     /// The limits that have less room than runs wait for them, by label.
     scarce: BTreeMap<&'a str, ScarceLimit<'a>>,
-    /// The [classes](Queue::class) of the queues whose nodes or limits are full.
+    /// The numbers of the queues whose nodes or limits are full.
     blocked: BTreeSet<usize>,
-    /// The execution that was returned last, with the lane and the class of its queue.
+    /// The execution that was returned last, with the lane and the number of its queue.
     last: Option<(ExecutionId, &'a Lane, usize)>,
     /// The turn of the last start in this pass, which is later than all turns in the state.
     turn: ExecutionId,
     /// Whether runs wait for the next minute.
     pub(crate) awaits_minute: bool,
     /// The oldest execution that was left out because its team has had all its looks.
-    pub(crate) rest: Option<ExecutionId>,
+    pub(crate) rest: Option<Place>,
 }
 
 #[derive(Default)]
@@ -101,12 +94,25 @@ struct ScarceLimit<'a> {
     is_reserved: bool,
 }
 
-/// The executions of one lane behind the first.
+/// The executions of the lanes that differ only in limits that are not scarce, oldest first.
 struct Queue<'a> {
+    /// Any of the lanes.
     lane: &'a Lane,
-    /// Queues have the same class if they differ only in limits that are not scarce.
-    class: usize,
-    rest: Box<dyn Iterator<Item = ExecutionId> + 'a>,
+    number: usize,
+    /// The next execution of each lane, and those behind it.
+    rest: BTreeMap<Place, Box<dyn Iterator<Item = Place> + 'a>>,
+}
+
+impl<'a> Queue<'a> {
+    fn add(&mut self, mut lane: Box<dyn Iterator<Item = Place> + 'a>) {
+        self.rest.extend(lane.next().map(|first| (first, lane)));
+    }
+
+    fn pop(&mut self) -> Option<Place> {
+        let (first, lane) = self.rest.pop_first()?;
+        self.add(lane);
+        Some(first)
+    }
 }
 
 /// Something at which teams take turns.
@@ -133,18 +139,18 @@ struct Line<'a> {
 }
 
 impl State {
-    /// Returns the waiting executions from `from` on that are not held back by a limit, a quota or
-    /// an earlier run of their job. A pause, the time before a retry or a missing node may still
-    /// hold them back.
+    /// Returns the waiting executions from the run `from` on that are not held back by a limit, a
+    /// quota or an earlier run of their job. A pause, the time before a retry or a missing node may
+    /// still hold them back.
     pub fn next_to_place(&self, from: ExecutionId) -> NextToPlace<'_> {
-        self.next_to_place_at(from, (self.last_stamp, Duration::MAX), usize::MAX)
+        self.next_to_place_at(Place::ahead_of(from), (self.last_stamp, Duration::MAX), usize::MAX)
     }
 
     /// As [`Self::next_to_place`], when the cluster's clock shows `now`, and with at most `looks`
     /// executions of each team. `grace` is the misfire grace of the leader's configuration.
     pub(crate) fn next_to_place_at(
         &self,
-        from: ExecutionId,
+        from: Place,
         (now, grace): (Wall, Duration),
         looks: usize,
     ) -> NextToPlace<'_> {
@@ -152,17 +158,20 @@ impl State {
             self.capacity.queues().queues.keys().map(|lane| lane.priority).max().unwrap_or(0);
         let ranking = Ranking { state: self, now, grace, highest };
         let scarce = self.scarce_limits();
-        let (mut lines, mut classes) = (BTreeMap::new(), BTreeMap::new());
+        let (mut lines, mut queues) = (BTreeMap::new(), BTreeMap::new());
         for (number, (lane, ids)) in self.capacity.queues().queues.iter().enumerate() {
-            let mut rest = Box::new(ids.range(from..).copied());
-            let Some(first) = rest.next() else { continue };
             let labels = lane.labels.iter().filter(|it| scarce.contains_key(it.as_str()));
-            let class = Lane { labels: labels.cloned().collect(), ..lane.clone() };
-            let class = *classes.entry(class).or_insert(number);
+            let common = Lane { labels: labels.cloned().collect(), ..lane.clone() };
+            let queue =
+                queues.entry(common).or_insert(Queue { lane, number, rest: BTreeMap::new() });
+            queue.add(Box::new(ids.range(from..).copied()));
+        }
+        for mut queue in queues.into_values() {
+            let (lane, Some(first)) = (queue.lane, queue.pop()) else { continue };
             let team = lane.team.as_str();
             let new = || Line { team, room: self.room_of(team, now), looks, ..Line::default() };
             let line = lines.entry(team).or_insert_with(new);
-            line.queues.insert(ranking.of(lane, first), Queue { lane, class, rest });
+            line.queues.insert(ranking.of(lane, first), queue);
         }
         NextToPlace {
             state: self,
@@ -176,6 +185,15 @@ impl State {
             awaits_minute: false,
             rest: None,
         }
+    }
+
+    /// Returns the place that an execution has in its queue while it waits.
+    pub(in crate::state) fn place_of(&self, record: &Execution) -> Place {
+        let is_first_step = record.course.step.as_ref().is_some_and(|step| {
+            let own = self.workflow_run(step.run).and_then(|run| run.step(step.position));
+            (step.round, step.part) == (1, 0) && own.is_some_and(|(it, _)| it.is_root())
+        });
+        Place::of(record, is_first_step)
     }
 
     fn scarce_limits(&self) -> BTreeMap<&str, ScarceLimit<'_>> {
@@ -287,9 +305,10 @@ impl<'a> NextToPlace<'a> {
     /// Returns the first execution of a line whose queue is neither blocked nor at its quota.
     fn head_of(&mut self, line: &mut Line<'a>) -> Option<(ExecutionId, &'a Lane)> {
         loop {
-            let (&(.., id), &Queue { lane, class, .. }) = line.queues.first_key_value()?;
+            let (&(_, Place { id, .. }), &Queue { lane, number, .. }) =
+                line.queues.first_key_value()?;
             self.awaits_minute |= lane.uses_quota && line.room[1] == 0;
-            if !(self.blocked.contains(&class) || (lane.uses_quota && line.room.contains(&0))) {
+            if !(self.blocked.contains(&number) || (lane.uses_quota && line.room.contains(&0))) {
                 return Some((id, lane));
             }
             line.queues.pop_first();
@@ -323,25 +342,25 @@ impl<'a> NextToPlace<'a> {
 
     /// Removes the head of a line, and returns it unless a limit holds it back.
     fn take_head(&mut self, line: &mut Line<'a>) -> Option<&'a Arc<Execution>> {
-        let ((.., id), mut queue) = line.queues.pop_first()?;
-        let (record, lane, class) = (self.state.open_execution(id)?, queue.lane, queue.class);
+        let ((_, place @ Place { id, .. }), mut queue) = line.queues.pop_first()?;
+        let (record, lane, number) = (self.state.open_execution(id)?, queue.lane, queue.number);
         if self.scarce_of(lane).any(|(_, it)| it.room == 0) {
             if lane.labels.len() > 1 && self.lacks_only_limits(record) {
                 self.reserve_limits(id, lane);
             }
-            self.blocked.insert(class);
+            self.blocked.insert(number);
             return None;
         }
         let Some(looks) = line.looks.checked_sub(1) else {
-            let left = std::mem::take(&mut line.queues).into_keys().map(|(.., id)| id);
-            self.rest = left.chain(self.rest).chain([id]).min();
+            let left = std::mem::take(&mut line.queues).into_keys().map(|(_, place)| place);
+            self.rest = left.chain(self.rest).chain([place]).min();
             return None;
         };
         line.looks = looks;
-        if let Some(next) = queue.rest.next() {
+        if let Some(next) = queue.pop() {
             line.queues.insert(self.ranking.of(lane, next), queue);
         }
-        self.last = Some((id, lane, class));
+        self.last = Some((id, lane, number));
         // The run of a step may hold what the owner of the reserved place waits for.
         let gives_way = record.course.step.is_none()
             && self.scarce_of(lane).any(|(_, it)| it.is_reserved && it.room == 1);
@@ -370,8 +389,8 @@ impl<'a> NextToPlace<'a> {
     /// Leaves out the rest of the queue of the execution that was returned last, because the nodes
     /// that they all need are full.
     pub(crate) fn skip_queue(&mut self) {
-        if let Some((id, lane, class)) = self.last.take() {
-            self.blocked.insert(class);
+        if let Some((id, lane, number)) = self.last.take() {
+            self.blocked.insert(number);
             self.reserve_limits(id, lane);
         }
     }
