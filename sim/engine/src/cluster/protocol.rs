@@ -25,6 +25,8 @@ const CHECKER: &str = "protocol";
 const LEASE: Duration = Duration::from_millis(250);
 /// A heartbeat that is answered this soon has not timed out.
 const IN_TIME: Duration = Duration::from_millis(30);
+/// An answer also counts for equal requests that the leader sends while it is this long on its way.
+const ON_THE_WAY: Duration = Duration::from_millis(50);
 /// The most unanswered requests that are remembered.
 const CALLS_MAX: usize = 10_000;
 
@@ -402,7 +404,7 @@ impl Sim {
     /// and within this many leases.
     pub(super) fn answered_within(&self, host: usize, id: NodeId, leases: u32) -> Option<Mono> {
         let Answer { term, at } = *self.protocol.answers.get(&(host, id))?;
-        let is_recent = self.clock_of(host) <= at.1 + self.lease_max() * leases;
+        let is_recent = self.clock_of(host) <= at.1 + self.lease_max() * leases + ON_THE_WAY;
         (is_recent && self.status_of(host)?.term.0 == term).then_some(at.0)
     }
 
