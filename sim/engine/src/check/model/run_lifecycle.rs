@@ -101,7 +101,11 @@ impl Model {
         if self.is_beyond_quota(context, job) {
             return (Outcome::Skipped, "team");
         }
-        let is_full = self.executions.open_named(job) >= limit(Limit::OpenPerJob, OPEN_MAX);
+        // Copies are updated later, but the waiting steps of a replaced run have ended by now.
+        let ended = self.actual.closed.iter().filter_map(|id| self.executions.get(*id));
+        let ended = ended.filter(|it| it.job == *job && it.is_step() && it.outcome.is_open());
+        let is_full =
+            self.executions.open_named(job) - ended.count() >= limit(Limit::OpenPerJob, OPEN_MAX);
         if is_full { (Outcome::Skipped, CROWDED) } else { (Outcome::Waiting, "") }
     }
 
