@@ -158,12 +158,12 @@ impl Twins {
         let trial = Trial::new(spec, seed);
         let plain = trial.run(Form::Plain).facts;
         for form in [Form::Workflow, Form::InTeam, Form::SpareLimits] {
-            let twin = trial.run(form);
-            let first = plain.symmetric_difference(&twin.facts).next();
             let is_limit = form == Form::SpareLimits;
             let count = if is_limit { &mut self.spare_limits } else { &mut self.same_job };
-            count.check(judge, first.is_none(), || {
-                let [own, its] = [(&plain, &twin.facts), (&twin.facts, &plain)]
+            count.check(judge, plain == trial.run(form).facts, || {
+                let trial = trial.shrunk(form);
+                let (plain, twin) = (trial.run(Form::Plain).facts, trial.run(form).facts);
+                let [own, its] = [(&plain, &twin), (&twin, &plain)]
                     .map(|(one, other)| Vec::from_iter(one.difference(other).take(2)));
                 format!("only the plain job has {own:?}, and only {form:?} has {its:?}: {trial}")
             });

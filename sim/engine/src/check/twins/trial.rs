@@ -67,6 +67,7 @@ enum Incident {
 }
 
 /// A job, and what happens to it.
+#[derive(Clone)]
 pub(super) struct Trial {
     spec: JobSpec,
     nodes: u64,
@@ -112,6 +113,17 @@ impl Trial {
         spec.set_rules(rules);
         let max_runs = draws.chance(200_000).then(|| spec.slots());
         Self { spec, nodes, max_runs, incidents, seed }
+    }
+
+    /// Returns the trial without the incidents that `form` does not need to differ from the job.
+    pub(super) fn shrunk(&self, form: Form) -> Self {
+        let kinds = self.incidents.iter().map(|it| (None, it.1));
+        let single = self.incidents.iter().rev().map(|it| (Some(it.0), it.1));
+        kinds.chain(single).fold(self.clone(), |kept, (at, kind)| {
+            let mut less = kept.clone();
+            less.incidents.retain(|it| *it != (at.unwrap_or(it.0), kind));
+            if less.run(Form::Plain).facts == less.run(form).facts { kept } else { less }
+        })
     }
 
     /// Returns the commands that create the cluster with the job in this form.
