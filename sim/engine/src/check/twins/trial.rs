@@ -311,6 +311,13 @@ impl Bench {
             return None;
         }
         let step = leader.step(now, &self.state, &self.nodes());
+        // A workflow gets its nodes two entries after its claim. For all forms to find the same
+        // nodes, the log refuses claims while the return of a node is being recorded.
+        let is_inquiry = |it: &(_, Message)| matches!(it.1, Message::Inquire { .. });
+        let is_busy = step.messages.iter().any(is_inquiry)
+            || step.placements.iter().any(|it| {
+                self.state.open_execution(it.execution).is_some_and(|it| it.awaits_node())
+            });
         for (node, order) in step.orders {
             let record = self.state.open_execution(order.spec.execution)?;
             let (time, attempt) = (record.time().saturating_since(BEGIN), record.attempt);
@@ -339,7 +346,9 @@ impl Bench {
             self.processes.insert(execution, (node, self.now + TICK, Outcome::Failed));
         }
         if !step.claims.is_empty() {
-            self.apply(Command::Claim(step.claims));
+            if !is_busy {
+                self.apply(Command::Claim(step.claims));
+            }
             leader.on_claimed();
         }
         for (execution, result) in step.lost {
