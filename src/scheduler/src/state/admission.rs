@@ -374,7 +374,11 @@ impl AdmissionView<'_> {
     }
 
     fn limit(&self, spec: &JobSpec, run: ExecutionId) -> Option<Hold> {
-        let Reached { label, max } = self.state.limits().reached(spec, run)?;
+        // A retry runs the present definition of its job, so it needs the labels that this has got.
+        let Reached { label, max } = match self.state.level() >= Level::FAIR_ORDER {
+            true => self.state.limits().lacking(spec, run)?,
+            false => self.state.limits().reached(spec, run)?,
+        };
         Some(Hold::Limit { label: label.to_owned(), max })
     }
 

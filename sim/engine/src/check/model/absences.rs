@@ -68,7 +68,11 @@ impl Model {
         let (before, after) = (&actual.before, &actual.after);
         for found in after.found().filter(|it| before.live_execution(it.id).is_none()) {
             self.unreported.insert(found.id);
-            self.shares_of(found).iter().for_each(|(run, spec)| self.rules.begin_run(spec, *run));
+            for (run, spec) in self.shares_of(found) {
+                if !self.rules.counts(run) {
+                    self.rules.begin_run(&spec, run);
+                }
+            }
         }
         let kept = after.found().flat_map(|it| [it.group, it.run()]).collect();
         for run in std::mem::replace(&mut self.rules.kept, kept) {

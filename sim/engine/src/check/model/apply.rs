@@ -157,6 +157,7 @@ impl Model {
             self.begin_joins();
         }
         self.level = self.level.max(level);
+        self.rules.counts_new_labels = self.level >= Level(10);
         true
     }
 

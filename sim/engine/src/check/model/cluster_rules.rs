@@ -38,6 +38,8 @@ pub(crate) struct ClusterRules {
     pub(crate) limits: BTreeMap<String, Limit>,
     /// The runs that count beyond their ends, because a lost execution of theirs is live.
     pub(super) kept: BTreeSet<ExecutionId>,
+    /// Whether a run that counts already also needs the limits that its job has got since.
+    pub(super) counts_new_labels: bool,
     pub(crate) teams: Teams,
     /// Present and past pauses.
     pub(crate) pauses: Vec<Pause>,
@@ -155,20 +157,22 @@ impl ClusterRules {
     /// Returns whether a limit keeps this run from starting. A run that already counts may
     /// continue.
     pub(crate) fn is_full(&self, spec: &JobSpec, run: Option<ExecutionId>) -> bool {
-        let counts = run.is_some_and(|run| self.counts(run));
+        let counts = run.is_some_and(|run| self.counts(run)) && !self.counts_new_labels;
         let is_reached = |(label, limit): (&String, &Limit)| {
-            limit.is_reached() && is_under(&self.teams, spec, label)
+            limit.is_reached()
+                && run.is_none_or(|run| !limit.runs.contains(&run))
+                && is_under(&self.teams, spec, label)
         };
         !counts && self.limits.iter().any(is_reached)
     }
 
-    fn counts(&self, run: ExecutionId) -> bool {
+    pub(super) fn counts(&self, run: ExecutionId) -> bool {
         self.limits.values().any(|limit| limit.runs.contains(&run))
     }
 
     /// A run of the job got its nodes: counts it for all limits of the job.
     pub(crate) fn begin_run(&mut self, spec: &JobSpec, run: ExecutionId) {
-        if self.counts(run) {
+        if self.counts(run) && !self.counts_new_labels {
             return;
         }
         for (label, limit) in &mut self.limits {

@@ -78,7 +78,9 @@ impl State {
             self.release_limits(&record);
         } else if !was_found {
             for (run, spec) in self.limit_shares(&record) {
-                self.capacity.begin_run(&spec, run);
+                if !self.limits().held().contains_key(&run) {
+                    self.capacity.begin_run(&spec, run);
+                }
             }
         }
     }

@@ -130,7 +130,9 @@ impl State {
         };
         let targets = absent.after(&placement.targets);
         let Some((first, others)) = targets.split_first() else { return };
-        self.capacity.begin_run(&job.spec, record.group);
+        if self.level >= Level::FAIR_ORDER || !self.limits().held().contains_key(&record.group) {
+            self.capacity.begin_run(&job.spec, record.group);
+        }
         let mut record = Arc::unwrap_or_clone(record);
         record.not_before = record.not_before.max(turn.stamp);
         for (place, target) in (1..).zip(others) {

@@ -109,13 +109,22 @@ impl Limits {
     /// Returns the first limit that keeps `run` of this job from starting. A run that counts
     /// already is not held back.
     pub fn reached(&self, spec: &JobSpec, run: ExecutionId) -> Option<Reached<'_>> {
-        if self.max.is_empty() || self.held.contains_key(&run) {
-            return None;
-        }
-        let mut limits = self.of(spec).into_iter();
-        limits
+        if self.held.contains_key(&run) { None } else { self.lacking(spec, run) }
+    }
+
+    /// Returns the first limit of this job that is reached, and in which `run` has no place.
+    pub(crate) fn lacking(&self, spec: &JobSpec, run: ExecutionId) -> Option<Reached<'_>> {
+        self.new_for(spec, run)
             .find(|(label, max)| self.count(label) >= *max)
             .map(|(label, max)| Reached { label, max })
+    }
+
+    /// Returns the limits of a job for which `run` does not count yet.
+    fn new_for(&self, spec: &JobSpec, run: ExecutionId) -> impl Iterator<Item = (&str, u32)> {
+        let has = move |label: &str| {
+            self.held.get(&run).is_some_and(|own| own.iter().any(|it| it == label))
+        };
+        self.of(spec).into_iter().filter(move |(label, _)| !has(label))
     }
 
     /// Returns the limited labels of a job, each with the greatest number of runs.
@@ -159,9 +168,9 @@ impl Limits {
 
     /// Starts to count `run` of this job.
     pub(super) fn take(&mut self, spec: &JobSpec, run: ExecutionId) {
-        let labels: Vec<String> = self.of(spec).into_keys().map(str::to_owned).collect();
-        if !labels.is_empty() && !self.held.contains_key(&run) {
-            self.hold(run, labels);
+        let labels: Vec<String> = self.new_for(spec, run).map(|it| it.0.to_owned()).collect();
+        if !labels.is_empty() {
+            self.relabel(run, |own| own.extend(labels));
         }
     }
 

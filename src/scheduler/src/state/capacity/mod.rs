@@ -130,7 +130,7 @@ impl Capacity {
         self.queues.set_rule(name, || Rule::new(job, &self.limits));
     }
 
-    /// Counts a run toward the limits of its job, unless it counts already.
+    /// Counts a run toward the limits of its job in which it has no place yet.
     pub(crate) fn begin_run(&mut self, spec: &JobSpec, run: ExecutionId) {
         self.limits.take(spec, run);
     }
