@@ -161,18 +161,28 @@ impl State {
             let holds = labels.iter().map(String::as_str).collect();
             Some(Holder { holds, needs: self.limits_of_steps(job, Some(run)) })
         });
-        let mut others: Vec<Holder<'_>> = holders.collect();
+        let others: Vec<Holder<'_>> = holders.collect();
+        let label = self.unreachable_label(&new, &others)?;
+        // If the others keep that label in any case, its waiting helps nobody.
+        let is_cause =
+            self.unreachable_label(&Holder { holds: Vec::new(), ..new }, &others).is_none();
+        Some(Reached { label, max: limits.max_of(label).filter(|_| is_cause)? })
+    }
+
+    /// Returns a label that `new` needs, and that is still full when all who can have finished.
+    fn unreachable_label<'a>(&self, new: &Holder<'a>, others: &[Holder<'a>]) -> Option<&'a str> {
+        let mut others: Vec<&Holder<'a>> = others.iter().collect();
         loop {
             let mut held = BTreeMap::<&str, u32>::new();
-            for label in others.iter().chain([&new]).flat_map(|it| &it.holds) {
+            for label in others.iter().copied().chain([new]).flat_map(|it| &it.holds) {
                 *held.entry(label).or_default() += 1;
             }
-            let is_full = |label: &str| held.get(label).copied() >= limits.max_of(label);
+            let is_full = |label: &str| held.get(label).copied() >= self.limits().max_of(label);
             let label = new.needs.iter().copied().find(|label| is_full(label))?;
             let before = others.len();
             others.retain(|it| it.needs.iter().any(|label| is_full(label)));
             if others.len() == before {
-                return Some(Reached { label, max: limits.max_of(label)? });
+                return Some(label);
             }
         }
     }
