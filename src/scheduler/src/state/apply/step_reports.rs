@@ -255,11 +255,12 @@ impl State {
             amend(Arc::make_mut(run));
         }
         let result = result_of(&record);
-        self.await_lost_steps(&record);
         self.flows.note_changed_run(turn.index);
         if result.outcome != before {
+            self.await_lost_steps(&Execution { finished_at: Some(turn.stamp), ..record.clone() });
             return self.correct(turn, Arc::new(record), &result);
         }
+        self.await_lost_steps(&record);
         let end = record.finished_at.unwrap_or(turn.stamp);
         turn.amended.push(Arc::new(book(Arc::new(record), &result, end)));
     }
