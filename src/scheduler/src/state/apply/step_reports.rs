@@ -49,12 +49,20 @@ impl State {
     }
 
     /// Lets the start of a run wait for the retry of an execution that has ended without a start.
-    fn end_unstarted(&mut self, record: &Execution, retry: Option<ExecutionId>) {
+    fn end_unstarted(&mut self, now: Wall, record: &Execution, retry: Option<ExecutionId>) {
         let start = self.open_execution(record.run()).and_then(|run| run.work_start());
         if let Some(mut start) = start.filter(|it| it.awaited.contains(&record.id)).cloned() {
             start.awaited.remove(&record.id);
             start.awaited.extend(retry);
-            self.runs.edit(record.run(), |run| replace_start(run, start));
+            let before = self.runs.edit(record.run(), |run| {
+                let before = run.course.marks;
+                run.course.marks = before.and(run.course.expect.marks(run, now));
+                replace_start(run, start);
+                before
+            });
+            if let Some((before, run)) = before.zip(self.open_execution(record.run()).cloned()) {
+                self.notice_marks(now, before, &run);
+            }
         }
     }
 }
@@ -108,7 +116,7 @@ impl State {
         match record.started_at {
             // Its node may have reported only the end.
             Some(at) => drop(self.start_in_step(turn.stamp, &record, at)),
-            None => self.end_unstarted(&record, retry),
+            None => self.end_unstarted(turn.stamp, &record, retry),
         }
         if let Some(step) = record.course.step.clone() {
             let (part, attempt, now) =
@@ -229,7 +237,7 @@ impl State {
         let ended = match later {
             Some(later) if later.outcome == Outcome::Waiting => {
                 let reason = format!("attempt {} has succeeded after all", record.id);
-                self.end_unstarted(&later, None);
+                self.end_unstarted(now, &later, None);
                 self.end_waiting(turn, &later, Outcome::Cancelled, &reason)
             }
             Some(_) => None,
