@@ -102,8 +102,8 @@ impl Trial {
         let nodes = if rules.retry.on == RetryOn::Same { draws.number(1..=2) } else { 1 };
         let pool = if draws.chance(500_000) { "a".to_owned() } else { format!("a:{nodes}") };
         // Only a plain job can be deleted beside an active run.
-        let is_alone =
-            spec.concurrency == Concurrency::Forbid && incidents.iter().all(|it| it.1 != Force);
+        let is_alone = spec.concurrency == Concurrency::Forbid
+            && incidents.iter().all(|it| !matches!(it.1, Force | Away));
         let job = json!({
             "schedule": "*/10 * * * * *", "tags": { "pool": pool },
             "retries": spec.retries, "concurrency": spec.concurrency.as_str(),
@@ -269,7 +269,8 @@ impl Bench {
             Incident::Cancel => {
                 let oldest = self.state.open().map(|it| it.time()).min()?;
                 let state = self.state.clone();
-                let run = state.open().filter(|it| it.time() == oldest && it.course.step.is_none());
+                let all = state.open().chain(state.unreported_of(&job));
+                let run = all.filter(|it| it.time() == oldest && it.course.step.is_none());
                 for execution in run.map(|it| it.id) {
                     self.apply(Command::Cancel { execution, reason: "by hand".to_owned() });
                 }
