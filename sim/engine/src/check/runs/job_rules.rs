@@ -145,8 +145,15 @@ impl JobRules {
         for (label, max, count) in applied.state.limits().iter() {
             let Actual { before, records, .. } = &*model.actual;
             let has_grown = before.limits().iter().any(|it| it.0 == label && it.2 < count);
-            let is_kept =
-                count <= max || !has_grown || records.values().any(|it| it.course.is_forced);
+            // A process that turns up again counts whether there is room or not.
+            let is_back = |it: &Execution| {
+                before.live_execution(it.id).is_none()
+                    && (it.course.is_forced || it.outcome == Outcome::Running)
+            };
+            let is_kept = count <= max
+                || !has_grown
+                || applied.state.found().any(|it| is_back(it))
+                || records.values().any(|it| it.course.is_forced);
             self.check(judge, Rule::Limit, is_kept, || {
                 format!(
                     "entry {} starts run {count} of the {max} that {label} allows",
