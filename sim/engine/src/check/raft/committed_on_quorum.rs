@@ -45,7 +45,8 @@ impl CommittedOnQuorum {
         let holders = |config: &Config| quorum_of(disks, config, index);
         let configs = std::iter::once(&now.config).chain(before.map(|before| &before.config));
         let mut found = configs.map(Arc::as_ref).find_map(holders);
-        if found.is_none() && now.role != Role::Leader {
+        // The halves of a joint configuration that a server has from its snapshot are not known.
+        if found.is_none() && (now.role != Role::Leader || now.config.halves.is_empty()) {
             let own = machine.written.config().map_or(LogIndex(0), |(index, _)| *index);
             found = entries.configs_from(own).map(Arc::as_ref).find_map(holders);
         }
