@@ -186,6 +186,12 @@ impl Availability {
         })
     }
 
+    /// Returns whether this node runs, and its last fault was over less than `time` ago.
+    pub(crate) fn is_returning(&self, time: Duration, at: Mono, id: NodeId) -> bool {
+        let host = self.up_since(id).and(self.host_of(id));
+        host.and_then(|it| self.trouble.get(&it)).is_some_and(|last| at < *last + time)
+    }
+
     /// Returns whether every working leader knows this node to be down.
     pub(crate) fn is_surely_gone(&self, at: Mono, id: NodeId) -> bool {
         let Some(host) = self.host_of(id) else { return true };

@@ -108,6 +108,14 @@ impl Ledger {
             .chain(self.opened.keys())
             .filter_map(|id| model.executions.get(*id))
             .find_map(|row| {
+                // Its node gets the time to connect again, before `check_ends` wants the result.
+                let is_returning = |node| availability.is_returning(BOOKED_MAX, now.0, node);
+                if row.outcome == Outcome::Lost
+                    && self.ends.get(&row.id).is_some_and(|it| it.at + BOOKED_MAX <= now.0)
+                    && row.node.is_some_and(is_returning)
+                {
+                    return Some(format!("the node of {} has not reported its end", row.id));
+                }
                 Some(format!("{}, and is recorded as {row:?}", self.is_overdue(world, row, now)?))
             })
     }
