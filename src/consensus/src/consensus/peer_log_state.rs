@@ -147,7 +147,9 @@ pub(super) fn outlook(
         membership.is_some_and(|known| known.halves.iter().any(|half| half.contains(id)))
     };
     let someone_stands = voters.iter().filter(is_sure).any(can_stand);
-    let reaches = voters.iter().filter(is_sure).filter_map(|id| Some(peers.get(id)?.reach));
+    // A log that was cut further on may be the only one with an entry that this one has lost.
+    let others = voters.iter().filter(|id| **id != me).filter_map(|id| peers.get(id));
+    let reaches = others.map(|it| it.reach);
     match reaches.max().unwrap_or_default() {
         Reach::Growing => Err(Waiting::Leader),
         Reach::Empty | Reach::Upto(..) if halves.iter().all(is_quorum) && someone_stands => {
@@ -224,14 +226,15 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_log_without_doubt_is_the_least_that_a_leader_has_to_hold() {
+    fn the_longest_log_is_the_least_that_a_leader_has_to_hold() {
         let with = |trust, reach| PeerLogState { reach, ..standing(trust, ABC) };
         let look = |b, c| {
             let peers = BTreeMap::from([(NodeId(2), b), (NodeId(3), c)]);
             outlook(NodeId(1), &standing(InDoubt, ABC), &peers)
         };
         let (short, long) = (Reach::Upto(Term(2), LogIndex(9)), Reach::Upto(Term(3), LogIndex(4)));
-        assert_eq!(look(with(Sure, short), with(InDoubt, long)), Ok(short));
+        assert_eq!(look(with(Sure, short), with(InDoubt, long)), Ok(long));
+        assert_eq!(look(with(Sure, long), with(InDoubt, short)), Ok(long));
         assert_eq!(look(with(Sure, short), with(Sure, long)), Err(Waiting::Election));
         assert_eq!(look(with(Sure, Reach::Growing), with(InDoubt, long)), Err(Waiting::Leader));
         assert!(Reach::Empty < short && short < long && long < Reach::Growing);

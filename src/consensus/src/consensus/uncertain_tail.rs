@@ -10,7 +10,7 @@
 //!   including an entry of the leader's own term, and everything that the leader believes it to
 //!   hold; or
 //! - every voter answers, the voters that are not in doubt cannot elect a leader by themselves, and
-//!   none of them has a longer log than this server. Then no server can know more. If one of them
+//!   no voter has a longer log than this server. Then no server can know more. If another voter
 //!   has a longer log, this server stays in doubt, and votes only for a candidate whose log is at
 //!   least as long as that one.
 //!
