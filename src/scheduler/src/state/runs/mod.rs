@@ -192,6 +192,10 @@ impl Runs {
             self.edit(id, |record| {
                 record.not_before = moved(record.not_before);
                 record.started_at = record.started_at.map(&moved);
+                if let Some(run) = record.course.workflow.as_mut().map(Arc::make_mut) {
+                    run.progressed_at = run.progressed_at.map(&moved);
+                    run.start.iter_mut().for_each(|it| it.latest = it.latest.map(&moved));
+                }
             });
         }
     }
