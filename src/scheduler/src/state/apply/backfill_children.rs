@@ -22,10 +22,20 @@ use crate::state::command_result::{Fate, Rows};
 impl State {
     /// Returns the backfill that waits for the runs with this lineage, and its own run before them.
     fn backfill_before(&self, lineage: &Lineage) -> Option<(&Arc<Backfill>, ExecutionId)> {
-        lineage.origins.iter().find_map(|(first, run)| {
-            let backfill = self.backfill_of(first)?;
-            (backfill.followed.get(run)?.time == lineage.time).then_some((backfill, *run))
+        self.backfills_above(lineage).find_map(|backfill| {
+            let is_its = |run: &&ExecutionId| {
+                backfill.followed.get(run).is_some_and(|it| it.time == lineage.time)
+            };
+            Some((backfill, *lineage.origins.values().find(is_its)?))
         })
+    }
+
+    /// Returns the backfills that runs with this lineage may follow: those of their first jobs, and
+    /// then all that wait for children, because a job may have got parents during its backfill.
+    fn backfills_above(&self, lineage: &Lineage) -> impl Iterator<Item = &Arc<Backfill>> {
+        let all = lineage.purpose.is_rerun().then(|| self.flows.backfills().values());
+        let others = all.into_iter().flatten().filter(|it| !it.followed.is_empty());
+        lineage.origins.keys().filter_map(|first| self.backfill_of(first)).chain(others)
     }
 
     /// Creates the run of a child if it follows a backfill. Like the backfill's own runs, it waits
@@ -61,7 +71,7 @@ impl State {
     /// Returns the backfill that waits for this execution of a child.
     pub(super) fn backfill_awaiting(&self, record: &Execution) -> Option<&Arc<Backfill>> {
         let (id, lineage) = (record.backfill()?, record.course.lineage.as_deref()?);
-        lineage.origins.keys().filter_map(|first| self.backfill_of(first)).find(|it| it.id == id)
+        self.backfills_above(lineage).find(|it| it.id == id)
     }
 
     /// Counts the end of a child's run in its backfill, if it has one.
