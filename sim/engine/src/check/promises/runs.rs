@@ -41,6 +41,8 @@ pub(crate) struct Runs {
     live: BTreeMap<ExecutionId, bool>,
     /// The last record of each execution that has ended.
     ended: BTreeMap<ExecutionId, Arc<Execution>>,
+    /// The runs that were open when the level was raised. Their rounds began by the old rules.
+    upgraded: Vec<ExecutionId>,
     /// When the nodes, their drains or their teams last changed.
     nodes_changed: Mono,
     /// The time of the last change of a limit or of the cluster's level.
@@ -67,6 +69,7 @@ impl Runs {
             ended,
             nodes_changed,
             limits_changed: None,
+            upgraded: Vec::new(),
             overtaken,
         }
     }
@@ -90,6 +93,9 @@ impl Runs {
         let [old, new] = [before, after.state].map(|it| it.limits().iter().map(|it| (it.0, it.1)));
         if old.ne(new) || before.level() != after.state.level() {
             self.limits_changed = Some(after.state.last_stamp());
+        }
+        if before.level() != after.state.level() {
+            self.upgraded = before.open().map(|it| it.id).collect();
         }
         let mut case = Case { judge, runs: self, before, after, nodes };
         match command {
@@ -335,11 +341,8 @@ impl Case<'_> {
         let kept = record.earlier_rounds().last().map_or(record.outcome, |it| it.outcome);
         let erases = earlier.is_some_and(|it| ![Outcome::Lost, record.outcome, kept].contains(&it));
         let is_rerun = record.course.workflow.as_ref().is_some_and(|it| it.round > 1);
-        self.never(
-            erases && (!is_rerun || self.has_verdicts()),
-            record,
-            "loses its earlier result",
-        );
+        let is_old = self.runs.upgraded.contains(&record.id) || !self.has_verdicts();
+        self.never(erases && !(is_rerun && is_old), record, "loses its earlier result");
         if let Some(run) = record.course.workflow.as_ref().filter(|_| record.work_start().is_some())
         {
             let loses = run.iter().enumerate().any(|(at, (step, it))| {
