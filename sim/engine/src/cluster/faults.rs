@@ -356,6 +356,7 @@ impl Sim {
     }
 
     fn heal_disk(&mut self, host: usize) {
+        self.protocol.on_repair(host, self.now);
         let machine = &mut self.machines[host];
         let is_corrupt = machine.disk_faults.is_corrupt;
         machine.disk_faults = super::machine::DiskFaults { is_corrupt, ..Default::default() };

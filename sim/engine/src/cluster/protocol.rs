@@ -89,6 +89,8 @@ struct Server {
     lease: Option<Lease>,
     /// The first and the last of the heartbeats that it has answered in time, without a gap.
     streak: (Mono, Mono),
+    /// When its disk was last repaired.
+    repaired: Mono,
     /// The servers that have granted it a pre-vote, each with the latest term.
     pre_votes: BTreeMap<NodeId, u64>,
     /// The last term whose leader has announced a transfer, and the last with it as the successor.
@@ -112,6 +114,10 @@ impl Protocol {
 
     fn server(&mut self, host: usize) -> &mut Server {
         self.servers.entry(host).or_default()
+    }
+
+    pub(super) fn on_repair(&mut self, host: usize, now: Mono) {
+        self.server(host).repaired = now;
     }
 
     /// Returns since when and until when the server on `host` has answered every heartbeat in time.
@@ -282,7 +288,7 @@ impl Sim {
             }
             Raft::Vote { ballot: Ballot::Pre, .. } => {
                 // While Raft waits for its disk, it hears nobody.
-                let is_steady = sender.streak.0 + LEASE <= sender.streak.1;
+                let is_steady = sender.streak.0.max(sender.repaired) + LEASE <= sender.streak.1;
                 require(
                     !(is_steady && self.is_valid(from, sender.lease)),
                     "campaigns while it hears a leader",
