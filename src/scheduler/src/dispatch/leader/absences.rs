@@ -123,7 +123,7 @@ impl Leader {
             is_away && !pass.ready.contains_key(name)
         });
         late.retain(|(record, _)| record.course.absence != Some(Absence::Late));
-        late.sort_by_key(|(record, _)| record.id);
+        late.sort_by_key(|(record, _)| (record.run(), record.id));
         let mut runs: BTreeMap<_, BTreeSet<ExecutionId>> = BTreeMap::new();
         for (record, _) in &late {
             runs.entry(place_of(record)).or_default().insert(record.run());
