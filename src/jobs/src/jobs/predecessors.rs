@@ -16,6 +16,8 @@ pub struct Fork {
     pub term: Term,
     /// Index of the entry.
     pub index: LogIndex,
+    /// The last entry that was known to be committed. A later leader may have replaced the rest.
+    pub committed: LogIndex,
 }
 
 /// The replaced clusters, the oldest first. One that was restored from a backup has no [`Fork`].

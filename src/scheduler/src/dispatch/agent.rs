@@ -553,13 +553,14 @@ impl Agent {
         })
     }
 
-    /// Returns whether the journal is valid in a cluster that was recovered at `fork`, and that
-    /// waits for the results of `open`. It is not if the recovery has lost an order or a result of
-    /// this node: the cluster would use the id again, or wait for ever.
+    /// Returns whether the journal is valid in a cluster that was recovered at `fork`, is in
+    /// `term`, and waits for the results of `open`. It is not if the recovery has lost an order or
+    /// a result of this node: the cluster would use the id again, or wait for ever.
     #[doc(hidden)]
-    pub fn continues_at(&self, fork: Fork, open: &[ExecutionId]) -> bool {
-        self.term_max <= fork.term
-            && self.journal.keys().chain([&self.forgotten_max]).all(|id| id.claim <= fork.index)
+    pub fn continues_at(&self, fork: Fork, term: Term, open: &[ExecutionId]) -> bool {
+        let common = if self.term_max <= fork.term { fork.index } else { fork.committed };
+        self.term_max <= term
+            && self.journal.keys().chain([&self.forgotten_max]).all(|id| id.claim <= common)
             && !open.iter().any(|id| self.forgotten.contains(id))
     }
 

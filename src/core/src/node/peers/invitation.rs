@@ -4,7 +4,7 @@ use cronclave_jobs::jobs::predecessors::Fork;
 use serde::{Deserialize, Serialize};
 
 use crate::dispatch::agent::Agent;
-use crate::id::{ClusterId, ExecutionId, NodeId, SessionId};
+use crate::id::{ClusterId, ExecutionId, NodeId, SessionId, Term};
 use crate::state::level::Level;
 
 /// A server's offer to an agent of a cluster that its own has replaced.
@@ -18,6 +18,8 @@ pub struct Invitation {
     pub(in crate::node) gossip_addr: String,
     /// The end of what both logs have in common; `None` after a restore.
     pub(super) fork: Option<Fork>,
+    /// The present term of the new cluster.
+    pub(super) term: Term,
     /// The executions whose results the new cluster expects from the agent.
     pub(super) open: Vec<ExecutionId>,
 }
@@ -25,7 +27,7 @@ pub struct Invitation {
 impl Invitation {
     /// Returns whether the agent can keep its identity, with its runs and their results.
     pub(in crate::node) fn fits(&self, agent: &Agent) -> bool {
-        self.fork.is_some_and(|fork| agent.continues_at(fork, &self.open))
+        self.fork.is_some_and(|fork| agent.continues_at(fork, self.term, &self.open))
     }
 }
 

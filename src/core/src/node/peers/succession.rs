@@ -68,6 +68,7 @@ impl Peers {
             to: self.me().cluster?,
             gossip_addr: self.me().gossip_addr.clone(),
             fork: predecessors.fork(agent.cluster),
+            term: self.leader_term(),
             open: open.map(|it| it.id).take(JOURNAL_LEN_MAX).collect(),
         })
     }

@@ -62,7 +62,9 @@ pub fn refound(
 ) -> Result<Vec<Record>, RescueError> {
     // The state uses the stamp of the entry before if that is later.
     let stamp = Wall::default();
-    let fork = consensus::survey(recovered)?.last.map(|at| Fork { term: at.term, index: at.index });
+    let Survey { last, committed, .. } = consensus::survey(recovered)?;
+    let committed = committed.map(|at| at.index).unwrap_or_default();
+    let fork = last.map(|Position { term, index }| Fork { term, index, committed });
     let entry = Stamped { stamp, id: None, command: Command::Refound { cluster, fork }, by: None };
     let raft = consensus::rescue(recovered, me, addr, &[encode(&entry)])?;
     let mut records = rehome(recovered, cluster);

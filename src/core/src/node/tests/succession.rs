@@ -97,6 +97,18 @@ fn agent_takes_its_runs_to_the_recovered_cluster() {
 }
 
 #[test]
+fn agent_that_has_heard_a_later_leader_keeps_its_journal_unless_it_would_refuse_orders() {
+    for (ahead, keeps_it) in [(0, true), (1, false)] {
+        let mut old = OldCluster::start();
+        let (execution, mut new) = (old.run(), old.recovered());
+        old.agent.node.agent.on_inquiry(Term(new.node.raft().term.0 + ahead), execution);
+        let mut agent = old.lost_for(OUTAGE);
+        meet(2, &mut new, &mut agent);
+        assert_eq!(matches!(agent.moved, Some(Output::Rehome { .. })), keeps_it);
+    }
+}
+
+#[test]
 fn agent_whose_order_was_lost_finishes_its_run_and_joins_as_a_new_node() {
     let mut old = OldCluster::start();
     let (mut new, execution) = (old.recovered(), old.run());
