@@ -6,19 +6,16 @@
 //! | module | contents |
 //! |---|---|
 //! | `files` | reads files and folders, and knows the line of each entry |
-//! | `job_parts` | finds the steps and parameters of a job |
 //! | `plan_text` | a plan as text for a terminal |
 //! | `export` | `cronclave export` |
 //! | `trial` | `cronclave job test` |
-//! | `yaml_outline`, `yaml_edit` | positions in a YAML file; changes that keep its comments |
+//! | `yaml_edit` | changes of a YAML file that keep its comments |
 
 mod export;
 mod files;
-mod job_parts;
 pub(crate) mod plan_text;
 pub(crate) mod trial;
 mod yaml_edit;
-mod yaml_outline;
 
 use std::ffi::OsString;
 use std::path::PathBuf;

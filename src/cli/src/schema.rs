@@ -3,45 +3,20 @@
 //! They are made from the types of the API, the settings of the executors and the list of an
 //! agent's settings. They check names and types; a server checks the rest.
 
-use chrono_tz::TZ_VARIANTS;
 use clap::{Args, ValueEnum};
 #[cfg(target_os = "linux")]
 use cronclave_config::settings::{KEYS, Key, Kind};
-use cronclave_core::executors::{Executor, Field, FieldKind};
-use cronclave_core::jobs::job::Concurrency;
-use cronclave_core::jobs::job::Concurrency::{Allow, Forbid, Queue, Replace};
-use cronclave_core::jobs::options::steps::{APPROVAL, STEPS};
-use cronclave_core::jobs::options::{JobOption, OptionKind, PRIORITY_MAX};
-use cronclave_core::jobs::view::JobView;
+#[cfg(target_os = "linux")]
 use cronclave_core::values;
-use cronclave_core::values::ValueError;
-use cronclave_formats::cluster_file::{ClusterFile, RENAMED_FROM};
-use cronclave_formats::job_definition::KEPT;
-use schemars::JsonSchema;
-use schemars::generate::SchemaSettings;
+use cronclave_formats::job_schema::job_file;
+#[cfg(target_os = "linux")]
+use cronclave_formats::value_schemas::{
+    DRAFT, boolean, choice, described, duration, list, map_of, number, object, text, zone,
+};
+#[cfg(target_os = "linux")]
 use serde_json::{Map, Value, json};
 
 use crate::say;
-
-/// The version of JSON Schema that all common editors support.
-const DRAFT: &str = "http://json-schema.org/draft-07/schema#";
-
-/// The fields that a step has in common with a job.
-const AS_IN_JOBS: [&str; 13] = [
-    "executor_config",
-    "tags",
-    "metadata",
-    "retries",
-    "retry_backoff",
-    "retry_max_interval",
-    "retry_jitter",
-    "retry_on",
-    "retry_lost",
-    "node_wait",
-    "max_runtime",
-    "output",
-    "processors",
-];
 
 /// The arguments of `cronclave schema`.
 #[derive(Clone, Copy, Debug, Args)]
@@ -68,218 +43,6 @@ pub(crate) fn print(args: SchemaArgs) {
         FileKind::Settings => settings_file(),
     };
     say(&format!("{schema:#}\n"));
-}
-
-/// Returns the schemas of the fields of a type, by name.
-fn fields_of<T: JsonSchema>() -> Value {
-    let settings = SchemaSettings::draft07().with(|it| it.inline_subschemas = true);
-    settings.into_generator().into_root_schema_for::<T>().to_value()["properties"].take()
-}
-
-fn job_file() -> Value {
-    let one = json!({ "$ref": "#/definitions/job" });
-    let list = json!({ "type": "array", "items": one });
-    let mut sections = fields_of::<ClusterFile>();
-    sections["jobs"] = list.clone();
-    json!({
-        "$schema": DRAFT,
-        "title": "Cronclave jobs",
-        "anyOf": [one, list, object(&sections)],
-        "definitions": { "job": job(), "executor_config": settings_by_executor() },
-    })
-}
-
-fn job() -> Value {
-    let mut fields = fields_of::<JobView<'_>>();
-    for (name, field) in fields.as_object_mut().into_iter().flatten() {
-        let about = field["description"].as_str().unwrap_or_default().replace('\n', " ");
-        *field = described(job_field(name, field), &about);
-    }
-    for option in JobOption::all() {
-        fields[option.name] = job_option(option);
-        if let Some(alias) = option.alias.filter(|alias| fields.get(alias).is_none()) {
-            fields[alias] = job_option(option);
-        }
-    }
-    let about = "The earlier name. A job that has it is renamed, and keeps its history.";
-    fields[RENAMED_FROM] = described(json!({ "type": ["string", "null"] }), about);
-    fields["params"] = described(map_of(&param()), about_of(&fields["params"]));
-    fields["hook"] = described(hook(), about_of(&fields["hook"]));
-    let steps = json!({ "type": ["array", "null"], "items": step(&fields) });
-    fields["steps"] = described(steps, about_of(&fields["steps"]));
-    let mut job = object(&fields);
-    job["required"] = json!(["name", "executor"]);
-    job["allOf"] = json!([
-        { "$ref": "#/definitions/executor_config" },
-        { "if": has_executor(STEPS), "then": { "required": ["steps"] } },
-    ]);
-    job
-}
-
-fn about_of(schema: &Value) -> &str {
-    schema["description"].as_str().unwrap_or_default()
-}
-
-fn has_executor(name: &str) -> Value {
-    json!({ "properties": { "executor": { "const": name } }, "required": ["executor"] })
-}
-
-/// Returns the rules for the `executor_config` of a job or step. A step's default is `shell`.
-fn settings_by_executor() -> Value {
-    let rules = Executor::ALL.iter().map(|executor| {
-        let all = executor.fields().iter();
-        let mut config = object(&all.map(|it| (it.name, executor_setting(it))).collect());
-        config["additionalProperties"] = executor.has_own_settings().into();
-        let mut is_this = has_executor(executor.name());
-        if *executor == Executor::Shell {
-            is_this["required"] = json!([]);
-        }
-        json!({
-            "if": is_this,
-            "then": {
-                "properties": { "executor_config": config },
-                "required": ["executor_config"],
-            },
-        })
-    });
-    json!({ "allOf": rules.collect::<Value>() })
-}
-
-/// Returns the schema of a parameter: a declaration, or only its default.
-fn param() -> Value {
-    let bound = |about| described(json!({ "type": ["integer", "string", "null"] }), about);
-    let kinds = ["text", "integer", "boolean", "date", "choice", "list"];
-    let mut param = object(&json!({
-        "type": described(choice(kinds), "The type of its values."),
-        "default": described(json!({}), "The value if a run has none. Without it one is required."),
-        "description": described(text(), "An explanation for people."),
-        "of": described(list(), "The allowed texts of a choice or a list."),
-        "pattern": described(text(), "A regular expression that a whole text has to match."),
-        "min": bound("The least value of an integer, or length of a text or list."),
-        "max": bound("The greatest value of an integer, or length of a text or list."),
-    }));
-    param["type"] = json!(["object", "array", "string", "number", "boolean", "null"]);
-    param
-}
-
-fn hook() -> Value {
-    let proof = object(&json!({
-        "header": described(text(), "The header that has the proof."),
-        "secret": described(text(), "The name of a secret of the cluster."),
-    }));
-    let mut hook = object(&json!({
-        "signature": described(proof.clone(), "The header has the HMAC-SHA256 of the body."),
-        "token": described(proof, "The header has the secret itself."),
-        "delivery_header": described(text(), "The header with the id of a delivery."),
-        "only": described(map_of(&json!({})), "Values of JSON pointers or headers for a run."),
-        "params": described(map_of(&text()), "The JSON pointer for each parameter."),
-        "per_minute": described(number(), "The most runs in a minute. Default: 60."),
-    }));
-    hook["type"] = json!(["object", "null"]);
-    hook
-}
-
-/// Returns the schema of a step. `job` has those of the fields of a job.
-fn step(job: &Value) -> Value {
-    let source = json!({
-        "param": described(text(), "The name of a parameter."),
-        "result": described(text(), "A result of an earlier step, as STEP.NAME."),
-    });
-    let mut condition = source.clone();
-    for comparison in ["is", "not", "in", "above", "below", "or"] {
-        condition[comparison] = json!({});
-    }
-    let condition = object(&condition);
-    let conditions = json!({ "anyOf": [condition, { "type": "array", "items": condition }] });
-    let elements = json!({ "anyOf": [{ "type": "array" }, object(&source)] });
-    let run_on = choice(["success", "failure", "completion", "always"]);
-    let results = json!({ "anyOf": [list(), map_of(&text())] });
-    let executors = [Executor::names(), vec![APPROVAL]].concat();
-    let mut fields = json!({
-        "name": described(text(), "The name of the step, unique in its job."),
-        "parents": described(list(), "The steps after which it is decided."),
-        "run_on": described(run_on, "How its parents must end for it to run."),
-        "if": described(conditions, "The step is left out unless these comparisons hold."),
-        "may_fail": described(boolean(), "Whether its failure counts as a success."),
-        "for_each": described(elements, "The list for whose elements it runs."),
-        "at_once": described(number(), "The most elements, or nodes, at the same time."),
-        "same_node_as": described(text(), "The step on whose nodes it runs."),
-        "undoes": described(list(), "The steps that a repeat has to run again after it."),
-        "results": described(results, "The names of its results, or a JSON pointer for each."),
-        "executor": { "type": "string", "examples": executors, "default": "shell" },
-    });
-    for name in AS_IN_JOBS {
-        fields[name] = job[name].clone();
-    }
-    let approval = object(&json!({
-        "role": described(text(), "The role that decides. By default any operator."),
-        "question": described(text(), "The question for people."),
-        "timeout": described(duration(), "The step fails after this time. Default: 24h."),
-    }));
-    let mut step = object(&fields);
-    step["required"] = json!(["name"]);
-    step["allOf"] = json!([
-        { "$ref": "#/definitions/executor_config" },
-        { "if": has_executor(APPROVAL), "then": { "properties": { "executor_config": approval } } },
-    ]);
-    step
-}
-
-/// Returns what a file can have for a field. `shown` is its schema in the answers of the API.
-fn job_field(name: &str, shown: &Value) -> Value {
-    let is = |kind: &str| shown["type"] == kind || shown["type"][0] == kind;
-    match name {
-        "executor" => {
-            let names = [Executor::names(), vec![STEPS]].concat();
-            json!({ "type": "string", "examples": names })
-        }
-        "executor_config" => json!({ "type": ["object", "null"] }),
-        "schedule" => json!({ "type": "string", "examples": ["30 2 * * *", "@every 5min"] }),
-        "timezone" => zone(),
-        "concurrency" => choice([Allow, Forbid, Queue, Replace].map(Concurrency::as_str)),
-        "processors" => map_of(&map_of(&text())),
-        "parent_job" => text(),
-        // A list of jobs that the cluster has printed can be applied again.
-        _ if KEPT.contains(&name) => json!({ "readOnly": true, "doNotSuggest": true }),
-        _ if is("boolean") => boolean(),
-        _ if is("integer") => number(),
-        _ if is("object") => map_of(&text()),
-        _ => text(),
-    }
-}
-
-fn job_option(option: &JobOption) -> Value {
-    let schema = match option.kind {
-        OptionKind::Flag => boolean(),
-        OptionKind::Count => number(),
-        OptionKind::Duration => duration(),
-        OptionKind::Names => list(),
-        OptionKind::Choice(words) => choice(words.iter().copied()),
-        OptionKind::Object => json!({ "type": ["object", "null"] }),
-        OptionKind::Tags => map_of(&text()),
-        OptionKind::Objects => json!({ "type": ["array", "null"] }),
-        OptionKind::Priority => {
-            let types = ["integer", "string", "null"];
-            json!({ "type": types, "minimum": -PRIORITY_MAX, "maximum": PRIORITY_MAX })
-        }
-        OptionKind::Text | _ => text(),
-    };
-    described(schema, &format!("{} Default: {}.", option.description, option.default))
-}
-
-fn executor_setting(field: &Field) -> Value {
-    let mut schema = match field.kind {
-        _ if matches!(field.name, "timeout" | "kill_grace") => duration(),
-        FieldKind::Line | FieldKind::Text(_) | FieldKind::Ignored => text(),
-        FieldKind::Flag => boolean(),
-        // Some executors take more words than their forms offer, such as other methods of HTTP.
-        FieldKind::Choice(words) => json!({ "type": "string", "examples": words }),
-        FieldKind::Object => json!({ "type": ["object", "string"] }),
-    };
-    if !field.example.is_empty() {
-        schema["examples"] = json!([field.example]);
-    }
-    described(schema, &format!("{}. {}", field.label, field.help))
 }
 
 #[cfg(target_os = "linux")]
@@ -317,71 +80,17 @@ fn setting(key: &Key) -> Value {
     described(schema, &key.description())
 }
 
-fn described(mut schema: Value, about: &str) -> Value {
-    if !about.is_empty() {
-        schema["description"] = about.trim().into();
-    }
-    schema
-}
-
-fn object(fields: &Value) -> Value {
-    json!({ "type": "object", "properties": fields, "additionalProperties": false })
-}
-
-fn map_of(value: &Value) -> Value {
-    json!({ "type": ["object", "null"], "additionalProperties": value })
-}
-
-fn list() -> Value {
-    json!({ "type": ["array", "string", "null"], "items": text() })
-}
-
-fn text() -> Value {
-    json!({ "type": ["string", "number", "boolean", "null"] })
-}
-
-fn number() -> Value {
-    json!({ "type": ["integer", "string", "null"], "minimum": 0, "pattern": "^[0-9_]*$" })
-}
-
-fn boolean() -> Value {
-    json!({
-        "type": ["boolean", "string", "integer", "null"],
-        "pattern":
-            "^([01]|[Tt](rue|RUE)?|[Ff](alse|ALSE)?|[Yy](es|ES)?|[Nn][Oo]?|[Oo]([Nn]|ff|FF))?$",
-        "patternErrorMessage": ValueError::BOOLEAN.to_string(),
-    })
-}
-
-fn duration() -> Value {
-    json!({
-        "type": ["string", "number", "null"],
-        "minimum": 0,
-        "pattern": "^($|[Pp]?[Tt]?[0-9.])",
-        "patternErrorMessage": ValueError::DURATION.to_string(),
-        "examples": ["30s", "5min", "1h30m"],
-    })
-}
-
-fn zone() -> Value {
-    choice(TZ_VARIANTS.iter().map(|zone| zone.name()).chain(["Local"]))
-}
-
-/// Returns the schema for one of these words, or the empty text for the default.
-fn choice(words: impl IntoIterator<Item = &'static str>) -> Value {
-    json!({ "enum": words.into_iter().chain([""]).collect::<Value>() })
-}
-
 #[cfg(test)]
 mod tests {
     use cronclave_core::jobs::json::{FIELDS, parse_job};
+    use cronclave_core::jobs::view::JobView;
     use cronclave_formats::yaml;
 
     use super::*;
 
     #[test]
     fn the_schema_of_jobs_takes_what_is_written_or_shown_and_finds_mistakes() {
-        let fields = &job()["properties"];
+        let fields = &job_file()["definitions"]["job"]["properties"];
         assert_eq!(FIELDS.iter().find(|name| fields.get(name).is_none()), None);
         let schema = jsonschema::validator_for(&job_file()).unwrap();
         let text = "name: a\ntimezone: UTC\nretries: 2\ndisabled: no\nmetadata: {cost: 12}\n\

@@ -4,6 +4,9 @@
 //! |---|---|
 //! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
+//! | [`job_parts`] | finds the steps and parameters of a job |
+//! | [`job_schema`], [`value_schemas`] | JSON Schemas for editors |
+//! | [`yaml_outline`] | the positions of values and comments in YAML |
 //! | [`yaml`] | reads YAML, and keeps values as they are written |
 //! | [`json`] | finds repeated keys in JSON |
 //! | [`report_csv`] | writes the report of a period for spreadsheets |
@@ -13,9 +16,13 @@
 
 pub mod cluster_file;
 pub mod job_definition;
+pub mod job_parts;
+pub mod job_schema;
 pub mod json;
 pub mod report_csv;
 pub mod setting_values;
+pub mod value_schemas;
 pub mod wording;
 pub mod yaml;
+pub mod yaml_outline;
 pub mod zoneinfo;

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 
 use cronclave_core::codec::text_encoding;
 use cronclave_formats::cluster_file::{ALL_LISTS, SINGLE, entry_name};
+use cronclave_formats::job_parts;
 use cronclave_formats::yaml;
+use cronclave_formats::yaml_outline::Outline;
 use cronclave_process::exit::ExitError;
 use serde_json::{Value, json};
 use toml::de::{DeTable, DeValue};
 
-use super::job_parts;
-use super::yaml_outline::Outline;
 use crate::config_file::{self, ending};
 
 /// Maximum length of one file, in bytes.
@@ -324,4 +324,36 @@ fn section(key: &str) -> Option<&'static str> {
 
 fn unreadable(path: &Path, cause: &io::Error) -> ExitError {
     ExitError::Environment(format!("cannot read {}: {cause}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use serde_json::json;
+
+    use super::Files;
+
+    #[test]
+    fn remark_about_a_step_or_parameter_has_its_line() {
+        let yaml = "jobs:\n- name: a\n  params:\n    one: 1\n    Two: 2\n  steps:\n  \
+                    - name: x\n\n  - name: Y\n";
+        let toml = "[[jobs]]\nname = 'a'\n[jobs.params]\none = 1\nTwo = 2\n\n[[jobs.steps]]\n\
+                    name = 'x'\n[[jobs.steps]]\nname = 'Y'\n";
+        let dir = tempfile::tempdir().unwrap();
+        for (file, text, of_job) in [("a.yaml", yaml, 2), ("a.toml", toml, 1)] {
+            fs::write(dir.path().join(file), text).unwrap();
+            let files = Files::read(&[dir.path().join(file)]).unwrap();
+            for (text, line) in [
+                ("step y: it comes after step x: no", 9),
+                ("step number 1: no", 7),
+                ("parameter two: no", 5),
+                ("step z: no", of_job),
+            ] {
+                let remark = json!({ "kind": "job", "name": "a", "text": text });
+                let position = files.position_of(&remark).unwrap();
+                assert!(position.ends_with(&format!("{file}:{line}")), "{text}: {position}");
+            }
+        }
+    }
 }

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 
 use cronclave_formats::job_definition::yaml;
+use cronclave_formats::job_parts;
 use cronclave_formats::wording::counted;
 use serde_json::Value;
 use similar::{ChangeTag, TextDiff};
 
-use super::job_parts;
 use crate::cluster_client::{list, plain, text};
 use crate::terminal::{Tone, paint};
 

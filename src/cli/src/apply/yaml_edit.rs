@@ -4,11 +4,10 @@
 use std::ops::Range;
 
 use cronclave_formats::yaml;
+use cronclave_formats::yaml_outline::{Node, Outline};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
-
-use super::yaml_outline::{Node, Outline};
 
 /// The keys that identify an entry of a list.
 const NAMES: [&str; 4] = ["name", "label", "job", "cluster"];

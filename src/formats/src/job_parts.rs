@@ -2,10 +2,12 @@
 
 use serde_json::Value;
 
-use crate::cluster_client::{list, text};
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
 
 /// Returns the pointer, within `job`, to the step or parameter that an error or warning is about.
-pub(super) fn pointer(job: &Value, remark: &str) -> Option<String> {
+pub fn pointer(job: &Value, remark: &str) -> Option<String> {
     let field = |value: &Value, name: &str| {
         let mut fields = value.as_object().into_iter().flatten();
         fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, it)| it.clone())
@@ -27,48 +29,18 @@ pub(super) fn pointer(job: &Value, remark: &str) -> Option<String> {
 }
 
 /// Returns a key or a name as the server reads it.
-pub(super) fn canonical(name: &str) -> String {
+pub fn canonical(name: &str) -> String {
     name.trim().to_ascii_lowercase()
 }
 
 /// Removes the parameters and steps from a job as the server shows it. Returns each with its title.
-pub(super) fn take(job: &mut Value) -> Vec<(String, Value)> {
+pub fn take(job: &mut Value) -> Vec<(String, Value)> {
     let mut take = |field| job.as_object_mut().and_then(|it| it.remove(field)).unwrap_or_default();
     let (params, steps) = (take("params"), take("steps"));
     let params = params.as_object().into_iter().flatten();
     let params = params.map(|(name, it)| (format!("parameter {name}"), it.clone()));
-    let steps = list(&steps).iter().map(|it| (format!("step {}", text(it, "name")), it.clone()));
+    let steps = list(&steps)
+        .iter()
+        .map(|it| (format!("step {}", it["name"].as_str().unwrap_or_default()), it.clone()));
     params.chain(steps).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use serde_json::json;
-
-    use crate::apply::files::Files;
-
-    #[test]
-    fn remark_about_a_step_or_parameter_has_its_line() {
-        let yaml = "jobs:\n- name: a\n  params:\n    one: 1\n    Two: 2\n  steps:\n  \
-                    - name: x\n\n  - name: Y\n";
-        let toml = "[[jobs]]\nname = 'a'\n[jobs.params]\none = 1\nTwo = 2\n\n[[jobs.steps]]\n\
-                    name = 'x'\n[[jobs.steps]]\nname = 'Y'\n";
-        let dir = tempfile::tempdir().unwrap();
-        for (file, text, of_job) in [("a.yaml", yaml, 2), ("a.toml", toml, 1)] {
-            fs::write(dir.path().join(file), text).unwrap();
-            let files = Files::read(&[dir.path().join(file)]).unwrap();
-            for (text, line) in [
-                ("step y: it comes after step x: no", 9),
-                ("step number 1: no", 7),
-                ("parameter two: no", 5),
-                ("step z: no", of_job),
-            ] {
-                let remark = json!({ "kind": "job", "name": "a", "text": text });
-                let position = files.position_of(&remark).unwrap();
-                assert!(position.ends_with(&format!("{file}:{line}")), "{text}: {position}");
-            }
-        }
-    }
 }

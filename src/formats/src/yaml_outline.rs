@@ -5,21 +5,25 @@ use std::collections::BTreeMap;
 
 use serde_saphyr::granit_parser::{Event, Parser, StructureStyle};
 
-use super::job_parts::canonical;
+use crate::job_parts::canonical;
 
 /// A value in the text.
 #[derive(Debug, Default)]
-pub(super) struct Node {
-    pub(super) line: usize,
-    pub(super) column: usize,
-    pub(super) last_line: usize,
+pub struct Node {
+    /// The line in which it begins.
+    pub line: usize,
+    /// The column in which it begins.
+    pub column: usize,
+    /// The line in which it ends.
+    pub last_line: usize,
     /// The text of a scalar.
-    pub(super) text: String,
-    pub(super) is_list: bool,
+    pub text: String,
+    /// Whether it is a list.
+    pub is_list: bool,
     /// Whether it is a list or a map without brackets, in which each entry begins a line.
-    pub(super) is_block: bool,
+    pub is_block: bool,
     /// The entries of a list, or keys and values in turn.
-    pub(super) children: Vec<Self>,
+    pub children: Vec<Self>,
 }
 
 impl Node {
@@ -40,15 +44,17 @@ impl Node {
 
 /// The documents of a text that are not empty, and its comments by line, without the `#`.
 #[derive(Debug, Default)]
-pub(super) struct Outline {
-    pub(super) documents: Vec<Node>,
-    pub(super) comments: BTreeMap<usize, String>,
+pub struct Outline {
+    /// The root of each document.
+    pub documents: Vec<Node>,
+    /// The comment of each line that has one.
+    pub comments: BTreeMap<usize, String>,
 }
 
 impl Outline {
     /// Reads a text up to its first error.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other events have no place in the text")]
-    pub(super) fn of(text: &str) -> Self {
+    pub fn of(text: &str) -> Self {
         let indents: Vec<Option<usize>> =
             text.lines().map(|line| line.find(|c: char| !c.is_whitespace())).collect();
         let (mut outline, mut open) = (Self::default(), Vec::<Node>::new());
@@ -91,7 +97,7 @@ impl Outline {
 
     /// Returns the lines of the documents, of their keys, of the entries of their lists and of the
     /// steps and parameters in these, by the number of the document and a JSON pointer.
-    pub(super) fn entry_lines(&self) -> BTreeMap<(usize, String), usize> {
+    pub fn entry_lines(&self) -> BTreeMap<(usize, String), usize> {
         let mut lines = BTreeMap::new();
         for (number, root) in self.documents.iter().enumerate() {
             let members = root.children.chunks_exact(2).filter(|_| !root.is_list);
