@@ -4,6 +4,21 @@
 /// The last line of an output is looked for in this many bytes at its end.
 const SEARCHED_LEN: usize = 4_096;
 
+/// Phrases with which programs such as tar, rsync, git, npm and compilers give up, after they have
+/// named the cause.
+const CLOSING_WORDS: [&str; 10] = [
+    "is not recoverable",
+    "previous error",
+    "rsync error:",
+    "could not read from remote repository",
+    "failed to push some refs",
+    "a complete log of this run",
+    "returned an error code",
+    "ld returned",
+    "returned non-zero exit status",
+    "command failed with exit code",
+];
+
 /// Returns the longest beginning of `text` that has at most `max` bytes and ends between
 /// characters.
 pub fn head(text: &str, max: usize) -> &str {
@@ -24,7 +39,19 @@ pub fn last_line(output: &str) -> String {
 
 /// Returns the last line near the end of an output that names an error. A line that names a cause
 /// comes before one that only says that something has failed.
+///
+/// The replicated state keeps this line, so a change of the rule needs a new level.
 pub fn error_line(output: &str) -> Option<String> {
+    line_with_error(output, &CLOSING_WORDS).or_else(|| error_line_of_level_9(output))
+}
+
+/// Returns the line that version 0.5.0 chooses, which can be the closing words of a program.
+pub fn error_line_of_level_9(output: &str) -> Option<String> {
+    line_with_error(output, &[])
+}
+
+/// Returns the best line that has none of the phrases in `skipped`.
+fn line_with_error(output: &str, skipped: &[&str]) -> Option<String> {
     const CAUSES: [&str; 14] = [
         "error",
         "fatal",
@@ -54,7 +81,7 @@ pub fn error_line(output: &str) -> Option<String> {
             "at " => lower.starts_with(word),
             _ => lower.contains(word) && !lower.contains("error:"),
         };
-        if SUMMARIES.iter().any(is_summary) {
+        if SUMMARIES.iter().any(is_summary) || has(skipped) {
             continue;
         }
         if has(&CAUSES) {
@@ -100,11 +127,17 @@ mod tests {
             ("Traceback:\n  File \"a.py\"\nKeyError: 'id'\n\n", 2),
             ("java.io.IOException: closed\n\tat a.ErrorHandler.run(A.java:1)\nbye", 0),
             ("tar: a: No space left on device\ntar: Exiting due to previous errors", 0),
+            ("tar: a: Cannot write: Broken pipe\ntar: Error is not recoverable: exiting now", 0),
+            ("rsync: mkdir failed: Permission denied\nrsync error: error in file IO (code 11)", 0),
+            ("Permission denied (publickey).\nfatal: Could not read from remote repository.", 0),
+            ("rsync error: timeout in data send/receive (code 30)\nbye", 0),
             ("step 1\n\x1b[31mcould not lock\x1b[0m\nWARNING: not found: b\ndone", 1),
         ] {
             let expected = output.lines().nth(line).map(without_codes);
             assert_eq!(error_line(output), expected);
         }
         assert_eq!(error_line("copied 3 files\n0 errors"), None);
+        let old = error_line_of_level_9("no space\nError is not recoverable");
+        assert_eq!(old.as_deref(), Some("Error is not recoverable"));
     }
 }

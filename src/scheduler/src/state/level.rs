@@ -158,6 +158,9 @@ impl Level {
     /// The first level at which problems can be acknowledged, and have the line with the error.
     pub const ACKNOWLEDGEMENTS: Self = Self(9);
 
+    /// The error line of a problem is the cause, not the closing words of a program such as tar.
+    pub(crate) const ERROR_CAUSES: Self = Self(10);
+
     /// The first level at which teams take turns at each shared node, and at which a new run waits
     /// behind others only if they need all the room in its limit or quota. A forced run that has
     /// waited keeps to the quotas.

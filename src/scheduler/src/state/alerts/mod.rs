@@ -169,6 +169,8 @@ impl Alerts {
             // Older servers, which apply the same log, do not keep that line.
             if level < Level::ACKNOWLEDGEMENTS {
                 problem.error_line = String::new();
+            } else if level < Level::ERROR_CAUSES {
+                problem.error_line = JobProblem::error_line_of_level_9(record);
             }
             if level >= Level::VERDICTS {
                 problem.time = job.scheduled_time_of(record);

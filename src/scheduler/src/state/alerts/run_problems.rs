@@ -15,7 +15,7 @@ use crate::id::{ExecutionId, JobName, NodeName};
 use crate::jobs::execution::{Execution, Outcome};
 use crate::jobs::job::Job;
 use crate::jobs::run_status::JobStatus;
-use crate::jobs::text_ends::{error_line, head, last_line};
+use crate::jobs::text_ends::{error_line, error_line_of_level_9, head, last_line};
 use crate::schedule::format_go_duration;
 use crate::time::Wall;
 use crate::verdict::recent::ACCOUNTS_KEPT;
@@ -193,18 +193,27 @@ impl JobProblem {
     #[doc(hidden)]
     pub fn of(record: &Execution, kind: Kind, at: Wall) -> Self {
         let output = record.process_output();
-        let (line, error) = (Some(last_line(output)), error_line(output));
-        let [line, error] = [line, error].map(|it| it.filter(|line| *line != record.reason));
         Self {
             count: record.span.map_or(1, |span| span.count),
             execution: Some(record.id),
             node: record.node.as_ref().map(|node| node.name.clone()),
             exit_code: record.exit_code,
             reason: head(&reason(record, kind), TEXT_LEN_MAX).to_owned(),
-            last_line: head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
-            error_line: head(&error.unwrap_or_default(), TEXT_LEN_MAX).to_owned(),
+            last_line: Self::kept(Some(last_line(output)), record),
+            error_line: Self::kept(error_line(output), record),
             ..Self::new(&record.job, kind, at)
         }
+    }
+
+    /// Returns the `error_line` that servers of version 0.5.0 store for an execution.
+    pub(super) fn error_line_of_level_9(record: &Execution) -> String {
+        Self::kept(error_line_of_level_9(record.process_output()), record)
+    }
+
+    /// Returns what is stored of a line of the output: nothing if it only repeats the reason.
+    fn kept(line: Option<String>, record: &Execution) -> String {
+        let line = line.filter(|line| *line != record.reason);
+        head(&line.unwrap_or_default(), TEXT_LEN_MAX).to_owned()
     }
 
     /// Adds this problem to those of its job, and combines it with one of the same kind.
