@@ -28,6 +28,15 @@ const LEADING_GROUPS: usize = 2;
 /// Time from a problem to the next run from which on a job counts as rare. No run repairs it soon.
 const RARE_FROM: Duration = Duration::from_secs(3_600);
 
+/// The ends of words that come before the code of an error.
+const CODE_LABELS: [&str; 11] = [
+    "answered", "code", "errno", "error", "got", "http", "response", "returned", "signal",
+    "sqlstate", "status",
+];
+
+/// Maximum length of the code of an error. Longer numbers are ids or times.
+const CODE_LEN_MAX: usize = 5;
+
 /// The problems of the cluster that stop all runs, or let them run twice, with their headlines.
 const OUTAGES: [(&str, &str); 7] = [
     ("quorum_lost", "Quorum lost: no job starts"),
@@ -145,7 +154,7 @@ type Likeness<'a> = Option<(Option<&'a NodeName>, String)>;
 
 /// Returns the likeness of problems with the same error, or of runs on the same dead node.
 fn same_error(problem: &JobProblem) -> Likeness<'_> {
-    let of = |text: &str| pattern(text, &problem.job);
+    let of = |text: &str| pattern(text, &problem.job) + &error_codes(text);
     match (problem.kind, problem.exit_code) {
         // An exit code alone says too little.
         (Kind::Failed, Some(_)) if line(problem).is_empty() => None,
@@ -166,7 +175,9 @@ fn same_node(problem: &JobProblem) -> Likeness<'_> {
     let node = Some(problem.node.as_ref()?);
     let (_, end) = line(problem).rsplit_once(": ").unwrap_or_default();
     match problem.kind == Kind::Failed && end.contains(' ') {
-        true => Some((node, format!("\n{}", pattern(end, &problem.job)))),
+        true => {
+            Some((node, format!("\n{}{}", pattern(end, &problem.job), error_codes(line(problem)))))
+        }
         false => same_exit_code(problem).map(|(_, code)| (node, code)),
     }
 }
@@ -254,6 +265,31 @@ fn pattern(text: &str, job: &JobName) -> String {
         all += &piece[word.len()..];
     }
     all
+}
+
+/// Returns the numbers in a text that say which error it is, each after a line break. They look like
+/// `status=503`, `401 Unauthorized`, `SQLSTATE[42P01]` or `ORA-00942`.
+fn error_codes(text: &str) -> String {
+    let is_part = |c: char| c.is_alphanumeric() || "-.:/".contains(c);
+    let words = text.split(|c| !is_part(c)).map(|word| word.trim_matches(['.', ':']));
+    let words: Vec<&str> =
+        [""].into_iter().chain(words.filter(|it| !it.is_empty())).chain([""]).collect();
+    let is_code = |&[before, word, after]: &[&str; 3]| {
+        let (label, word) = word.split_once(':').unwrap_or((before, word));
+        let label = label.split('/').next().unwrap_or_default().to_ascii_lowercase();
+        let is_labelled = CODE_LABELS.iter().any(|it| label.ends_with(it))
+            && word.len() <= CODE_LEN_MAX
+            && !word.contains(['.', ':', '/']);
+        let is_status = matches!(word.parse(), Ok(400..600_u16))
+            && after.starts_with(char::is_uppercase)
+            && !after.ends_with('B');
+        let digits = word.trim_start_matches(|c: char| c.is_ascii_uppercase());
+        let is_numbered = digits.len() < word.len()
+            && (4..=CODE_LEN_MAX + 1).contains(&digits.len())
+            && digits.parse::<i32>().is_ok();
+        word.contains(|c: char| c.is_ascii_digit()) && (is_labelled || is_status || is_numbered)
+    };
+    words.array_windows().filter(|it| is_code(it)).flat_map(|it| ["\n", it[1]]).collect()
 }
 
 /// Sorts the problems of the cluster, most urgent first. Returns the headline of the first one, if

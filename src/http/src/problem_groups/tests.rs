@@ -57,6 +57,25 @@ fn errors_are_alike_apart_from_numbers_ids_and_job_names() {
 }
 
 #[test]
+fn another_error_code_is_another_error_but_another_time_or_size_is_not() {
+    for (text, groups) in [
+        ("curl: (22) The requested URL returned error: 503", 2),
+        ("HTTP/1.1 503", 2),
+        (r#"{"statusCode":503}"#, 2),
+        ("status=503: request has failed", 2),
+        ("GET /a: 503 Error for url", 2),
+        ("ORA-00503", 2),
+        ("SQLSTATE[23503]", 2),
+        ("ERROR 12:30:01.503 no database", 1),
+        ("error after 503 ms and 503 MB in line 503", 1),
+    ] {
+        let mut problems = many("a", 3, "n1", text);
+        problems.push(failed("b", "n1", &text.replace("503", "401")));
+        assert_eq!(rows(&problems, |_| None).len(), groups, "{text}");
+    }
+}
+
+#[test]
 fn errors_with_the_same_end_are_alike_only_on_one_node() {
     let full = |job, node, file| failed(job, node, &format!("{file}: No space left on device"));
     let problems = [
