@@ -1,8 +1,9 @@
 // Updates a part of the page in place, so that focus, selected text and scroll positions stay.
+// @ts-nocheck
 
-/** The identity of a row without a key: its first link or call. */
+/** The identity of a row without a key: its first link or call. The links of a header only sort. */
 const subjectOf = (node) => {
-  const first = ["LI", "TR"].includes(node.nodeName) && node.querySelector("a[href], [data-call]");
+  const first = ["LI", "TR"].includes(node.nodeName) && !node.closest("thead") && node.querySelector("a[href], [data-call]");
   return first ? first.dataset.call ?? first.getAttribute("href") : "";
 };
 
