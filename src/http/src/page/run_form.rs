@@ -1,4 +1,4 @@
-//! The form that runs a job with parameters, or for an earlier day: [`RunForm`].
+//! The dialog that runs a job, with parameters or for an earlier day: [`RunForm`].
 
 use cronclave_core::jobs::job::JobSpec;
 use cronclave_core::jobs::options::parameters::{Param, ParamType};
@@ -38,11 +38,6 @@ impl RunForm {
             time: (!spec.is_child()).then_some(if is_daily { "date" } else { "datetime-local" }),
             zone: zone.to_string(),
         }
-    }
-
-    /// Returns whether the job cannot run without values.
-    pub(super) fn is_required(&self) -> bool {
-        self.fields.iter().any(|field| field.is_required)
     }
 }
 

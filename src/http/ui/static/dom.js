@@ -1,6 +1,12 @@
 // Elements, messages and questions. Texts become text nodes, never HTML.
+// @ts-nocheck
 
-/** Creates an element from `tag.class.class`, its properties and its children. */
+/** A child of an element. Those that count as false are left out. @typedef {Node | string | false | 0 | null | undefined} Child */
+
+/**
+ * Creates an element from `tag.class.class`, its properties and its children.
+ * @type {(selector: string, properties?: object, ...children: Child[]) => HTMLElement}
+ */
 export const make = (selector, properties, ...children) => {
   const [tag, ...classes] = selector.split(".");
   const element = Object.assign(document.createElement(tag), properties);
@@ -18,12 +24,15 @@ export const table = (titles, rows) => make("table", {},
 /** A number with its noun, such as "2 jobs". */
 export const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 
-/** Rewords a message of the server that is written for callers of the API. */
+/** Rewords a message of the server that is written for callers of the API. @param {string} text */
 export const worded = (text) => text
   .replace(/^(Job validation failed|Unable to parse payload): /, "")
   .replace(/^this call/, "This action").replace("the role of the caller", "your role").replace(/the role (.*) of the caller/, "your role $1")
   .replace("to delete them as well, add ?cascade", "delete them first, or together with it in the list of jobs")
   .replace(/(?<=field |variant |of |expected |, |or |run |with )`([\w -]+)`/g, '"$1"');
+
+/** The text of an error that was caught. @param {unknown} error */
+export const messageOf = (error) => worded(error instanceof Error ? error.message : String(error));
 
 /** Shows the commands that texts of the server have in backticks as code. Output and definitions stay as they are. */
 export const markCommands = (root) => {
@@ -59,7 +68,10 @@ export const asked = (text, action, keep = "Cancel", details = undefined) => new
   dialog.showModal();
 });
 
-/** Returns a function that does `work` once typing pauses. `work` can ask whether its input is still the latest. */
+/**
+ * Returns a function that does `work` once typing pauses. `work` can ask whether its input is still the latest.
+ * @param {(isLatest: () => boolean) => unknown} work
+ */
 export const debounced = (work) => {
   let latest;
   return () => {

@@ -1,4 +1,5 @@
 // What all screens have: buttons and forms that call the API, shortcuts, and the icon of the tab.
+// @ts-nocheck
 import { request } from "./api.js";
 import { asked, counted, entries, hasInput, make, markCommands, said } from "./dom.js";
 import { refresh } from "./fresh.js";
@@ -7,7 +8,7 @@ import { countDown, localize, localizeFields, zone } from "./times.js";
 const go = (place) => { location.href = new URL(place, document.baseURI); };
 
 /** Reports the result of a call, with a link if it has started a run. */
-const report = (text, path, { value, run }) => {
+export const report = (text, path, { value, run }) => {
   said(value.matching_jobs === undefined ? text : `${text} for ${counted(value.matching_jobs, "job")}`, run ? make("a", { href: path.replace(/^v1\/(.*)\/run(\?.*)?$/, `$1/runs/${run}`) }, "Open run") : undefined);
   for (const warning of [value.warning, value.warnings].flat()) if (warning) said(warning);
   refresh();
@@ -28,18 +29,13 @@ const press = async (button) => {
 };
 
 const send = async (form) => {
-  const { within, plan, done = "Saved" } = form.dataset;
+  const { plan, done = "Saved" } = form.dataset;
   const body = {};
   for (const [name, value] of new FormData(form)) {
     const field = form.elements[name];
-    // Of the settings for one run, only the changed ones are sent.
-    if (value === (within ? field.defaultValue : "")) continue;
+    if (value === "") continue;
     if (field.type === "number") body[name] = Number(value);
     else body[name] = "list" in field.dataset ? entries(value) : value;
-  }
-  for (const { dataset, value, defaultValue } of form.querySelectorAll("[data-param]")) {
-    // The server knows the exact default.
-    if (value !== defaultValue) (body.params ??= {})[dataset.param] = "lines" in dataset ? entries(value, "\n") : value;
   }
   // A list that is left out stays as it is saved.
   for (const name of entries(form.querySelector("[data-clears]:checked")?.dataset.clears ?? "")) body[name] ??= [];
@@ -50,7 +46,7 @@ const send = async (form) => {
     delete body[name];
     return encodeURIComponent(value);
   });
-  report(done, path, await request(method, path, within ? { [within]: body } : body));
+  report(done, path, await request(method, path, body));
 };
 
 const restore = async ({ dataset }) => {
@@ -94,13 +90,14 @@ document.addEventListener("click", (event) => {
 }, true);
 document.addEventListener("click", ({ target }) => {
   const button = target.closest("button");
-  const { call, keys, close, pause, undo } = button?.dataset ?? {};
+  const { call, keys, close, pause, run, undo } = button?.dataset ?? {};
   if (call) once(button, press);
   if (button?.dataset.drain) once(button, async () => (await import("./drain.js")).drain(button.dataset.drain));
   if (button?.dataset.mark) once(button, async () => (await import("./mark-done.js")).markDone(button.dataset));
   if (button?.dataset.problem) once(button, acknowledge);
   if (undo) once(button, async () => (await import("./plan.js")).undo(undo));
   if (button?.dataset.restore) once(button, restore);
+  if (run !== undefined) once(button, async () => (await import("./run-dialog.js")).openRunDialog());
   if (keys !== undefined) document.getElementById("keys").showModal();
   if (close !== undefined) button.closest("dialog").close();
   if (pause !== undefined) once(button, async () => (await import("./pause.js")).pause(entries(pause)));
@@ -122,7 +119,7 @@ document.querySelector("[role=search]")?.addEventListener("formdata", ({ formDat
 const places = { n: "./", j: "jobs", r: "history", t: "timeline", c: "cluster" };
 let going = 0;
 document.addEventListener("keydown", (event) => {
-  const isTyping = event.target.closest("input, textarea, select") || document.querySelector("dialog[open]");
+  const isTyping = event.target.closest("input, textarea, select, #yaml") || document.querySelector("dialog[open]");
   if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
   const search = document.querySelector("[data-search]");
   const place = (Date.now() - going < 1_500 && places[event.key]) || { c: "new", "/": !search && "jobs" }[event.key];
