@@ -71,3 +71,32 @@ export const inspect = async (page, name) => {
   const { violations } = await page.evaluate(() => globalThis.axe.run({ preload: false, resultTypes: ["violations"] }));
   assert.deepEqual(violations.map((it) => `${name}: ${it.id}, ${it.nodes[0].html}`), []);
 };
+
+/** Checks a screen at the width of a desk and of a phone. */
+export const inspectBoth = async (page, name) => {
+  assert.equal(await page.locator("main img").count(), 0);
+  await inspect(page, `${name}-desk`);
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.emulateMedia({ colorScheme: "dark" });
+  await inspect(page, `${name}-phone`);
+  await page.setViewportSize({ width: 1_440, height: 900 });
+  await page.emulateMedia({ colorScheme: "light" });
+};
+
+/** The text in the YAML editor, which has to be short enough for all its lines to be drawn. */
+export const readYaml = async (page) => {
+  await page.getByLabel("YAML (all settings)").waitFor();
+  return (await page.locator(".cm-line").allTextContents()).join("\n");
+};
+
+/** Pastes a text over that in the YAML editor. */
+export const writeYaml = async (page, text) => {
+  const editor = page.getByLabel("YAML (all settings)");
+  await editor.waitFor();
+  await editor.press("ControlOrMeta+a");
+  await editor.evaluate((it, pasted) => {
+    const clipboardData = new DataTransfer();
+    clipboardData.setData("text/plain", pasted);
+    it.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
+  }, text);
+};

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 
-import { button, confirm, inspect, launch, tidy, user, visit } from "./browser.mjs";
+import { button, confirm, inspect, inspectBoth, launch, picture, tidy, user, visit } from "./browser.mjs";
 import { Cluster, until } from "./cluster.mjs";
 
 const HOSTILE = "<img src=x onerror=alert(1)>\"'&";
@@ -13,17 +13,6 @@ const step = (name, command, more) => ({ name, executor_config: { shell: "true",
 const save = (job) => cluster.call("s1", "POST", "v1/jobs", { schedule: "30 2 * * *", timezone: "Europe/Vienna", executor: "steps", ...job });
 const open = (path) => visit(context, cluster.url("s1", path));
 const shows = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
-
-/** Checks a screen at the width of a desk and of a phone. */
-const inspectBoth = async (page, name) => {
-  assert.equal(await page.locator("main img").count(), 0);
-  await inspect(page, `${name}-desk`);
-  await page.setViewportSize({ width: 390, height: 844 });
-  await page.emulateMedia({ colorScheme: "dark" });
-  await inspect(page, `${name}-phone`);
-  await page.setViewportSize({ width: 1_440, height: 900 });
-  await page.emulateMedia({ colorScheme: "light" });
-};
 
 before(async () => {
   cluster = await Cluster.start();
@@ -61,22 +50,28 @@ test("the editor saves a job with steps from its form, and keeps the steps", asy
 
 test("a run with parameters fails, is repeated, and is approved on the overview", async () => {
   const page = await open("jobs/nightly");
-  await page.getByLabel("regions").fill(`eu\n${HOSTILE}`);
+  await button(page, "Run now").click();
+  await page.getByLabel("regions").fill(`eu\n${HOSTILE}\nasia`);
   await page.getByLabel("mode").selectOption("full");
   await page.getByLabel("For the day").fill("2024-12-24");
+  await inspectBoth(page, "run-dialog");
   await button(page, "Start run").click();
   await page.getByRole("link", { name: "Open run" }).click();
   await shows(page, "#step tr", HOSTILE);
   await page.locator("#repeat").waitFor();
+  await shows(page, "#graph [aria-current]", "transform, 2 of 3 failed");
+  await shows(page, "#first-error", "File exists");
   await inspectBoth(page, "steps-failed");
   await page.locator("#graph [data-key=extract]").click();
   await shows(page, "#output", "extracted");
   await page.locator('#facts time[datetime^="2024-12-24T01:30"]').waitFor();
+  assert.ok(await page.locator("#first-error").isHidden());
   await page.goBack();
+  await shows(page, "#output", "File exists");
 
   writeFileSync(cluster.file("mended"), "");
   await page.locator("#repeat").click();
-  await shows(page, "#again", "transform: 1 of 2 elements");
+  await shows(page, "#again", "transform: 2 of 3 elements");
   await inspectBoth(page, "steps-repeat");
   await button(page, "Repeat 5 steps").click();
   await shows(page, "#approvals", HOSTILE);
@@ -91,6 +86,48 @@ test("a run with parameters fails, is repeated, and is approved on the overview"
   await page.bringToFront();
   await shows(page, "h1", "succeeded");
   await shows(page, "#steps", "checked");
+});
+
+test("among 200 steps the running and then the failed one is open, and the graph fits, zooms and is searched", async () => {
+  const long = "load-the-orders-of-all-regions-into-the-warehouse-and-check-them";
+  const rest = Array.from({ length: 198 }, (_, n) => step(`part-${n}`, "true", { parents: [n < 18 ? long : `part-${n - 18}`] }));
+  const wait = `echo waiting; timeout 60 sh -c 'until test -e ${cluster.file("go")}; do sleep 0.2; done'`;
+  const fail = step(long, "echo error: attempt $CRONCLAVE_ATTEMPT; exit 1", { parents: ["first"], retries: 1, retry_backoff: "1s" });
+  await save({ name: "large", steps: [...rest, step("first", wait), fail] });
+  const page = await open("jobs/large");
+  await button(page, "Run now").click();
+  await button(page, "Start run").click();
+  await page.getByRole("link", { name: "Open run" }).click();
+  await shows(page, "#output", "waiting");
+  writeFileSync(cluster.file("go"), "");
+  await shows(page, "#output", /^error: attempt 2\s*$/);
+  await page.locator("#repeat").waitFor();
+  await page.getByRole("link", { name: "Round 1, attempt 1" }).click();
+  await shows(page, "#output", "attempt 1");
+  await page.getByRole("link", { name: "Line 1" }).click();
+  await page.reload();
+  await shows(page, ".linked", "attempt 1");
+
+  const isWithin = async (...selectors) => {
+    const [a, b] = await Promise.all(selectors.map((it) => page.locator(it).first().boundingBox()));
+    return a.x >= b.x && a.y >= b.y && a.x + a.width <= b.x + b.width && a.y + a.height <= b.y + b.height;
+  };
+  assert.ok(await isWithin(`.graph text:text-is("${long}")`, ".graph [aria-current] rect"), "the name is cut");
+  await picture(page, "steps-large");
+  assert.ok(!await isWithin(".graph svg", ".graph"));
+  await button(page, "Fit").click();
+  assert.ok(await isWithin(".graph svg", ".graph"));
+  await button(page, "Zoom in").click();
+  assert.ok(!await isWithin(".graph svg", ".graph"));
+  await page.getByLabel("Find a step").fill("PART-197");
+  await page.keyboard.press("Enter");
+  await shows(page, "#step h2", "part-197 blocked");
+  assert.ok(await isWithin(".graph [aria-current]", ".graph"));
+  assert.ok(await page.locator("#log").isHidden());
+  await page.locator("#steps").getByRole("link", { name: long }).click();
+  await shows(page, "#step h2", long);
+  await page.getByRole("link", { name: "Repeat from here" }).click();
+  await button(page, "Repeat 199 steps").waitFor();
 });
 
 test("a backfill is planned on a calendar, paused, resumed and cancelled", async () => {

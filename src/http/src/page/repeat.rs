@@ -71,7 +71,7 @@ fn label((step, progress): (&Step, &StepProgress), is_planned: bool, link: Strin
         (true, false) => ("pending", format!("kept: {word}")),
         (true, true) => ("again", format!("runs {}", elements(progress).unwrap_or("again".into()))),
     };
-    Label { link, class, text }
+    Label { link: Some(link), class, text, is_chosen: false }
 }
 
 pub(super) async fn show(

@@ -120,7 +120,8 @@ pub(super) async fn show(
     }
     let output = exit_status::strip(&row.output, row.exit_code);
     if asked.params.flag("output") {
-        return Ok(output.to_owned().into_response());
+        let headers = [("x-cronclave-truncated", row.output_truncated.to_string())];
+        return Ok((headers, output.to_owned()).into_response());
     }
     let output = plain(output);
     let start = output.ceil_char_boundary(output.len().saturating_sub(INLINE_LEN_MAX));

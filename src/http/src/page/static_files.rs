@@ -22,6 +22,7 @@ const FILES: &[(&str, &str)] = files![
     "elements.js",
     "explorer.js",
     "fresh.js",
+    "graph.js",
     "icon.svg",
     "job-form.js",
     "jobs.js",
@@ -29,6 +30,7 @@ const FILES: &[(&str, &str)] = files![
     "mark-done.js",
     "matches.js",
     "morph.js",
+    "output.js",
     "page.css",
     "page.js",
     "pause.js",
@@ -45,6 +47,7 @@ const FILES: &[(&str, &str)] = files![
     "timeline.js",
     "times.js",
     "tokens.js",
+    "workflow-run.js",
 ];
 
 /// Returns a static file. Its URL contains the version of the program, so browsers can cache it for

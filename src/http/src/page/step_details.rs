@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cronclave_core::jobs::execution::Execution;
+use cronclave_core::id::ExecutionId;
+use cronclave_core::jobs::execution::{Execution, Outcome};
 use cronclave_core::jobs::options::steps::Step;
 use cronclave_core::jobs::run_values::Datum;
 use cronclave_core::jobs::workflow_run::{Part, StepProgress, StepStatus};
@@ -23,23 +24,56 @@ const EARLIER_MAX: usize = 5;
 pub(super) const RESULTS_MAX: usize = 8;
 
 pub(super) struct Details {
-    pub(super) name: String,
+    /// The URL that shows the output of an execution, without its id.
+    pub(super) link: String,
+    /// The output that is shown.
+    pub(super) log: Option<Log>,
     pub(super) has_elements: bool,
     pub(super) rows: Vec<Row>,
     pub(super) pager: Pager,
 }
 
+/// The output of an execution that has got a node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Log {
+    pub(super) id: ExecutionId,
+    pub(super) is_open: bool,
+}
+
+impl Log {
+    fn of(row: &Execution) -> Option<Self> {
+        row.node.is_some().then(|| Self { id: row.id, is_open: row.outcome.is_open() })
+    }
+
+    fn of_part(part: &Part) -> Option<Self> {
+        part.execution.map(|id| Self { id, is_open: !part.status.has_ended() })
+    }
+
+    /// Returns the output that explains why a step has failed, which may have run on several nodes.
+    fn of_failure(executions: &[&Execution]) -> Option<Self> {
+        let placed = executions.iter().filter(|row| row.node.is_some());
+        let last = placed.clone().next_back()?;
+        let is_retried = |row: &Execution| {
+            placed.clone().any(|it| it.group == row.group && it.node == row.node && it.id > row.id)
+        };
+        let mut failed = placed.clone().rev().filter(|row| {
+            row.group == last.group && matches!(row.outcome, Outcome::Failed | Outcome::Lost)
+        });
+        Self::of(failed.find(|row| !is_retried(row)).unwrap_or(last))
+    }
+}
+
 /// An execution, or an element with its last execution.
 pub(super) struct Row {
     pub(super) title: String,
-    pub(super) link: Option<String>,
+    pub(super) log: Option<Log>,
     pub(super) mark: Mark,
     pub(super) node: String,
     pub(super) lasted: Option<Duration>,
     pub(super) reason: String,
     pub(super) results: Vec<String>,
-    /// The title and the URL of each earlier execution of an element.
-    pub(super) earlier: Vec<(String, String)>,
+    /// The title and the output of each earlier execution of an element.
+    pub(super) earlier: Vec<(String, Log)>,
 }
 
 impl Row {
@@ -48,7 +82,7 @@ impl Row {
         let results = row.course.results.iter().flat_map(|it| assignments(it, VALUE_LEN));
         Self {
             title: format!("Round {round}, attempt {}", row.attempt),
-            link: Some(run_link(&row.job, row.id)),
+            log: Log::of(row),
             mark: Mark { class: row.outcome.as_str(), word: row.outcome.as_str() },
             node: row.node.as_ref().map(|node| node.name.to_string()).unwrap_or_default(),
             lasted: lasted(row, now),
@@ -59,18 +93,12 @@ impl Row {
     }
 
     /// Returns the row of an element with these executions, which may not be all.
-    fn of_element(
-        run: &Execution,
-        step: &Step,
-        part: &Part,
-        own: &[&Execution],
-        now: Wall,
-    ) -> Self {
+    fn of_element(step: &Step, part: &Part, own: &[&Execution], now: Wall) -> Self {
         let (last, earlier) = match own.split_last() {
             Some((last, earlier)) if part.execution == Some(last.group) => (Some(*last), earlier),
             Some(_) | None => (None, own),
         };
-        let link = last.map(|it| it.id).or(part.execution).map(|id| run_link(&run.job, id));
+        let log = last.map_or(Log::of_part(part), Log::of);
         let last = last.map(|row| Self::of_execution(row, now));
         let earlier = earlier.iter().rev().take(EARLIER_MAX).rev();
         let earlier = earlier.map(|row| Self::of_execution(row, now));
@@ -78,14 +106,14 @@ impl Row {
         let item = part.item.as_ref().map(Datum::text).filter(|text| !text.trim().is_empty());
         Self {
             title: clipped(item.as_deref().unwrap_or("(empty)"), VALUE_LEN),
-            link,
+            log,
             mark: Mark::of(step, part.status).with(own),
             node: last.as_ref().map(|it| it.node.clone()).unwrap_or_default(),
             lasted: last.as_ref().and_then(|it| it.lasted),
             reason: last.map_or_else(|| part.reason.clone(), |it| it.reason),
             results: results.take(RESULTS_MAX).collect(),
             earlier: earlier
-                .filter_map(|it| Some((format!("{}: {}", it.title, it.mark.word), it.link?)))
+                .filter_map(|it| Some((format!("{}: {}", it.title, it.mark.word), it.log?)))
                 .collect(),
         }
     }
@@ -106,7 +134,7 @@ impl Details {
         for link in [&mut pager.before, &mut pager.after].into_iter().flatten() {
             link.push_str(&format!("&step={}#step", step.name));
         }
-        let rows = if has_elements {
+        let rows: Vec<Row> = if has_elements {
             let mut by_part: BTreeMap<_, Vec<&Execution>> = BTreeMap::new();
             for row in executions {
                 let key =
@@ -118,12 +146,37 @@ impl Details {
             parts.sort_by_key(|(_, part)| first.map(|status| part.status != status));
             let row = |(place, part): &(usize, &Part)| {
                 let own = by_part.get(&Some((*place, part.item.as_ref().map(Datum::json))));
-                Row::of_element(record, step, part, own.map_or(&[], Vec::as_slice), now)
+                Row::of_element(step, part, own.map_or(&[], Vec::as_slice), now)
             };
             parts[pager.range.clone()].iter().map(row).collect()
         } else {
             executions[pager.range.clone()].iter().map(|row| Row::of_execution(row, now)).collect()
         };
-        Ok(Self { name: step.name.clone(), has_elements, rows, pager })
+        let of_rows = rows.iter().filter_map(|row| row.log);
+        let mut all = executions.iter().filter_map(|row| Log::of(row));
+        let wanted = params.value("execution").and_then(|id| id.parse().ok());
+        let named = all.clone().chain(of_rows.clone()).find(|log| Some(log.id) == wanted);
+        let log = named.or_else(|| match (has_elements, progress.status == StepStatus::Failed) {
+            (true, _) => of_rows.clone().next(),
+            (false, true) => Log::of_failure(executions),
+            (false, false) => all.next_back(),
+        });
+        // The executions from the middle of a large run were not read.
+        let has_unread = executions.is_empty() && step.approval().is_none();
+        let log = log.or_else(|| Log::of_part(progress.parts.first()?).filter(|_| has_unread));
+        let (run, start) = (run_link(&record.job, record.id), pager.range.start);
+        let page = if start == 0 { String::new() } else { format!("&_start={start}") };
+        let link = format!("{run}?step={}{page}&execution=", step.name);
+        Ok(Self { link, log, has_elements, rows, pager })
+    }
+
+    /// Returns whether a row already gives this reason.
+    pub(super) fn has_reason(&self, reason: &str) -> bool {
+        self.rows.iter().any(|row| row.reason == reason)
+    }
+
+    /// Returns whether the output that is shown belongs to `row`.
+    pub(super) fn is_chosen(&self, row: &Row) -> bool {
+        row.log.iter().chain(row.earlier.iter().map(|it| &it.1)).any(|it| Some(*it) == self.log)
     }
 }

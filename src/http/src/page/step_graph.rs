@@ -6,16 +6,17 @@ use cronclave_core::jobs::execution::Execution;
 use cronclave_core::jobs::options::steps::{Step, StepRunOn};
 use cronclave_core::jobs::workflow_run::StepStatus;
 
-use super::formatting::clipped;
-
-/// Distances between the boxes, and their size, in pixels.
-const ACROSS: usize = 208;
-const DOWN: usize = 60;
-pub(super) const WIDTH: usize = 168;
+/// The gap between two columns, the distance of two rows, and the height of a box, in pixels.
+const GAP: usize = 32;
+const DOWN: usize = 58;
 pub(super) const HEIGHT: usize = 46;
 
-/// Maximum number of characters of a name that fit into a box.
-const LETTERS_MAX: usize = 18;
+/// The width of ten characters in a box, and of its margins, in pixels. The font has a fixed width.
+const TEN_LETTERS: usize = 73;
+const MARGINS: usize = 20;
+
+/// Number of characters for which each box has room, so that most changes of a state move nothing.
+const LETTERS_MIN: usize = 10;
 
 /// Maximum number of lines. Steps can have 32,000, which nobody could tell apart.
 const LINES_MAX: usize = 1_500;
@@ -58,7 +59,9 @@ impl Mark {
 
 /// What a page says about a step in its box.
 pub(super) struct Label {
-    pub(super) link: String,
+    /// The URL of the box. Without one it is a button.
+    pub(super) link: Option<String>,
+    pub(super) is_chosen: bool,
     pub(super) class: &'static str,
     pub(super) text: String,
 }
@@ -76,8 +79,7 @@ pub(super) struct StepBox {
     pub(super) x: usize,
     pub(super) y: usize,
     pub(super) name: String,
-    /// The part of the name that fits into the box.
-    pub(super) short: String,
+    pub(super) width: usize,
     pub(super) label: Label,
 }
 
@@ -86,28 +88,36 @@ impl Graph {
     pub(super) fn new(steps: &[Step], labels: impl Iterator<Item = Label>) -> Self {
         let parents = parents(steps);
         let places = places(&parents);
+        let labels: Vec<Label> = labels.collect();
+        // Each column is as wide as its longest text.
+        let mut widths = vec![0; places.iter().map(|it| it.0 + 1).max().unwrap_or(0)];
+        for ((step, label), (column, _)) in steps.iter().zip(&labels).zip(&places) {
+            let letters = step.name.len().max(label.text.len()).max(LETTERS_MIN);
+            widths[*column] = widths[*column].max(letters * TEN_LETTERS / 10 + MARGINS);
+        }
+        let x_of = |column: usize| widths[..column].iter().sum::<usize>() + column * GAP;
         let (mut lines, mut count) = (BTreeMap::<_, String>::new(), 0_usize);
         for ((step, parents), (column, row)) in steps.iter().zip(&parents).zip(&places) {
-            let (x, y) = (column * ACROSS, row * DOWN + HEIGHT / 2);
+            let (x, y) = (x_of(*column), row * DOWN + HEIGHT / 2);
             for (left, above) in
                 parents.iter().take(LINES_MAX.saturating_sub(count)).map(|at| places[*at])
             {
-                let (from, start) = (left * ACROSS + WIDTH, above * DOWN + HEIGHT / 2);
-                let (bend, middle) = (x - (ACROSS - WIDTH), x - (ACROSS - WIDTH) / 2);
+                let (from, start) = (x_of(left) + widths[left], above * DOWN + HEIGHT / 2);
+                let (bend, middle) = (x - GAP, x - GAP / 2);
                 let path = format!("M{from} {start}H{bend}C{middle} {start} {middle} {y} {x} {y}");
                 lines.entry(step.run_on.as_str()).or_default().push_str(&path);
             }
             count += parents.len();
         }
         let boxes = steps.iter().zip(&places).zip(labels).map(|((step, (column, row)), label)| {
-            let (name, short) = (step.name.clone(), clipped(&step.name, LETTERS_MAX));
-            StepBox { x: column * ACROSS, y: row * DOWN, name, short, label }
+            let (name, width) = (step.name.clone(), widths[*column]);
+            StepBox { x: x_of(*column), y: row * DOWN, name, width, label }
         });
         Self {
             boxes: boxes.collect(),
             lines,
             lines_left_out: count.saturating_sub(LINES_MAX),
-            width: places.iter().map(|it| it.0 * ACROSS + WIDTH).max().unwrap_or(0) + 8,
+            width: x_of(widths.len()).saturating_sub(GAP) + 8,
             height: places.iter().map(|it| it.1 * DOWN + HEIGHT).max().unwrap_or(0) + 8,
         }
     }

@@ -1,4 +1,4 @@
-//! The page of a run with steps: a graph, a Gantt chart, approvals, and the details of one step.
+//! The page of a run with steps: a graph, a Gantt chart, approvals, and one step with its output.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +45,8 @@ struct Shown {
     graph: Graph,
     steps: Vec<StepRow>,
     ended_steps: usize,
-    details: Option<Details>,
+    /// The step that is open beside the graph.
+    chosen: Option<(StepRow, Details)>,
     /// The number of executions that were not read.
     unread: u64,
 }
@@ -55,13 +56,11 @@ struct StepRow {
     /// Its position in the definition.
     at: usize,
     name: String,
-    /// The URL of its output, or of its details if it has not exactly one.
     link: String,
-    details_link: String,
     /// The names of the results that it declares, if it can be marked as done.
     markable: Option<String>,
     mark: Mark,
-    /// How many of its elements have succeeded, such as "2 of 3"; empty without elements.
+    /// The state of its elements, such as "1 of 3 failed"; empty without elements.
     elements: String,
     /// The earlier round from which it was kept.
     kept_from: Option<u32>,
@@ -128,17 +127,15 @@ impl<'a> Round<'a> {
     fn row(&self, at: usize) -> Option<StepRow> {
         let (step, progress) = self.run.step(at)?;
         let (job, all) = (&self.record.job, self.of_step(step));
-        let details_link = format!("{}?step={}#step", run_link(job, self.record.id), step.name);
+        let link = format!("{}?step={}#step", run_link(job, self.record.id), step.name);
         let has_output = step.for_each.is_none() && step.approval().is_none();
         let first = progress.parts.first().filter(|_| has_output).and_then(|part| part.execution);
         let own = || all.iter().filter(|row| Some(row.group) == first);
         let last = own().next_back().filter(|_| own().filter(|it| it.attempt == 1).count() <= 1);
-        let output = last.map(|row| row.id).or(first.filter(|_| own().next().is_none()));
         // The decision of an approval, or the reason for which an execution waits.
         let note = all.last().filter(|_| step.for_each.is_none() && !progress.parts.is_empty());
         let note = all.iter().find(|row| row.outcome.is_open() && !row.reason.is_empty()).or(note);
         let note = note.map(|row| row.reason.as_str()).filter(|_| progress.reason.is_empty());
-        let good = progress.parts.iter().filter(|it| it.status == StepStatus::Succeeded).count();
         let span = progress.began_at.filter(|_| !progress.parts.is_empty());
         let mut results = assignments(&self.run.results_of(at), VALUE_LEN);
         results.truncate(RESULTS_MAX);
@@ -146,15 +143,11 @@ impl<'a> Round<'a> {
         Some(StepRow {
             at,
             name: step.name.clone(),
-            link: output.map_or_else(|| details_link.clone(), |id| run_link(job, id)),
-            details_link,
+            link,
             markable: (has_failed && !self.record.outcome.is_open())
                 .then(|| Vec::from_iter(step.results.keys().cloned()).join(",")),
             mark: Mark::of(step, progress.status).with(all),
-            elements: match progress.parts.len() as u64 {
-                count if count == 0 || step.for_each.is_none() => String::new(),
-                count => format!("{} of {}", number(good as u64), number(count)),
-            },
+            elements: if step.for_each.is_some() { elements(progress) } else { String::new() },
             kept_from: Some(progress.round).filter(|round| (1..self.run.round).contains(round)),
             executions: all.len(),
             node: last
@@ -168,31 +161,47 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Returns the details of the step that the address names, or else of the first one whose
-    /// elements run or have failed.
-    fn details(&self, asked: &ApiCall) -> Result<Option<Details>, ApiError> {
-        let is_busy = |(step, it): &(&Step, &StepProgress)| {
-            step.for_each.is_some() && [StepStatus::Active, StepStatus::Failed].contains(&it.status)
+    /// Returns the step that the address names, or else the one that needs attention most.
+    fn chosen(&self, asked: &ApiCall) -> Result<Option<(StepRow, Details)>, ApiError> {
+        let steps = self.run.definition.all();
+        let rank = |at: &usize| {
+            let is = |status| self.run.steps[*at].status == status;
+            let fails_run = is(StepStatus::Failed) && !steps[*at].may_fail;
+            [fails_run, is(StepStatus::Active), is(StepStatus::Failed), is(StepStatus::Succeeded)]
         };
-        let step = match asked.params.value("step") {
-            Some(name) => {
-                self.run.step(self.run.definition.find(name).map_err(ApiError::NotFound)?)
-            }
-            None => self.run.iter().find(is_busy),
+        let at = match asked.params.value("step") {
+            Some(name) => Some(self.run.definition.find(name).map_err(ApiError::NotFound)?),
+            None => step_graph::order(steps).into_iter().rev().max_by_key(rank),
         };
-        step.map(|it| Details::new(self.record, it, self.of_step(it.0), &asked.params, self.now))
-            .transpose()
+        let Some((row, step)) = at.and_then(|at| self.row(at).zip(self.run.step(at))) else {
+            return Ok(None);
+        };
+        let details =
+            Details::new(self.record, step, self.of_step(step.0), &asked.params, self.now);
+        Ok(Some((row, details?)))
+    }
+}
+
+/// Says how many elements of a step have failed, or else how many have succeeded.
+fn elements(progress: &StepProgress) -> String {
+    let count = |status| progress.parts.iter().filter(|it| it.status == status).count() as u64;
+    match (progress.parts.len() as u64, count(StepStatus::Failed)) {
+        (0, _) => String::new(),
+        (all, 0) => format!("{} of {} done", number(count(StepStatus::Succeeded)), number(all)),
+        (all, failed) => format!("{} of {} failed", number(failed), number(all)),
     }
 }
 
 impl StepRow {
-    fn label(&self) -> Label {
-        let text = match (self.elements.as_str(), self.mark.class) {
-            ("", _) => self.mark.word.to_owned(),
-            (elements, "succeeded") => format!("{elements} succeeded"),
-            (elements, class) => format!("{class}, {elements}"),
+    fn label(&self, is_chosen: bool) -> Label {
+        let (Mark { class, word }, elements) = (self.mark, &self.elements);
+        let text = match (word, elements.rsplit(' ').next().unwrap_or_default()) {
+            (_, "") => word.to_owned(),
+            ("succeeded", "done") | ("failed", "failed") => elements.clone(),
+            ("failed, allowed", "failed") => format!("{elements}, allowed"),
+            _ => format!("{word}, {elements}"),
         };
-        Label { link: self.link.clone(), class: self.mark.class, text }
+        Label { link: Some(self.link.clone()), class, text, is_chosen }
     }
 }
 
@@ -211,7 +220,10 @@ pub(super) async fn show(
         let definition = run.as_ref().map_or(&[][..], |run| run.definition.all());
         let rows = step_graph::order(definition).into_iter();
         let steps: Vec<StepRow> = rows.filter_map(|at| round.as_ref()?.row(at)).collect();
-        let labels: BTreeMap<usize, Label> = steps.iter().map(|it| (it.at, it.label())).collect();
+        let chosen = round.map(|round| round.chosen(&asked)).transpose()?.flatten();
+        let label =
+            |it: &StepRow| it.label(chosen.as_ref().is_some_and(|(row, _)| row.at == it.at));
+        let labels: BTreeMap<usize, Label> = steps.iter().map(|it| (it.at, label(it))).collect();
         let open = state.job(job).into_iter().flat_map(|job| state.open_of(job));
         let given = record.course.request.as_ref().map(|request| &request.params);
         let params = run.as_ref().map(|run| &run.params).or(given);
@@ -237,7 +249,7 @@ pub(super) async fn show(
             graph: Graph::new(definition, labels.into_values()),
             steps,
             ended_steps: progress.filter(|it| it.status.has_ended()).count(),
-            details: round.map(|round| round.details(&asked)).transpose()?.flatten(),
+            chosen,
             unread: found.total.saturating_sub(found.rows.len() as u64),
         })
     })

@@ -157,10 +157,13 @@ async fn editor_keeps_steps_and_parameters_through_both_views() {
 async fn run_shows_its_steps_elements_and_rounds_with_links_to_outputs() {
     let bench = Bench::with_flow(pipeline()).await;
     let (run, failed) = bench.fake.fail_flow();
-    let (path, output) = (format!("/jobs/flow/runs/{run}"), format!("runs/{failed}\">"));
+    let (path, output) = (format!("/jobs/flow/runs/{run}"), format!("execution={failed}#step\">"));
     let page = bench.page(&path).await;
-    assert_has(&page, &["<title>transform, failed, 1 of 2<", "<title>confirm, blocked<", &output]);
+    assert_has(&page, &["<title>transform, 1 of 2 failed<", "<title>confirm, blocked<", &output]);
     assert_has(&page, &["rows=&#60;img", "Elements of transform", "<path class=\"failed\""]);
+    assert_has(&page, &[&format!("data-execution=\"{failed}\""), "steps/transform/done"]);
+    let blocked = bench.page(&format!("{path}?step=confirm&execution={failed}")).await;
+    assert!(!blocked.contains("data-execution") && !blocked.contains("data-mark"), "{blocked}");
     let row = |name: &str| page.find(&format!("<tr data-key=\"{name}")).unwrap();
     assert!(row("&#60;img") < row("eu"), "the failed element is not the first");
     assert!(row("extract") < row("confirm") && row("confirm") < row("stop"));
@@ -174,7 +177,7 @@ async fn run_shows_its_steps_elements_and_rounds_with_links_to_outputs() {
     bench.fake.begin_flow();
     let earlier = format!("{output}Round 1, attempt 1: failed");
     assert_has(&bench.page(&path).await, &["Kept from round 1", "Round 2,", &earlier, "/cancel"]);
-    assert_has(&bench.page(&path).await, &["<title>transform, waiting, 1 of 2<"]);
+    assert_has(&bench.page(&path).await, &["<title>transform, waiting, 1 of 2 done<"]);
 }
 
 #[tokio::test]
@@ -250,13 +253,13 @@ async fn job_has_a_grid_of_runs_by_steps_and_a_form_for_its_parameters() {
     }
     assert_has(&page, &["value=\"full\" selected", "value=\"false\" selected", "data-lines>eu\n"]);
     assert_has(&page, &["name=\"for\" type=\"date\"", ">Run now<"]);
-    assert!(!page.contains("other settings"), "{page}");
+    assert!(!page.contains("Settings for one run"), "{page}");
 
     let params = json!({ "count": { "type": "integer", "min": 1 } });
     bench.put("plain", json!({ "schedule": "@manually", "params": params })).await;
     let page = bench.page("/jobs/plain").await;
     assert_has(&page, &["type=\"number\"", "aria-label=\"count\" required", "At least 1"]);
-    assert!(!page.contains(">Run now<") && !page.contains("/backfill"), "{page}");
+    assert!(page.contains("Settings for one run") && !page.contains("/backfill"), "{page}");
 }
 
 #[tokio::test]
