@@ -5,6 +5,7 @@ Cargo says which libraries are in it and their licences, Cargo.lock has their ch
 
 import json
 import pathlib
+import re
 import subprocess
 import sys
 import tomllib
@@ -41,6 +42,12 @@ def component(line):
 components = {found["purl"]: found for found in map(component, tree.splitlines())}
 own = next(found for found in components.values() if found["name"] == "cronclave")
 del components[own["purl"]]
+# The editor of the web UI.
+bundle = (root / "src/http/ui/static/codemirror.min.js").read_text()
+for name, version, licence in re.findall(r"^Package: (\S+) (\S+) (.+)$", bundle, re.MULTILINE):
+    purl = f"pkg:npm/{name.replace('@', '%40')}@{version}"
+    components[purl] = {"type": "library", "bom-ref": purl, "name": name, "version": version, "purl": purl}
+    components[purl]["licenses"] = [{"expression": licence}]
 document = {
     "bomFormat": "CycloneDX",
     "specVersion": "1.5",

@@ -15,6 +15,7 @@ const FILES: &[(&str, &str)] = files![
     "alerts.js",
     "api.js",
     "bulk.js",
+    "codemirror.min.js",
     "conflict.js",
     "dom.js",
     "drain.js",
