@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 
-import { button, confirm, inspect, launch, picture, tidy, user, visit } from "./browser.mjs";
+import { button, confirm, inspect, launch, picture, readYaml, tidy, user, visit, writeYaml } from "./browser.mjs";
 import { Cluster, PROVIDER, until } from "./cluster.mjs";
 import { fill, TICKS } from "./jobs.mjs";
 import { start } from "./provider.mjs";
@@ -122,13 +122,12 @@ test("a job is written in the form, with its next runs while one types", async (
   await save(page);
   await page.waitForURL("**/jobs/weekly-report");
   await page.getByRole("button", { name: "Run now" }).click();
+  await button(page, "Start run").click();
   await page.locator("#past tr", { hasText: "succeeded" }).getByRole("link").click();
   await page.locator("#output", { hasText: "42 <b>" }).waitFor();
   await page.goto(cluster.url(server, "jobs/weekly-report/edit"));
-  const yaml = page.getByLabel("YAML (all settings)");
   await button(page, "YAML").click();
-  await yaml.waitFor();
-  await yaml.fill((await yaml.inputValue()).replace("30 6 * * MON", "0 7 * * FRI"));
+  await writeYaml(page, (await readYaml(page)).replace("30 6 * * MON", "0 7 * * FRI"));
   await save(page);
   await page.waitForURL("**/jobs/weekly-report");
   await page.getByText("at 07:00 every Friday").waitFor();
@@ -212,10 +211,11 @@ test("a job has versions that can be put back, and runs once with other settings
   await confirm(page, "Restore");
   await page.waitForURL("**/jobs/greet");
   await page.getByText("@daily").first().waitFor();
+  await button(page, "Run now").click();
   await page.getByText("Settings for one run").click();
   await page.getByLabel("command", { exact: true }).fill("echo $LAND | tr a-z A-Z");
   await page.getByLabel("env", { exact: true }).fill("LAND=austria");
-  await page.getByRole("button", { name: "Run with these settings" }).click();
+  await page.getByRole("button", { name: "Start run" }).click();
   await until("it has run so", async () => {
     const [row] = await cluster.call(server, "GET", "v1/jobs/greet/executions");
     return row.output === "AUSTRIA\n";

@@ -19,4 +19,4 @@ npm ci --no-audit --no-fund --silent
 [ $# = 0 ] || exec node "$@"
 # One after the other: they use the same addresses.
 exec node --test --test-concurrency=1 --test-reporter=spec page.test.mjs tasks.test.mjs streams.test.mjs steps.test.mjs \
-  night.test.mjs teams.test.mjs manual.test.mjs sign-in.test.mjs
+  editor.test.mjs night.test.mjs teams.test.mjs manual.test.mjs sign-in.test.mjs

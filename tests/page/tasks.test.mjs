@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { text as textOf } from "node:stream/consumers";
 import { after, afterEach, before, test } from "node:test";
 
-import { button, confirm, inspect, launch, picture, tidy, user, visit } from "./browser.mjs";
+import { button, confirm, inspect, launch, picture, readYaml, tidy, user, visit, writeYaml } from "./browser.mjs";
 import { Cluster, until } from "./cluster.mjs";
 import { fillCompany } from "./jobs.mjs";
 
@@ -161,13 +161,11 @@ test("an edit survives shortcuts, the other view, and the edit of a colleague", 
   await page.locator("h1").click();
   await page.keyboard.type("cgj/");
   await button(page, "YAML").click();
-  const yaml = field(page, "YAML (all settings)");
-  await yaml.waitFor();
-  const text = await yaml.inputValue();
-  await yaml.fill(`${text}owner: [`);
+  const text = await readYaml(page);
+  await writeYaml(page, `${text}owner: [`);
   await button(page, "Form").click();
-  await page.locator("#file #error").waitFor();
-  await yaml.fill(`${text}displayname: From YAML\nretries: 2\n`);
+  await page.locator("#error").waitFor();
+  await writeYaml(page, `${text}displayname: From YAML\nretries: 2\n`);
   await button(page, "Form").click();
   await field(page, "Owner").fill("Ada");
   await change("shared", { schedule: "0 5 * * *\n0 17 * * *", owner: "Grace" });

@@ -5,6 +5,7 @@
 //! | [`cluster_file`] | the format of files with the jobs and settings of a cluster |
 //! | [`job_definition`] | converts a job of the API to the form in which users write it |
 //! | [`job_parts`] | finds the steps and parameters of a job |
+//! | [`job_remarks`] | finds the line that an error of a job is about |
 //! | [`job_schema`], [`value_schemas`] | JSON Schemas for editors |
 //! | [`yaml_outline`] | the positions of values and comments in YAML |
 //! | [`yaml`] | reads YAML, and keeps values as they are written |
@@ -17,6 +18,7 @@
 pub mod cluster_file;
 pub mod job_definition;
 pub mod job_parts;
+pub mod job_remarks;
 pub mod job_schema;
 pub mod json;
 pub mod report_csv;

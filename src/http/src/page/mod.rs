@@ -18,6 +18,7 @@ mod cluster;
 mod compression;
 mod definitions;
 mod dependencies;
+mod draft;
 mod edit;
 mod explorer;
 mod formatting;
@@ -52,6 +53,7 @@ mod test_run;
 mod timeline;
 mod trend;
 mod versions;
+mod what_if;
 mod workflow_run;
 
 use std::sync::Arc;
@@ -100,7 +102,8 @@ const BANNER_PAUSES_MAX: usize = 10;
 
 /// Returns the roles for the routes of the editor. Most only read, although their method is POST.
 pub(super) fn needs() -> impl Iterator<Item = ((&'static str, Method), Option<Rank>)> {
-    let reads = ["/editor/jobs", "/editor/convert", "/editor/matches"].map(|it| (it, Rank::Viewer));
+    let reads = ["/editor/check", "/editor/convert", "/editor/jobs", "/editor/matches"];
+    let reads = reads.map(|it| (it, Rank::Viewer));
     let all = reads.into_iter().chain([("/editor/test-run", Rank::Editor)]);
     all.map(|(path, rank)| ((path, Method::POST), Some(rank)))
 }
@@ -139,6 +142,8 @@ pub(super) fn routes(provider: Option<String>) -> Router<Api> {
         .layer(from_fn_with_state(provider, around))
         .layer(from_fn(compression::around))
         // Scripts call these, and expect errors as JSON.
+        .route("/editor/check", post(draft::check))
+        .route("/editor/schema", get(draft::schema))
         .route("/editor/jobs", post(definitions::list))
         .route("/editor/convert", post(definitions::convert))
         .route("/editor/matches", post(definitions::matches))

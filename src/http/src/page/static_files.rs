@@ -16,8 +16,10 @@ const FILES: &[(&str, &str)] = files![
     "api.js",
     "bulk.js",
     "codemirror.min.js",
+    "completion.js",
     "conflict.js",
     "dom.js",
+    "draft.js",
     "drain.js",
     "edit.js",
     "elements.js",
@@ -49,6 +51,7 @@ const FILES: &[(&str, &str)] = files![
     "times.js",
     "tokens.js",
     "workflow-run.js",
+    "yaml-editor.js",
 ];
 
 /// Returns a static file. Its URL contains the version of the program, so browsers can cache it for

@@ -2,6 +2,7 @@
 
 use super::*;
 
+mod drafts;
 mod steps;
 
 /// A text that must never become a part of a page's HTML.

@@ -1,14 +1,15 @@
 // The editor of a job. The form and the YAML text are two views of one definition.
+// @ts-nocheck
 import { call, jobPath } from "./api.js";
 import { merge } from "./conflict.js";
-import { asked, make, said, worded } from "./dom.js";
+import { asked, counted, make, said, worded } from "./dom.js";
 import { fill, form, read, settings } from "./job-form.js";
 import { once } from "./page.js";
-import { differences, isConflict, review } from "./plan.js";
+import { differences, isConflict, managedWarning, review } from "./plan.js";
 import "./schedule.js";
 import { testRun } from "./test-run.js";
 
-const EMPTY = { tags: { server: "true:1" }, executor: "shell", executor_config: { shell: "true" } };
+const EMPTY = { tags: { role: "cronclave:1" }, executor: "shell", executor_config: { shell: "true" } };
 const shell = (command, timeout) => ({ executor_config: { shell: "true", command, timeout } });
 const EXAMPLES = {
   "Nightly backup": { name: "nightly-backup", schedule: "30 3 * * *", retries: 2, concurrency: "forbid", ...shell("pg_dump -Fc -f /var/backups/shop-$(date +%F).dump shop", "1h") },
@@ -31,29 +32,39 @@ const FIELDS = [
 ];
 
 const [fields, file, views] = ["fields", "file", "views"].map((id) => document.getElementById(id));
-const { yaml } = form.elements;
+/** The field for YAML. It is large, so it is loaded when it is first shown. */
+let editor;
 /** The version on which the edit is based. Revision 0 means that the job does not exist. */
 let saved = JSON.parse(form.dataset.saved || "null") ?? { job: EMPTY, revision: 0 };
 let isEdited = false;
 
 /** Warnings about the YAML text that was read last. */
 let notes = [];
+/** That text and the number of its comments, if it has any. Neither the form nor the cluster keeps them. */
+let commented;
+
+/** Says that comments are lost, and offers the text that has them. */
+const commentWarning = (name) => commented && make("p.notice", {},
+  `The cluster stores the job, not its text, so your ${counted(commented.count, "comment")} will not be saved. `,
+  make("a", { href: URL.createObjectURL(new Blob([commented.text])), download: `${name}.yaml` }, "Download the YAML with comments"));
 
 /** The definition in the view that is shown. */
 const current = async () => {
-  const { job, warnings = [] } = file.hidden ? { job: read() } : await call("POST", "editor/convert", yaml.value, "application/yaml");
+  const { job, warnings = [] } = file.hidden ? { job: read() } : await call("POST", "editor/convert", editor.text, "application/yaml");
   notes = warnings;
+  commented = file.hidden || !editor.comments ? undefined : { text: editor.text, count: editor.comments };
   return job;
 };
 
 const show = async (job, isYaml = !file.hidden) => {
-  if (isYaml) yaml.value = (await call("POST", "editor/convert", job)).yaml; else fill(job);
+  if (isYaml) ({ editor } = await import("./draft.js"));
+  if (isYaml) editor.text = (await call("POST", "editor/convert", job)).yaml; else fill(job);
   [fields.hidden, file.hidden] = [isYaml, !isYaml];
   for (const button of views.children) button.ariaPressed = (button.value === "yaml") === isYaml;
 };
 
 const fieldOf = ({ field, message }) => {
-  if (!file.hidden) return yaml;
+  if (!file.hidden) return undefined;
   const says = (name) => [`no "${name}"`, ` ${name} "`, `the ${name} `].some((text) => ` ${message}`.includes(text));
   const unquoted = message.replace(/".*?"/g, "");
   return field ?? [...settings()].find(([name]) => says(name))?.[1] ?? form.elements[FIELDS.find(([, words]) => words.test(unquoted))?.[0]];
@@ -96,8 +107,9 @@ const save = async (job) => {
   if (form.dataset.saved && job.name !== saved.job.name) throw new Error(`A job cannot be renamed: its name has to stay "${saved.job.name}".`);
   const { revision } = saved;
   const change = { jobs: [job], revisions: job.name ? { [job.name]: revision } : {} };
+  const warnings = [commentWarning(job.name), ...notes.map((text) => make("p.notice", {}, text))];
   try {
-    if (!(await review(`Save ${job.name}?`, "Save", change, notes))) return;
+    if (!(await review(`Save ${job.name}?`, "Save", change, warnings))) return;
     await call("POST", "v1/apply", change);
     isEdited = false;
     location.href = new URL(jobPath(job.name), document.baseURI);
@@ -118,13 +130,16 @@ form.addEventListener("submit", (event) => {
   });
 });
 form.addEventListener("input", ({ target }) => {
+  if (target.closest("#what-if")) return;
   isEdited = true;
-  if (target.ariaInvalid) clearError();
+  if (target.ariaInvalid || !file.hidden) clearError();
 });
 addEventListener("beforeunload", (event) => { if (isEdited) event.preventDefault(); });
 views.addEventListener("click", ({ target }) => {
   if (target.ariaPressed === "false") attempt(views, async () => {
-    await show(await current(), target.value === "yaml");
+    const job = await current();
+    if (commented && !(await asked("The form drops your comments", "Switch to the form", "Cancel", commentWarning(job.name)))) return;
+    await show(job, target.value === "yaml");
     for (const text of notes) said(text);
   });
 });
@@ -137,6 +152,7 @@ document.getElementById("examples")?.append(...Object.entries(EXAMPLES).map(([ti
   }),
 }, title)));
 
+if (saved.job.managed_by) form.before(make("p.notice", { id: "managed" }, managedWarning(saved.job.managed_by)));
 show(saved.job);
 // The form has no fields for steps.
 if (saved.job.steps) attempt(views, () => show(saved.job, true));

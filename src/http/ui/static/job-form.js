@@ -1,5 +1,6 @@
 // Converts between the form of a job and its definition. Only fields that were edited change the
 // definition, so whatever the form cannot show stays as it is.
+// @ts-nocheck
 import { entries, pairs } from "./dom.js";
 import { textOf } from "./plan.js";
 
@@ -66,7 +67,9 @@ const put = (field, text) => {
 };
 
 /** Shows a definition in the form. */
-export const fill = (job) => {
+export const fill = (written) => {
+  // A job with steps need not name its executor.
+  const job = written.steps ? { executor: "steps", ...written } : written;
   if (!parts.has(job.executor)) throw new Error(`executor "${job.executor ?? ""}" is not valid: expected one of ${[...parts.keys()].join(", ")}`);
   base = job;
   for (const [name, [write]] of Object.entries(FIELDS)) put(form.elements[name], write(job[name]));

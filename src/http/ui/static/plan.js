@@ -1,4 +1,5 @@
 // Shows what a change will do before it is saved: its differences, and its effect on runs.
+// @ts-nocheck
 import { call } from "./api.js";
 import { asked, counted, make, said, table, worded } from "./dom.js";
 import { refresh } from "./fresh.js";
@@ -43,6 +44,9 @@ const moved = (job) => {
 
 export const errorLine = (text) => make("p.notice.error", { role: "alert" }, worded(text));
 
+/** The warning for a change by hand of something that a repository or an import owns. */
+export const managedWarning = (owner) => `Managed by ${owner}. The next apply from there undoes changes that are made only here.`;
+
 /** The elements that show a plan. Changes of the kind `known` are not listed. */
 export const planView = ({ errors, warnings, changes, runs, collisions, placements }, known = undefined) => {
   const named = ({ name, text }) => (name ? `${name}: ${text}` : text);
@@ -51,6 +55,7 @@ export const planView = ({ errors, warnings, changes, runs, collisions, placemen
     .map(([text, all]) => (all.length > 1 ? `${all[0].name} and ${all.length - 1} more: ${text}` : named(all[0])));
   if (errors.length) return alike(errors).map(errorLine);
   if (!changes.length) return [make("p.quiet", {}, "Nothing changes.")];
+  const managed = changes.filter((it) => it.before?.managed_by).map(({ name, before }) => ({ name, text: managedWarning(before.managed_by) }));
   const effects = new Map(runs.jobs.map((job) => [job.job, job]));
   const edits = changes.filter(({ kind }) => kind !== known);
   const rows = edits.map((change) => {
@@ -67,7 +72,7 @@ export const planView = ({ errors, warnings, changes, runs, collisions, placemen
     runs.job_count > 0 && make("dl.tiles", {}, tile("Runs added", runs.appear), tile("Runs removed", runs.vanish), tile("Runs moved", runs.move)),
     make("p.quiet.small", {}, runs.job_count ? `Affects ${counted(runs.job_count, "job")}` : "No scheduled run changes",
       " in the next 30 days.", !runs.complete && " There are too many runs to compare all of them."),
-    ...[...alike(warnings), ...collisions.slice(0, SHOWN_MAX).map((it) => it.text)].map((text) => make("p.notice", {}, localizeText(text))),
+    ...[...alike([...managed, ...warnings]), ...collisions.slice(0, SHOWN_MAX).map((it) => it.text)].map((text) => make("p.notice", {}, localizeText(text))),
     ...alike((placements?.jobs ?? []).map(({ job, text }) => ({ name: job, text }))).map((text) => make("p.quiet.small", {}, text)),
     rows.length > 0 && make("div.changes", { tabIndex: 0, role: "region", ariaLabel: "Changes" },
       table(columns(["Name", "Change", "Next runs, in your time"]), rows.slice(0, SHOWN_MAX).map(columns))),
@@ -77,12 +82,11 @@ export const planView = ({ errors, warnings, changes, runs, collisions, placemen
 
 export const planOf = (change) => call("POST", "v1/plan", change);
 
-/** Shows the plan of a change, and asks for it. A change that would be rejected is an error. `notes` are further warnings. */
+/** Shows the plan of a change, and asks for it. A change that would be rejected is an error. `notes` are elements with further warnings. */
 export const review = async (question, action, change, notes = []) => {
   const plan = await planOf(change);
-  plan.warnings.push(...notes.map((text) => ({ text })));
   if (plan.errors.length) throw Object.assign(new Error(plan.errors[0].text), { value: plan });
-  return asked(question, action, "Cancel", make("div.plan", {}, ...planView(plan)));
+  return asked(question, action, "Cancel", make("div.plan", {}, ...notes, ...planView(plan)));
 };
 
 /** Shows the plan of a change, and saves that very plan if the user agrees. @returns {Promise<object | undefined>} the answer. */

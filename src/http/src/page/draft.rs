@@ -1,0 +1,88 @@
+//! Calls for the YAML editor: the check of a text while it is typed, and the schema for completion.
+//!
+//! They read nothing of the cluster. The plan before a save checks the rest, such as parent jobs.
+
+use std::sync::LazyLock;
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::response::Response;
+use cronclave_formats::yaml::{self, Fault};
+use cronclave_formats::yaml_outline::Outline;
+use cronclave_formats::{job_remarks, job_schema};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::aside;
+use super::what_if::{Preview, Scenario};
+use crate::error::ApiError;
+use crate::tokens::read;
+use crate::{ApiCall, jobs};
+
+/// A job that is not saved yet.
+#[derive(Deserialize)]
+struct Draft {
+    yaml: String,
+    #[serde(default)]
+    scenario: Scenario,
+}
+
+/// An error or a warning.
+#[derive(Serialize)]
+struct Remark {
+    severity: &'static str,
+    /// The line, from 1; `None` if it is about the whole job.
+    line: Option<u64>,
+    text: String,
+}
+
+#[derive(Serialize)]
+struct Checked {
+    remarks: Vec<Remark>,
+    /// The graph, if the job is valid and has steps.
+    preview: Option<Preview>,
+}
+
+impl Remark {
+    fn of(severity: &'static str, fault: Fault) -> Self {
+        Self { severity, line: Some(fault.line), text: fault.text }
+    }
+}
+
+impl Draft {
+    fn check(&self) -> Checked {
+        let text = self.yaml.trim_start_matches('\u{feff}');
+        let job = match yaml::parse(text) {
+            Ok(job) => job,
+            Err(fault) => {
+                return Checked { remarks: vec![Remark::of("error", fault)], preview: None };
+            }
+        };
+        let root = Outline::of(text).documents.pop().unwrap_or_default();
+        let placed = |severity, text: String| {
+            let line = job_remarks::line_of(&root, &job, &text).map(|line| line as u64 + 1);
+            Remark { severity, line, text }
+        };
+        let (mut remarks, preview) = match jobs::parse(job.to_string().as_bytes(), None) {
+            Ok((spec, warnings)) => (
+                warnings.into_iter().map(|text| placed("warning", text)).collect(),
+                spec.is_workflow().then(|| Preview::new(&spec, &self.scenario)),
+            ),
+            Err(error) => (vec![placed("error", error.to_string())], None),
+        };
+        remarks.extend(yaml::warnings(text).into_iter().map(|it| Remark::of("warning", it)));
+        Checked { remarks, preview }
+    }
+}
+
+/// `POST /editor/check`: returns the errors and warnings of a draft, and the graph of its steps.
+pub(super) async fn check(asked: ApiCall, body: Body) -> Result<Response, ApiError> {
+    let draft: Draft = read(&asked, body).await?;
+    Ok(asked.answer(StatusCode::OK, &aside(move || draft.check()).await))
+}
+
+/// `GET /editor/schema`: returns what `cronclave schema` prints.
+pub(super) async fn schema(asked: ApiCall) -> Result<Response, ApiError> {
+    static SCHEMA: LazyLock<Value> = LazyLock::new(job_schema::job_file);
+    Ok(asked.answer(StatusCode::OK, &*SCHEMA))
+}
