@@ -80,6 +80,10 @@ check:
 lint-go:
 	.ci/lint-go
 
+.PHONY: lint-page
+lint-page:
+	.ci/lint-page
+
 lint-scripts:
 	.ci/lint-scripts
 

@@ -1,4 +1,5 @@
 // The form for a notification, which can send a test message before it is saved.
+// @ts-nocheck
 import { call } from "./api.js";
 import { asked, entries, worded } from "./dom.js";
 import { refresh } from "./fresh.js";

@@ -1,4 +1,5 @@
 // Calls to the server.
+// @ts-nocheck
 import { refresh } from "./fresh.js";
 
 /** Number of calls that are sent at a time for a list of jobs. */

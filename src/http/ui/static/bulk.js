@@ -1,4 +1,5 @@
 // The dialog that changes several jobs at once. It saves only a change whose plan it shows.
+// @ts-nocheck
 import { call } from "./api.js";
 import { counted, debounced, entries, make, pairs } from "./dom.js";
 import { errorLine, isConflict, planOf, planView, saidSaved } from "./plan.js";

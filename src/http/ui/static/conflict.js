@@ -1,4 +1,5 @@
 // Merges an edit with a change that somebody else has saved meanwhile.
+// @ts-nocheck
 import { asked, make, table } from "./dom.js";
 import { differences, isObject, textOf } from "./plan.js";
 

@@ -1,4 +1,5 @@
 // The dialog that drains a node, with the effect on its jobs.
+// @ts-nocheck
 import { call, jobPath } from "./api.js";
 import { asked, counted, make, said } from "./dom.js";
 import { refresh } from "./fresh.js";

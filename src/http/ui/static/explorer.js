@@ -1,4 +1,5 @@
 // The runs of a period: a filter applies at once, and a drag over bars zooms to their time.
+// @ts-nocheck
 const form = document.querySelector("[role=search]");
 form.elements.outcome.addEventListener("change", () => form.requestSubmit());
 

@@ -1,4 +1,5 @@
 // Keeps a screen fresh. Where that fails, it says how old the screen is, and why.
+// @ts-nocheck
 import { markCommands } from "./dom.js";
 import { morph } from "./morph.js";
 import { onRelease, rested, steadily } from "./steady.js";
@@ -136,7 +137,11 @@ const joinHere = () => {
   join(port2);
 };
 
-/** Follows the output at an address from its beginning, or none without an address. */
+/**
+ * Follows the output at an address from its beginning, or none without an address.
+ * @param {string} [path]
+ * @param {(event: { name: string, data?: string }) => void} [listen]
+ */
 export const followOutput = (path, listen) => {
   [wanted.output, wanted.at, hearOutput] = [path && new URL(path, document.baseURI).href, undefined, listen];
   wanted.session += 1;

@@ -1,4 +1,5 @@
 // The list of jobs: search, further pages while it is scrolled, links to runs, and actions for several jobs.
+// @ts-nocheck
 import { call, each, jobPath } from "./api.js";
 import { asked, counted, debounced, make, said } from "./dom.js";
 import { refresh, update } from "./fresh.js";

@@ -1,4 +1,5 @@
 // The dialog that marks a step or a scheduled time as done.
+// @ts-nocheck
 import { call } from "./api.js";
 import { asked, entries, make } from "./dom.js";
 

@@ -1,4 +1,5 @@
 // Says below a form how many jobs its labels and names select, and offers similar ones.
+// @ts-nocheck
 import { call } from "./api.js";
 import { counted, debounced, entries, make } from "./dom.js";
 

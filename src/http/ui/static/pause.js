@@ -1,4 +1,5 @@
 // The dialog that pauses all jobs, those with a label, or chosen ones.
+// @ts-nocheck
 import { call } from "./api.js";
 import { asked, counted, debounced, said } from "./dom.js";
 import { refresh } from "./fresh.js";

@@ -1,4 +1,5 @@
 // The schedule builder, and the next runs of the schedule while it is typed.
+// @ts-nocheck
 import { call } from "./api.js";
 import { debounced, make } from "./dom.js";
 import { form } from "./job-form.js";

@@ -1,4 +1,5 @@
 // Signs in again without leaving the page. So every draft stays, and the browser stores none.
+// @ts-nocheck
 import { make } from "./dom.js";
 import { refresh } from "./fresh.js";
 

@@ -2,6 +2,7 @@
 //
 // An update waits while the pointer moves. Then the row under it keeps its position in its list, or
 // leaves a gap, and the page scrolls by as much as the content above has grown.
+// @ts-nocheck
 import { said } from "./dom.js";
 import { presentOf } from "./morph.js";
 

@@ -7,6 +7,7 @@
 // wants nothing. `session` changes when it wants the output again from `at` on. It hears
 // `{ of, name, data, at }`, where `name` is that of an event, or `open`, or `down` if the stream has
 // ended; it begins again by itself.
+// @ts-nocheck
 
 /** So many outputs are followed at a time. More take turns. */
 const OUTPUTS_MAX = 2;

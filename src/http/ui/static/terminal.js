@@ -1,5 +1,6 @@
 // Shows the output of a program as a terminal does: with colours, and with the last state of lines
 // that were rewritten. Escape codes other than colours, erasing and cursor moves are dropped.
+// @ts-nocheck
 
 /** Maximum numbers of lines and of characters in the page. Older lines are removed. */
 const LINES_MAX = 10_000;
@@ -85,7 +86,7 @@ export class Terminal {
     return (this.#lines.find((line) => line.number)?.number ?? 1) - 1;
   }
 
-  /** Adds output. @returns {Element[]} the lines that have changed. */
+  /** Adds output. @returns {HTMLElement[]} the lines that have changed. */
   write(more) {
     const all = this.#rest + more;
     this.#rest = all.match(UNFINISHED)?.[0] ?? "";

@@ -1,5 +1,6 @@
 // Runs a job that is not saved, as a temporary job. So the real one keeps its status, its history and
 // its child jobs untouched.
+// @ts-nocheck
 import { call, jobPath, request } from "./api.js";
 import { make, said } from "./dom.js";
 import { followOutput } from "./fresh.js";

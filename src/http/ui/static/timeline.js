@@ -1,4 +1,5 @@
 // The timeline: the time under the pointer, and the runs of one job in one hour.
+// @ts-nocheck
 import { told } from "./times.js";
 
 const timeline = document.getElementById("timeline");

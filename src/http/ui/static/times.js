@@ -1,4 +1,5 @@
 // Times as they are in this browser.
+// @ts-nocheck
 
 const format = (options) => new Intl.DateTimeFormat(undefined, options);
 const day = format({ weekday: "short", day: "numeric", month: "short" });

@@ -1,5 +1,6 @@
 // Creates tokens. The first one closes the cluster to all callers without one, so whoever creates it
 // here keeps a way in.
+// @ts-nocheck
 import { call } from "./api.js";
 import { asked, said } from "./dom.js";
 import { refresh } from "./fresh.js";
