@@ -267,7 +267,7 @@ fn pattern(text: &str, job: &JobName) -> String {
     all
 }
 
-/// Returns the numbers in a text that say which error it is, each after a line break. They look like
+/// Returns the numbers that say which error a text reports, each after a line break, as in
 /// `status=503`, `401 Unauthorized`, `SQLSTATE[42P01]` or `ORA-00942`.
 fn error_codes(text: &str) -> String {
     let is_part = |c: char| c.is_alphanumeric() || "-.:/".contains(c);
