@@ -119,6 +119,18 @@ test("among 200 steps the running and then the failed one is open, and the graph
   assert.ok(await isWithin(".graph svg", ".graph"));
   await button(page, "Zoom in").click();
   assert.ok(!await isWithin(".graph svg", ".graph"));
+  const graph = () => page.locator(".graph svg").boundingBox();
+  const small = await graph();
+  await page.locator(".graph").hover({ position: { x: 120, y: 200 } });
+  await page.keyboard.down("Control");
+  await page.mouse.wheel(0, -100);
+  await page.keyboard.up("Control");
+  await until("the wheel has zoomed", async () => (await graph()).width > small.width);
+  const large = await graph();
+  await page.mouse.down();
+  await page.mouse.move(20, 500);
+  await page.mouse.up();
+  assert.ok((await graph()).x < large.x, "a drag does not move the graph");
   await page.getByLabel("Find a step").fill("PART-197");
   await page.keyboard.press("Enter");
   await shows(page, "#step h2", "part-197 blocked");
