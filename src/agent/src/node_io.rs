@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cronclave_core::consensus::Settled;
 use cronclave_core::driver::World;
 use cronclave_core::id::{ClusterId, LogIndex, RequestId};
+use cronclave_core::node::credentials::KeyTask;
 use cronclave_core::node::io::{Event, Input, Output};
 use cronclave_core::node::request::Reply;
 use cronclave_core::time::{Mono, Now, Wall};
@@ -109,6 +110,7 @@ pub struct TokioWorld {
     notifier: Option<Notifier>,
     /// The keys for secrets.
     vault: Option<Vault>,
+    key_tasks: Option<mpsc::Sender<KeyTask>>,
     finders: BTreeMap<String, Finder>,
     /// Whether an event was published since the last turn.
     has_told: bool,
@@ -143,6 +145,7 @@ impl TokioWorld {
             auth: Arc::default(),
             notifier: None,
             vault: None,
+            key_tasks: None,
             finders: BTreeMap::new(),
             has_told: false,
             has_had_turn: false,
@@ -174,8 +177,9 @@ impl TokioWorld {
     }
 
     /// Sends the secrets of runs with the key for orders, whichever key of `vault` they have.
-    pub(super) fn with_vault(self, vault: Option<&Vault>) -> Self {
-        Self { vault: vault.cloned(), ..self }
+    /// Passes the work on keys to `tasks`.
+    pub(super) fn with_keys(self, vault: Option<&Vault>, tasks: mpsc::Sender<KeyTask>) -> Self {
+        Self { vault: vault.cloned(), key_tasks: Some(tasks), ..self }
     }
 
     /// Resolves the names in `finders` with their finder, and all others with DNS.
@@ -398,6 +402,7 @@ impl World for TokioWorld {
             Output::EndLeftover(id) => self.exec.end_leftover(id),
             Output::TakeOver(id) => self.exec.take_over(id),
             Output::Release(id) => self.exec.release(id),
+            Output::Keys(task) => drop(self.key_tasks.as_ref().map(|it| it.try_send(task))),
             Output::Kill { execution, reason } => self.exec.kill(execution, reason),
             Output::Tell(telling) => match &self.notifier {
                 Some(notifier) => notifier.tell(*telling),

@@ -2,6 +2,7 @@
 
 mod advertised_name;
 mod confinement;
+mod credentials;
 mod disk_space;
 mod https;
 mod server_storage;
@@ -39,7 +40,7 @@ use cronclave_handle::event_feed::Feed;
 use cronclave_handle::http_auth::HttpAuth;
 use cronclave_http::HttpConfig;
 use cronclave_net::tls::HttpCert;
-use cronclave_net::trust::{Role, Trust, Vault};
+use cronclave_net::trust::{Trust, Vault};
 use cronclave_notify::{MailOAuth, Notifier};
 use cronclave_process::exit::ExitError;
 use cronclave_process::process_limits::{First, Inherited};
@@ -77,9 +78,6 @@ const FIRST_BOOT: Boot = Boot(1);
 
 /// How often the peers in the data directory are compared with the voters.
 const PEERS_EVERY: Duration = Duration::from_millis(250);
-
-/// How often a node checks whether its certificate needs renewal.
-const RENEW_EVERY: Duration = Duration::from_secs(12 * 3_600);
 
 /// Runs a server or an agent until it is stopped, or cannot go on.
 ///
@@ -150,17 +148,17 @@ async fn live(
     let start = move || config.server.then(&start).transpose();
     let storage = with_space(&reserve, &mut signals, start).await?;
     let history = storage.as_ref().and_then(|storage| storage.archive.found());
-    let trust = Arc::new(trust(config, &data, &sockets).await?);
+    let trust = credentials::open(config, sockets.peers.dialer(), &mut signals).await?;
+    let (node, feed) = (Client::new(calls_in), Feed::default());
+    let (key_tasks, _working) = credentials::start(config, &trust, (&node, &control_in), workers);
     let resources = Arc::new(resources(config, &trust, storage.as_ref())?);
     let (links, entry) = sockets.peers.start(net_events, &trust);
-    let renewal = tokio::spawn(renew(Arc::clone(&trust), data.path().to_owned(), config.clone()));
     let vault = vault(config, &trust);
     let terms = terms(config, data.id(), limits, vault.clone());
     let executor = executor(config, &data, terms, exec_events, workers).await;
     let inputs = InputChannels { disk, archive, snapshots, net, exec, calls, control };
     let running = executor.clone();
     let world = TokioWorld::new(inputs, links, writer, storage, executor, Arc::clone(&counters));
-    let (node, feed) = (Client::new(calls_in), Feed::default());
     let auth = Arc::new(with_space(&reserve, &mut signals, || http_auth(config, &data)).await?);
     let notifier = notifier(config, vault.clone(), node.clone(), control_in.clone(), workers)?;
     let mut world = world
@@ -168,7 +166,7 @@ async fn live(
         .with_feed(feed.clone())
         .with_auth(Arc::clone(&auth))
         .with_notifier(notifier.clone())
-        .with_vault(vault.as_ref())
+        .with_keys(vault.as_ref(), key_tasks)
         .with_finders(config.finders.clone());
     let observed =
         Observed { node: node.clone(), feed, counters, resources: Arc::clone(&resources) };
@@ -202,7 +200,6 @@ async fn live(
     drop(reports);
     world.close().await;
     watcher.abort();
-    renewal.abort();
     // A watcher that is aborted here has seen no second signal.
     what_follows(end, watcher.await.unwrap_or(Stop::Patient), data, next)
 }
@@ -386,32 +383,6 @@ fn notifier(
     Ok(notifier.with(more.page_url, more.secret_stores))
 }
 
-/// Opens the keys and certificates with which this node proves its identity to its peers.
-async fn trust(
-    config: &AgentConfig,
-    data: &DataDir,
-    sockets: &Sockets,
-) -> Result<Trust, ExitError> {
-    let role = if config.server { Role::Server } else { Role::Agent };
-    let second = config.integrations().second_key.as_ref();
-    let (dialer, name) = (sockets.peers.dialer(), &config.node_name);
-    let has_no_port = dialer.is_some();
-    let opened = Trust::open_through(dialer, &config.trust, second, data.path(), name, role).await;
-    let trust = opened.map_err(|error| ExitError::Environment(error.to_string()))?;
-    if !(has_no_port || config.bind.ip().is_loopback() || trust.is_there() && trust.seals()) {
-        let what =
-            if trust.is_there() { "gossip is" } else { "connections between nodes and gossip are" };
-        tracing::warn!(
-            "{what} not encrypted, and everybody who can reach their ports can join the cluster: \
-             set encrypt to the output of cronclave keygen, on all nodes"
-        );
-    }
-    if let Some((effect, next)) = trust.unfinished_step() {
-        tracing::warn!("this node {effect}: {next}");
-    }
-    Ok(trust)
-}
-
 /// Collects what applies to all runs on this node: limits, allowed users, secrets, container
 /// engines.
 fn terms(config: &AgentConfig, id: NodeId, limits: &Inherited, vault: Option<Vault>) -> Terms {
@@ -467,16 +438,6 @@ async fn executor(
 fn vault(config: &AgentConfig, trust: &Trust) -> Option<Vault> {
     let own = || (config.mode == Mode::Dev).then(Vault::draw);
     trust.vault().cloned().or_else(own)
-}
-
-/// Renews the certificate of this node for as long as it runs.
-async fn renew(trust: Arc<Trust>, data_dir: std::path::PathBuf, config: AgentConfig) {
-    loop {
-        if let Err(error) = trust.renew(&data_dir, &config.node_name).await {
-            tracing::warn!(%error, "cannot renew the certificate of this node yet");
-        }
-        tokio::time::sleep(RENEW_EVERY).await;
-    }
 }
 
 /// Creates the check of HTTP callers. Agents serve no HTTP API.

@@ -200,6 +200,14 @@ faults! {
         EndedPauseForgotten = "ended-pause-forgotten",
         /// An expelled agent keeps the sessions that it has.
         ExpelledAgentStays = "expelled-agent-stays",
+        /// An expelled agent renews its certificate.
+        ExpelledAgentRenews = "expelled-agent-renews",
+        /// A revoked join token admits nodes.
+        RevokedTokenAdmits = "revoked-token-admits",
+        /// An agent renews its certificate only after a start or a rotation.
+        CertificateNotRenewed = "certificate-not-renewed",
+        /// A rotation does not wait for a server that is down.
+        RotationLeavesServer = "rotation-leaves-server",
         /// A start takes the end of its log for synced because it can read it and a sync succeeds.
         FailedSyncForgotten = "failed-sync-forgotten",
         /// A lost execution that turns out to have succeeded counts as an error and as a success.

@@ -211,13 +211,14 @@ pub(crate) fn expel(agent: &str, asking: &ClusterClient) -> Result<(), ExitError
     if stays_connected(agent, asking)? {
         return Err(ExitError::Environment(format!(
             "{agent} is still connected. Only an agent with a certificate of its own can be \
-             expelled, from a join token or with tls-names: set a new encrypt on all other nodes"
+             expelled, from a join token or with tls-names: run cronclave key rotate"
         )));
     }
     asking.show(&answer, || {
         format!(
-            "the certificate of {agent} is revoked. To let this node join again, delete trust in \
-             its data directory and start it with a new join token\n"
+            "the certificate of {agent} is revoked, and so is the join token that it has used. To \
+             let this node join again, delete trust in its data directory and start it with a new \
+             join token\n"
         )
     });
     Ok(())

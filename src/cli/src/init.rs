@@ -65,6 +65,7 @@ pub(crate) fn init(args: InitArgs) -> Result<(), ExitError> {
         Some(key) => Authority::of_key(key),
         None => trust::init(&place.data_dir),
     };
+    let authority = authority.and_then(|first| trust::key_in_use(&place.data_dir, first));
     let authority = authority.map_err(|error| ExitError::Environment(error.to_string()))?;
     if is_new {
         complain(&format!(

@@ -28,6 +28,7 @@
 //! | `run_params` | the flag `--param` |
 //! | **commands** | |
 //! | `access` | `token`, `role`, `audit`, `expel` |
+//! | `join_token`, `key` | `join-token`, `key` |
 //! | `acknowledge` | `acknowledge`: the note for a problem |
 //! | `apply` | `apply`, `export`, `diff`, `undo`: the cluster as files |
 //! | `activity` | `running`, `forecast`, `stats`, `events`, `whoami` |
@@ -108,6 +109,8 @@ mod init;
 mod job;
 mod job_definitions;
 mod job_problems;
+mod join_token;
+mod key;
 mod leave;
 #[cfg(target_os = "linux")]
 mod local_token;
@@ -263,6 +266,20 @@ enum Command {
     Node {
         #[command(subcommand)]
         command: node::NodeCommand,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// Create, list and revoke the tokens with which nodes join
+    JoinToken {
+        #[command(subcommand)]
+        command: join_token::JoinTokenCommand,
+        #[command(flatten)]
+        asking: cluster_client::ClusterClient,
+    },
+    /// Rotate the key of the cluster; show keys and certificates
+    Key {
+        #[command(subcommand)]
+        command: key::KeyCommand,
         #[command(flatten)]
         asking: cluster_client::ClusterClient,
     },
@@ -429,6 +446,8 @@ fn carry_out(
             node::members(command.as_ref(), &team.on(&asking))
         }
         Command::Node { command, asking } => node::run(&command, &asking),
+        Command::JoinToken { command, asking } => join_token::run(&command, &asking),
+        Command::Key { command, asking } => key::run(&command, &asking),
         Command::Expel { agent, asking } => access::expel(&agent, &asking),
         Command::Pause { args, asking } => cluster::pause(&args, &asking),
         Command::Resume { scope, asking } => cluster::resume(&scope, &asking),

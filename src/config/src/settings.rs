@@ -339,7 +339,7 @@ settings! {
     /// accept: accepts plain and encrypted traffic, and sends plain. send: accepts both, and sends
     /// encrypted. require: accepts and sends only encrypted traffic. See security.md.
     encrypt_mode: Word<Stance> = "require";
-    /// Join token that cronclave init has printed.
+    /// Token from cronclave join-token create, with which a new node joins.
     /// Needed only for the first start: the node stores its keys and the address of the server. A
     /// token for a server needs server as well.
     join_token: Token, is_secret = true;

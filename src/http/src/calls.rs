@@ -28,6 +28,7 @@ use super::{
     restore, rules, run_calls, run_options, run_view, runs, schedules, secrets, teams, tokens,
     zone_rules,
 };
+use super::{join_tokens, keys};
 
 fn call<H, T>(method: Method, path: &'static str, handler: H, about: &'static str) -> Call
 where
@@ -153,6 +154,7 @@ pub(super) fn all() -> Vec<Call> {
     calls.extend(of_reruns());
     calls.extend(of_rules());
     calls.extend(of_access());
+    calls.extend(of_keys());
     calls.extend(of_teams());
     calls.extend(of_secrets_and_notifications());
     calls.extend(of_audit());
@@ -635,6 +637,30 @@ fn of_access() -> Vec<Call> {
             .gives::<Matched<tokens::RoleView>>(),
         delete("/v1/roles/{name}", tokens::drop_role, "Delete a role that no token has")
             .gives::<tokens::Gone>(),
+    ]
+}
+
+fn of_keys() -> Vec<Call> {
+    vec![
+        get("/v1/join-tokens", join_tokens::list, "List join tokens, without their secrets")
+            .by(Rank::Admin)
+            .asks(&[STALE])
+            .gives::<Vec<join_tokens::JoinTokenView>>(),
+        post("/v1/join-tokens", join_tokens::create, "Create a token with which nodes join")
+            .takes::<join_tokens::NewJoinToken>()
+            .gives_with::<join_tokens::MadeJoinToken>(201),
+        delete("/v1/join-tokens/{id}", join_tokens::revoke, "Revoke a join token")
+            .asks(&[Param::flag(
+                "force",
+                "Also if it is unknown: from cronclave init, and unused.",
+            )])
+            .gives::<cluster::Done>(),
+        get("/v1/keys", keys::show, "List the ids of the cluster's keys, and certificates")
+            .by(Rank::Admin)
+            .gives::<keys::KeysView>(),
+        post("/v1/keys/rotate", keys::rotate, "Begin a rotation of the cluster's key")
+            .takes::<keys::NewKey>()
+            .gives_with::<keys::KeysView>(202),
     ]
 }
 

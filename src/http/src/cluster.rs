@@ -18,7 +18,9 @@ use cronclave_core::node::request::{
 use cronclave_core::schedule::{TZ_VERSION, Zones};
 use cronclave_core::state::command::Role;
 use cronclave_core::state::command_result::{Applied, Reject};
+use cronclave_core::state::level::Level;
 use cronclave_core::state::run_counts::Day;
+use cronclave_scheduler::state::trust::TrustChange;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -141,17 +143,22 @@ pub(super) async fn expel(
 ) -> Result<Response, ApiError> {
     let node = NodeName::new(&member).map_err(|error| ApiError::BadRequest(error.to_string()))?;
     let view = asked.view(ApiCall::deadline()).await?;
-    match view.state.node(&node).map(|known| known.role) {
+    // A node that has got a certificate may never have started.
+    let certified = view.state.registry().certificates().get(&node).filter(|it| !it.is_server);
+    match view.state.node(&node).map(|known| known.role).or(certified.map(|_| Role::Agent)) {
         None => return Err(ApiError::NotFound(format!("node {node} does not exist"))),
         Some(Role::Server) => {
             return Err(ApiError::Conflict(format!(
                 "{node} is a server, and can create certificates itself: remove it from the \
-                 cluster, and set another encryption key on all other nodes"
+                 cluster, and run cronclave key rotate"
             )));
         }
         Some(Role::Agent) => {}
     }
-    let write = Write::Access(AccessChange::Expel { node, at: asked.api.now() });
+    let write = match view.state.level() >= Level::TRUST {
+        true => Write::Trust(Box::new(TrustChange::Expel(node, asked.api.now()))),
+        false => Write::Access(AccessChange::Expel { node, at: asked.api.now() }),
+    };
     if let Applied::Rejected(reject) = asked.write(ApiCall::deadline(), write).await? {
         return Err(ApiError::Conflict(reject.to_string()));
     }

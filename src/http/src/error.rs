@@ -254,6 +254,7 @@ pub(super) fn rejected(name: &JobName, reject: Reject) -> ApiError {
         | Reject::BackfillIsActive
         | Reject::BackfillHasEnded
         | Reject::PartOfRerun
+        | Reject::Trust(_)
         | Reject::BadTeam
         | Reject::QuotaOfJobs(_)
         | Reject::TooManyBackfills

@@ -52,6 +52,8 @@ mod job_in_path;
 mod job_list;
 mod job_warnings;
 mod jobs;
+mod join_tokens;
+mod keys;
 mod listener;
 mod local_callers;
 mod matching;

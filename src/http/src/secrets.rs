@@ -190,12 +190,13 @@ pub(super) async fn rekey(asked: ApiCall) -> Result<Response, ApiError> {
 fn rekeyed(state: &State, vault: Option<&Vault>, names: &[&String]) -> (Vec<Definition>, Rekeyed) {
     let (mut secrets, mut result) = (Vec::new(), Rekeyed::default());
     for (name, old) in names.iter().filter_map(|name| Some((*name, state.secret(name)?))) {
-        match vault.and_then(|vault| Some((vault, vault.open(name, &old.sealed)?))) {
+        match vault.and_then(|vault| vault.rekeyed(name, old)) {
+            None if vault.is_some_and(|it| it.open(name, &old.sealed).is_some()) => {
+                result.unchanged += 1
+            }
             None => result.unreadable.push(name.clone()),
-            Some((vault, _)) if vault.is_current(&old.sealed) => result.unchanged += 1,
-            Some((vault, value)) => {
-                let secret = Secret { sealed: vault.close(name, &value), ..Secret::clone(old) };
-                secrets.push(Definition::Secret(name.clone(), Some(Arc::new(secret))));
+            Some(secret) => {
+                secrets.push(secret);
                 result.changed += 1;
             }
         }

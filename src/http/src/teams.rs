@@ -398,7 +398,7 @@ pub(super) fn warnings(
     if team.nodes.is_empty() && team.account.is_empty() && !members.iter().any(is_its) {
         warnings.push(format!(
             "the team has neither nodes nor an account, so its jobs cannot run: set --node or \
-             --account, or add a node with cronclave init --team {name}"
+             --account, or add a node with cronclave join-token create --team {name}"
         ));
     }
     warnings

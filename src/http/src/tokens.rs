@@ -361,7 +361,7 @@ pub(super) async fn read<T: DeserializeOwned>(asked: &ApiCall, body: Body) -> Re
     selection::parse(&asked.payload(body).await?)
 }
 
-fn valid_for(text: &str) -> Result<Duration, ApiError> {
+pub(super) fn valid_for(text: &str) -> Result<Duration, ApiError> {
     let valid = values::duration_with_unit(text).ok();
     valid.filter(|valid| !valid.is_zero() && *valid <= VALID_MAX).ok_or_else(|| {
         ApiError::BadRequest(format!(

@@ -50,7 +50,7 @@ pub use self::entry::Entry;
 use self::session::{CLOSE_TIMEOUT, Greeted, Session};
 use crate::addresses::cause;
 pub use crate::addresses::look_up;
-use crate::trust::Trust;
+use crate::trust::{Caller, Trust};
 use crate::tunnel::Dialer;
 
 /// Port of a gossip address without a port.
@@ -504,17 +504,18 @@ async fn serve_accepted(
     remote: SocketAddr,
     slot: OwnedSemaphorePermit,
 ) {
-    let greeted = within(shared.limits.connect_timeout, async {
-        match shared.trust.accept(stream).await? {
-            Some((wire, identity)) => session::greet(wire, identity).await.map(Some),
-            None => Ok(None),
+    let patience = shared.limits.connect_timeout;
+    let served = match within(patience, shared.trust.accept(stream)).await {
+        Ok(Caller::Peer(wire, identity)) => {
+            match within(patience, session::greet(wire, identity)).await {
+                Ok(greeted) => return drop(shared.serve(remote, None, greeted).await),
+                Err(reason) => Err(reason),
+            }
         }
-    });
-    match greeted.await {
-        Ok(Some(greeted)) => drop(shared.serve(remote, None, greeted).await),
-        Ok(None) => {}
-        Err(reason) => shared.refuse(remote, &reason),
-    }
+        Ok(Caller::Applicant(applicant)) => Box::pin(shared.trust.enrol(applicant, remote)).await,
+        Err(reason) => Err(reason),
+    };
+    served.unwrap_or_else(|reason| shared.refuse(remote, &reason));
     drop(slot);
 }
 

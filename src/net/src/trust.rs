@@ -2,8 +2,8 @@
 //!
 //! Peers use TLS 1.3, and each side shows a certificate of the cluster's own certificate authority
 //! (CA). The key of the CA is derived from one secret that every server has, so any server can
-//! admit a new node without asking another one. Gossip is encrypted with another key derived from
-//! the same secret.
+//! sign. Gossip is encrypted with another key derived from the same secret. Who gets a certificate,
+//! and when keys change, is decided by the replicated state and the node.
 //!
 //! | a node with | can |
 //! |---|---|
@@ -11,27 +11,39 @@
 //! | a certificate from a server (an agent that was admitted) | act as the agent that it names |
 //! | your certificate (`tls-cert-file`) | act as any node; with `tls-names` only as the named one |
 //!
-//! A cluster without encryption can switch to it without downtime: see [`Stance`]. While it
-//! changes its key, the nodes accept a second one.
+//! A cluster without encryption can switch to it without downtime: see [`Stance`].
+//!
+//! | module | contents |
+//! |---|---|
+//! | `authority`, `node_keys`, `key_files` | keys: how they are derived, held and stored |
+//! | `join_token`, `join_messages`, `applicant`, `issuer` | how a node gets its certificate |
+//! | `rotation` | how a server gets the next key |
+//! | the others | what keys protect: sessions, gossip, secrets, names |
 
+mod applicant;
 mod authority;
 mod fuzzing;
 mod gossip_encryption;
 mod https;
-mod join;
+mod issuer;
+mod join_messages;
+mod join_token;
+mod key_files;
 mod key_mismatch;
+mod node_keys;
 mod node_names;
 mod peer_stream;
 mod peer_tls;
+mod rotation;
 mod secret_encryption;
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::{Arc, PoisonError, RwLock};
-use std::{fmt, fs};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -39,36 +51,40 @@ use cronclave_core::consensus::Peer;
 use cronclave_core::executors::redact::Redacted;
 use cronclave_core::id::{NodeId, NodeName};
 use cronclave_core::jobs::access::Access;
-use cronclave_core::jobs::teams::Teams;
+use cronclave_core::node::credentials::Credentials;
 use cronclave_core::node::io::Identity;
 use cronclave_core::state::level::Level;
 use cronclave_core::time::Wall;
 use cronclave_formats::setting_values::UnknownValue;
+use cronclave_handle::client::Client;
+use cronclave_scheduler::state::key_ring::KeyId;
+use cronclave_scheduler::state::trust::CERTIFICATE_LIFETIME;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use tokio::sync::watch;
 
-use self::authority::VALID_FOR;
+use self::authority::NEVER;
 pub use self::authority::{Authority, Role};
 #[doc(hidden)]
 pub use self::fuzzing::fuzz_stranger;
 pub use self::gossip_encryption::{SEAL_LEN, Seal};
 #[doc(hidden)]
 pub use self::https::ClusterCert;
-pub use self::join::fuzzing::fuzz_join;
-pub use self::join::joined_at;
-pub use self::join::{JoinToken, ServerAddrs, TokenError};
+pub use self::issuer::fuzzing::fuzz_join;
+pub use self::join_token::{JoinToken, ServerAddrs, TokenError};
+use self::key_files::KeyFiles;
+pub use self::key_files::{joined_at, key_in_use};
 use self::key_mismatch::Mismatches;
+use self::node_keys::{NodeKeys, read_tls};
 use self::node_names::NodeNames;
-pub(crate) use self::peer_stream::{HANDSHAKE, Wire};
+pub(crate) use self::peer_stream::{Caller, HANDSHAKE, Wire};
 use self::peer_tls::Tls;
 pub use self::secret_encryption::Vault;
-use crate::tls::{certificates, private_key};
 use crate::tunnel::Dialer;
 
 /// Directory in the data directory with the files that a node received when it was admitted.
 pub const TRUST_DIR: &str = "trust";
 
 const SECRET_FILE: &str = "secret";
-const GOSSIP_FILE: &str = "gossip";
 const CERT_FILE: &str = "node.pem";
 const KEY_FILE: &str = "node.key";
 const CA_FILE: &str = "ca.pem";
@@ -127,9 +143,12 @@ pub struct SecondKey(pub Vec<u8>);
 impl SecondKey {
     /// Returns the CAs that the key can stand for: it is a value of `encrypt`, or the secret that
     /// `cronclave init` has stored.
-    fn authorities(&self) -> Result<Vec<Authority>, TrustError> {
+    fn authorities(&self) -> Result<Vec<Arc<Authority>>, TrustError> {
         let stored = <[u8; 32]>::try_from(self.0.as_slice()).ok().map(Authority::of_secret);
-        std::iter::once(Authority::of_key(&self.0)).chain(stored).collect()
+        std::iter::once(Authority::of_key(&self.0))
+            .chain(stored)
+            .map(|it| it.map(Arc::new))
+            .collect()
     }
 }
 
@@ -189,6 +208,9 @@ pub enum TrustError {
     /// No server has admitted the node.
     #[error("the node was not allowed to join: {0}")]
     Refused(String),
+    /// No server has decided about the node. A later attempt may succeed.
+    #[error("no server can issue a certificate now: {0}")]
+    Unavailable(String),
 }
 
 fn unusable(what: &str) -> impl Fn(&dyn fmt::Display) -> TrustError + '_ {
@@ -203,20 +225,63 @@ fn at(path: &Path) -> impl Fn(io::Error) -> TrustError + '_ {
 #[derive(Debug, Default)]
 pub struct Trust {
     stance: Stance,
-    /// Can be read again when the operator asks for it.
-    tls: RwLock<Option<Arc<Tls>>>,
-    seal: Option<Seal>,
-    /// Keys that only decrypt gossip, while the cluster changes its key.
-    other_seals: Vec<Seal>,
+    local: Option<Local>,
+    keys: RwLock<Arc<NodeKeys>>,
+    /// Held while new keys are made from the present ones, and stored.
+    changing: Mutex<()>,
+    credentials: watch::Sender<Credentials>,
+    /// The node whose state decides about applicants. Without one, their signatures decide.
+    node: OnceLock<Client>,
     mismatches: Mismatches,
     vault: Option<Vault>,
-    authority: Option<Arc<Authority>>,
-    files: Option<TrustFiles>,
     /// Tokens and roles of the cluster, which also say whose certificates are no longer accepted.
     access: RwLock<Arc<Access>>,
     names: NodeNames,
+}
+
+/// This node, and its settings.
+#[derive(Debug)]
+struct Local {
+    name: NodeName,
+    role: Role,
+    dir: KeyFiles,
+    /// The key in `encrypt`, and those that `encrypt-also` can stand for.
+    encrypt: Option<KeyId>,
+    others: Vec<Arc<Authority>>,
+    token: Option<JoinToken>,
     /// The way to the servers, on an agent that only dials out.
     dialer: Option<Arc<Dialer>>,
+}
+
+impl Local {
+    /// Returns the keys in the settings and on the disk. `key` is that of `encrypt`.
+    fn load(
+        &self,
+        files: Option<&TrustFiles>,
+        key: Option<Authority>,
+    ) -> Result<NodeKeys, TrustError> {
+        let Self { name, role, dir, others, .. } = self;
+        if let Some(files) = files {
+            let keys = Vec::from_iter(key.map(Arc::new).into_iter().chain(others.clone()));
+            let keys = NodeKeys::of_operator(files, &keys)?;
+            let own = keys.tls.as_ref().map_or(Ok(None), |tls| tls.own());
+            let own = own.map_err(|wrong| unusable("tls-cert-file")(&wrong))?;
+            let other =
+                own.filter(|own| own.name != *name || own.is_server != (*role == Role::Server));
+            return other
+                .map_or(Ok(keys), |own| Err(TrustError::Unusable(misnamed(&own, name, *role))));
+        }
+        // Before 0.6.0, `cronclave init` on the machine of an agent has left a secret there.
+        let joins = *role == Role::Agent && (self.token.is_some() || dir.has_certificate());
+        let key = if key.is_some() || joins { key } else { dir.secret()? };
+        match key {
+            Some(key) if *role == Role::Server || dir.given()?.replaces != Some(key.id()) => {
+                NodeKeys::of_holder(dir.successors(key)?, others, (name, *role))
+            }
+            _ if dir.has_certificate() => NodeKeys::of_given(dir),
+            _ => Ok(NodeKeys::default()),
+        }
+    }
 }
 
 impl Trust {
@@ -255,96 +320,96 @@ impl Trust {
         name: &NodeName,
         role: Role,
     ) -> Result<Self, TrustError> {
-        let others = second.map(SecondKey::authorities).transpose()?.unwrap_or_default();
-        let mut trust =
-            Self::load(config, &others, dialer.as_deref(), data_dir, name, role).await?;
-        if dialer.is_some() && !trust.is_there() {
+        Self::open_near(&[], dialer, (config, second), data_dir, (name, role)).await
+    }
+
+    /// Like [`Trust::open_through`]. A new node asks at `hosts` if its token's servers are gone.
+    #[doc(hidden)]
+    pub async fn open_near(
+        hosts: &[String],
+        dialer: Option<Arc<Dialer>>,
+        (config, second): (&TrustConfig, Option<&SecondKey>),
+        data_dir: &Path,
+        (name, role): (&NodeName, Role),
+    ) -> Result<Self, TrustError> {
+        let key = config.key.as_deref().map(Authority::of_key).transpose()?;
+        let local = Local {
+            name: name.clone(),
+            role,
+            dir: KeyFiles::of(data_dir),
+            encrypt: key.as_ref().map(Authority::id),
+            others: second.map(SecondKey::authorities).transpose()?.unwrap_or_default(),
+            token: config.join_token.clone(),
+            dialer,
+        };
+        let mut keys = local.load(config.files.as_ref(), key)?;
+        if let (None, Some(token)) = (&keys.tls, &local.token) {
+            local.join(token, hosts).await?;
+            keys = local.load(None, None)?;
+        }
+        if local.dialer.is_some() && keys.tls.is_none() {
             let text = "connect is set, but this agent has no key with which it can prove its \
-                        name: set join-token to a token that cronclave init prints on a server";
+                        name: set join-token to a token from cronclave join-token create";
             return Err(TrustError::Unusable(text.to_owned()));
         }
-        trust.dialer = dialer;
-        if second.is_some() && config.key.is_none() && trust.authority.is_none() {
+        if second.is_some() && config.key.is_none() && keys.held.is_none() {
             let text = "encrypt-also is set, but encrypt is not: set it to the key in use";
             return Err(TrustError::Unusable(text.to_owned()));
         }
-        trust.check_team(config)?;
-        trust.other_seals = others.iter().map(Authority::seal).collect();
-        if let Some(vault) = &mut trust.vault {
-            others.iter().for_each(|other| vault.accept(other));
+        if keys.set.zip(local.encrypt).is_some_and(|(set, key)| !set.accepts(key)) {
+            tracing::warn!(
+                "encrypt is a retired key: update it, or this node cannot start on an empty disk"
+            );
         }
-        Ok(trust)
+        let (stance, vault) = (config.stance, keys.vault.clone());
+        let trust = Self { stance, vault, local: Some(local), ..Self::default() };
+        trust.set_keys(keys);
+        trust.check_team(config).map(|()| trust)
     }
 
-    async fn load(
-        config: &TrustConfig,
-        others: &[Authority],
-        dialer: Option<&Dialer>,
-        data_dir: &Path,
-        name: &NodeName,
-        role: Role,
-    ) -> Result<Self, TrustError> {
-        let stance = config.stance;
-        let dir = data_dir.join(TRUST_DIR);
-        let by_key = config.key.as_deref().map(Authority::of_key).transpose()?;
-        if let Some(files) = &config.files {
-            let tls = of_files(files)?;
-            let own = tls.own().map_err(|wrong| unusable("tls-cert-file")(&wrong))?;
-            if let Some(own) =
-                own.filter(|own| own.name != *name || own.is_server != (role == Role::Server))
-            {
-                return Err(TrustError::Unusable(misnamed(&own, name, role)));
-            }
-            let tls = RwLock::new(Some(Arc::new(tls)));
-            let vault = by_key.as_ref().map(Vault::of_authority);
-            let seal = by_key.map(|authority| authority.seal());
-            let files = Some(files.clone());
-            return Ok(Self { stance, tls, seal, vault, files, ..Self::default() });
+    fn local(&self) -> Result<&Local, TrustError> {
+        self.local.as_ref().ok_or_else(|| TrustError::Unusable("this node has no keys".to_owned()))
+    }
+
+    fn keys(&self) -> Arc<NodeKeys> {
+        Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Works with other keys from now on. Open sessions stay.
+    fn set_keys(&self, keys: NodeKeys) {
+        if let Some((_, set)) = self.keys().set.zip(keys.set).filter(|(old, new)| old != new) {
+            let also = set.also.map(tracing::field::display);
+            tracing::info!(in_use = %set.in_use, also, "the keys of this node have changed");
         }
-        let stored = match by_key {
-            Some(authority) => Some(authority),
-            None => read_optional(&dir.join(SECRET_FILE))?.map(Authority::of_text).transpose()?,
+        self.vault.iter().zip(&keys.vault).for_each(|(vault, new)| vault.change_to(new));
+        let credentials = keys.credentials();
+        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+        self.credentials.send_replace(credentials);
+    }
+
+    /// Lets the state of `node` decide about applicants. Returns what that node has to know of its
+    /// credentials, now and after each change.
+    #[doc(hidden)]
+    pub fn attach(&self, node: Client) -> watch::Receiver<Credentials> {
+        self.node.get_or_init(|| node);
+        self.credentials.subscribe()
+    }
+
+    /// Returns the key with which this node issues certificates.
+    #[doc(hidden)]
+    pub fn authority(&self) -> Result<Arc<Authority>, TrustError> {
+        let text = match self.is_there() {
+            true => {
+                "the nodes have certificates of your own authority (tls-cert-file): see keys.md"
+            }
+            false => "the nodes of this cluster have no key: set encrypt first, see security.md",
         };
-        if let Some(authority) = stored {
-            return Self::of_authority(authority, others, stance, name, role);
-        }
-        if !dir.join(CERT_FILE).exists() {
-            let Some(token) = &config.join_token else { return Ok(Self::default()) };
-            join::let_in(token, dialer, &dir, name, role).await?;
-            if let Some(secret) = read_optional(&dir.join(SECRET_FILE))? {
-                return Self::of_authority(Authority::of_text(secret)?, others, stance, name, role);
-            }
-        }
-        let files = TrustFiles::given(&dir);
-        let gossip = fs::read_to_string(dir.join(GOSSIP_FILE)).map_err(at(&dir))?;
-        let key = STANDARD.decode(gossip.trim());
-        let key = key.map_err(|_| unusable("gossip key")(&"it is not base64"))?;
-        let tls = RwLock::new(Some(Arc::new(of_files(&files)?)));
-        let (seal, vault) = (Some(Seal::new(&key)?), Some(Vault::of(&key)));
-        Ok(Self { stance, tls, seal, vault, files: Some(files), ..Self::default() })
+        self.keys().accepted.first().cloned().ok_or_else(|| TrustError::Unusable(text.to_owned()))
     }
 
-    fn of_authority(
-        authority: Authority,
-        others: &[Authority],
-        stance: Stance,
-        name: &NodeName,
-        role: Role,
-    ) -> Result<Self, TrustError> {
-        let (cert, key) = authority.issue_own(name, role)?;
-        // The CA certificate is sent as well: a node that is being admitted knows only its
-        // fingerprint.
-        let certs = vec![cert, authority.certificate().clone()];
-        let trusted = std::iter::once(&authority).chain(others).map(|it| it.certificate().clone());
-        let tls = Tls::new(certs, key, trusted.collect(), Names::Given)?;
-        Ok(Self {
-            stance,
-            tls: RwLock::new(Some(Arc::new(tls))),
-            seal: Some(authority.seal()),
-            vault: Some(Vault::of_authority(&authority)),
-            authority: Some(Arc::new(authority)),
-            ..Self::default()
-        })
+    /// Returns the key in use, the other accepted keys, and the retired ones.
+    fn authorities(&self) -> Vec<Arc<Authority>> {
+        self.keys().authorities()
     }
 
     /// Checks that a join token for a team was not passed over, because the node had other keys.
@@ -372,7 +437,8 @@ impl Trust {
 
     /// Returns whether other nodes can connect without a proof of their names.
     pub fn accepts_any_name(&self) -> bool {
-        let is_unchecked = self.files.as_ref().is_some_and(|files| files.names == Names::None);
+        let is_unchecked =
+            self.keys().files.as_ref().is_some_and(|files| files.names == Names::None);
         !self.is_there() || is_unchecked || self.stance != Stance::Require
     }
 
@@ -383,11 +449,11 @@ impl Trust {
 
     /// Returns whether an agent has connected with a certificate that it has got for a join token.
     pub fn has_token_agents(&self) -> bool {
-        self.authority.is_some() && self.names.has_token_agents()
+        self.keys().held.is_some() && self.names.has_token_agents()
     }
 
-    fn teams(&self) -> Teams {
-        self.access.read().unwrap_or_else(PoisonError::into_inner).teams.clone()
+    fn access(&self) -> Arc<Access> {
+        Arc::clone(&self.access.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Whether this node uses certificates at all.
@@ -418,7 +484,7 @@ impl Trust {
 
     /// Whether gossip is encrypted.
     pub fn seals(&self) -> bool {
-        self.seal.is_some()
+        !self.keys().seals.is_empty()
     }
 
     /// Returns the effect of a setting that is meant only for a change of the encryption, and the
@@ -434,7 +500,7 @@ impl Trust {
                 "accepts plain traffic from anybody, because encrypt-mode is send",
                 "when no node has accept any more, restart each with encrypt-mode require",
             )),
-            Stance::Require if self.other_seals.is_empty() => None,
+            Stance::Require if self.local.as_ref().is_none_or(|it| it.others.is_empty()) => None,
             Stance::Require => Some((
                 "accepts a second key, because encrypt-also is set",
                 "when encrypt is the new key on all nodes, run cronclave secret rekey, and restart \
@@ -463,45 +529,41 @@ impl Trust {
     /// # Errors
     /// If they cannot be used. The old ones stay in use then.
     pub fn reload(&self) -> Result<(), TrustError> {
-        let Some(files) = &self.files else { return Ok(()) };
-        let fresh = of_files(files)?;
+        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.keys();
+        let Some(files) = &keys.files else { return Ok(()) };
+        let fresh = read_tls(files)?;
         let who = |tls: &Tls| tls.own().ok().flatten().map(|own| (own.name, own.is_server));
         if self.tls().is_some_and(|before| who(&before) != who(&fresh)) {
             let text = format!("{} is for another node", files.cert.display());
             return Err(TrustError::Unusable(text));
         }
-        *self.tls.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(fresh));
+        self.set_keys(NodeKeys { tls: Some(fresh), vault: None, ..NodeKeys::clone(&keys) });
         Ok(())
     }
 
     /// Returns the path of this node's certificate, and when the first of that and its CAs expires.
     /// `None` if the node issues its own certificate, which does not expire.
     pub fn end(&self) -> Option<(String, Wall)> {
-        let file = self.files.as_ref()?.cert.display().to_string();
+        let file = self.keys().files.as_ref()?.cert.display().to_string();
         Some((file, self.tls()?.end?))
     }
 
     /// Renews the certificate that a server has issued for this node, if it is due.
     ///
     /// # Errors
-    /// If that server does not answer. The old certificate stays valid for long.
-    pub async fn renew(&self, data_dir: &Path, name: &NodeName) -> Result<(), TrustError> {
-        let dir = data_dir.join(TRUST_DIR);
-        let is_given = self.files.as_ref().is_some_and(|files| files.cert.starts_with(&dir));
-        if is_given && join::renew(self.dialer.as_deref(), &dir, name).await? {
-            self.reload()?;
-            tracing::info!("renewed the certificate of this node");
-        }
-        Ok(())
+    /// If no server answers. The old certificate stays valid for long.
+    pub async fn renew(&self, _data_dir: &Path, _name: &NodeName) -> Result<(), TrustError> {
+        if self.keys().is_due() { self.renew_at(&[], &[]).await } else { Ok(()) }
     }
 
     fn tls(&self) -> Option<Arc<Tls>> {
-        self.tls.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.keys().tls.clone()
     }
 
     /// Encrypts a datagram before it is sent, if this node sends encrypted.
     pub(crate) fn seal(&self, bytes: bytes::Bytes) -> bytes::Bytes {
-        match &self.seal {
+        match self.keys().seals.first() {
             Some(seal) if self.stance != Stance::Accept => seal.close(&bytes),
             Some(_) | None => bytes,
         }
@@ -510,21 +572,15 @@ impl Trust {
     /// Decrypts a received datagram; `None` if it has to be dropped.
     pub(crate) fn open_seal(&self, bytes: bytes::Bytes) -> Option<bytes::Bytes> {
         if Seal::is_closed(&bytes) {
-            return self.seal.iter().chain(&self.other_seals).find_map(|seal| seal.open(&bytes));
+            return self.keys().seals.iter().find_map(|seal| seal.open(&bytes));
         }
-        (self.seal.is_none() || self.stance != Stance::Require).then_some(bytes)
+        (!self.seals() || self.stance != Stance::Require).then_some(bytes)
     }
 }
 
 /// Returns the time of the system clock.
 fn now() -> Wall {
     Wall::from_micros(chrono::Utc::now().timestamp_micros())
-}
-
-fn of_files(files: &TrustFiles) -> Result<Tls, TrustError> {
-    let certs = |path: &Path| certificates(path).map_err(TrustError::Unusable);
-    let key = private_key(&files.key).map_err(TrustError::Unusable)?;
-    Tls::new(certs(&files.cert)?, key, certs(&files.ca)?, files.names)
 }
 
 /// Describes a certificate that is for another node.
@@ -539,26 +595,17 @@ fn misnamed(own: &Identity, name: &NodeName, role: Role) -> String {
     )
 }
 
-fn read_optional(path: &Path) -> Result<Option<String>, TrustError> {
-    match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(at(path)(error)),
-    }
-}
-
 /// Creates the secret of a new cluster in the data directory, unless there is one.
 ///
 /// # Errors
 /// If the directory cannot be written, or the secret in it cannot be read.
 pub fn init(data_dir: &Path) -> Result<Authority, TrustError> {
-    let dir = data_dir.join(TRUST_DIR);
-    let path = dir.join(SECRET_FILE);
-    if let Some(secret) = read_optional(&path)? {
-        return Authority::of_text(secret);
+    let dir = KeyFiles::of(data_dir);
+    if let Some(stored) = dir.secret()? {
+        return Ok(stored);
     }
     let authority = Authority::of_key(&rand::random::<[u8; 32]>())?;
-    join::keep(&dir, &[(SECRET_FILE, authority.secret_text().as_bytes())])?;
+    dir.keep_secret(&authority)?;
     Ok(authority)
 }
 
@@ -597,11 +644,9 @@ fn identity_of(cert: &CertificateDer<'_>, names: Names) -> Option<Identity> {
     let issued = match names {
         Names::None => return None,
         Names::Own => Some(Wall::from_secs(cert.validity().not_before.timestamp())),
-        // A certificate that a server has issued is valid for [`VALID_FOR`], and one that a server
-        // issues for itself never expires.
         Names::Given => {
-            let issued = Wall::from_secs(cert.validity().not_after.timestamp()) - VALID_FOR;
-            (issued <= now() + VALID_FOR).then_some(issued)
+            let expires = Wall::from_secs(cert.validity().not_after.timestamp());
+            (expires <= NEVER).then(|| expires - CERTIFICATE_LIFETIME)
         }
     };
     let team = subject.iter_organization().next().filter(|_| names == Names::Given);

@@ -148,6 +148,7 @@ impl Metrics {
         let mut metrics = Self(Vec::new());
         metrics.of_node(&sources);
         metrics.of_members(&sources);
+        metrics.of_certificates(&sources, now);
         metrics.of_problems(&sources.problems(now));
         if let Some(state) = sources.state {
             metrics.of_runs(state);
@@ -250,6 +251,16 @@ impl Metrics {
         let help =
             "Number of voters that the cluster can still lose; below zero there is no leader";
         self.all("cronclave.voters_spare", help, Value::Whole(spare));
+    }
+
+    fn of_certificates(&mut self, Sources { members, resources, .. }: &Sources<'_>, now: Wall) {
+        let own = resources.measure().certificates.into_iter().map(|(_, end)| end);
+        if let Some(first) =
+            members.iter().filter_map(|it| Some(it.work.certificate?.at)).chain(own).min()
+        {
+            let help = "Time until the first certificate or authority of any member expires";
+            self.own("cronclave.certificate_expiry_seconds", help, first.saturating_since(now));
+        }
     }
 
     /// Adds the number of problems for each name. Zeros are included, because StatsD keeps the last

@@ -83,7 +83,10 @@ impl Joins {
         if self.targets().is_empty() {
             let role = if server { Role::Server } else { Role::Agent };
             let stored = || joined_at(Path::new(settings.data_dir.text()), role);
-            self.retry_join.extend(token.map(|token| token.gossip.clone()).or_else(stored));
+            self.retry_join = match token {
+                Some(token) => token.servers().map(|it| it.gossip).collect(),
+                None => stored().into_iter().collect(),
+            };
         }
         self
     }

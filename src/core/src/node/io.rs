@@ -23,6 +23,7 @@ use crate::id::{
 use crate::jobs::access::Access;
 use crate::jobs::execution::{Execution, RunResult};
 use crate::jobs::job::Job;
+use crate::node::credentials::{Credentials, KeyTask};
 use crate::node::request::{Reply, Request};
 use crate::state::delivery::DeliveryResult;
 use crate::state::level::Level;
@@ -219,6 +220,9 @@ pub enum Input {
     Detach,
     /// Other nodes reach this one at another IP address from now on. The ports stay.
     Readdress(IpAddr),
+    /// The driver has stored these keys and this certificate, and works with them.
+    #[doc(hidden)]
+    Credentials(Credentials),
 }
 
 /// An effect. The driver carries them out in order.
@@ -360,6 +364,9 @@ pub enum Output {
     TakeOver(ExecutionId),
     /// The result of an execution is synced, so it need not be kept for a later start any more.
     Release(ExecutionId),
+    /// Renew the certificate, or change the keys. Only after [`Input::Credentials`].
+    #[doc(hidden)]
+    Keys(KeyTask),
 }
 
 /// Something that matters to an operator or to a checker of the simulator.

@@ -25,6 +25,8 @@
 pub mod ailment;
 mod clients;
 pub mod config;
+#[doc(hidden)]
+pub mod credentials;
 pub mod drains;
 pub mod io;
 pub mod job_problems;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cronclave_scheduler::state::permissions::Action;
+use cronclave_scheduler::state::trust::TrustChange;
 use serde::{Deserialize, Serialize};
 
 use crate::collections::string_map::StringMap;
@@ -26,6 +27,7 @@ use crate::jobs::run_values::Values;
 use crate::jobs::teams::Audience;
 use crate::jobs::valid;
 use crate::node::ailment::Ailment;
+use crate::node::credentials::{CertificateEnd, KeyWait};
 use crate::schedule::ZoneUpdate;
 use crate::state::State;
 use crate::state::acknowledgements::Acknowledge;
@@ -178,6 +180,9 @@ pub enum Write {
     Node(NodeName, NodeChange),
     /// Acknowledge a problem, or take that back.
     Acknowledge(Box<Acknowledge>),
+    /// Change join tokens, certificates or keys.
+    #[doc(hidden)]
+    Trust(Box<TrustChange>),
 }
 
 /// What a client can give to a run by hand. The leader checks it against the job.
@@ -271,6 +276,7 @@ impl Write {
             | Self::Run(_)
             | Self::Node(..)
             | Self::Acknowledge(_)
+            | Self::Trust(_)
             | Self::ZoneRules(_) => Touch::Other,
         }
     }
@@ -321,7 +327,9 @@ impl Write {
             Self::Access(change) => Action::of_access(change),
             Self::Rule(rule) => Action::of_rule(rule),
             Self::Batch(_) | Self::Part(_) => Action::Edits,
-            Self::SetTimezone(_) | Self::ZoneRules(_) => Action::OnAll(Rank::Admin),
+            Self::SetTimezone(_) | Self::ZoneRules(_) | Self::Trust(_) => {
+                Action::OnAll(Rank::Admin)
+            }
         }
     }
 
@@ -572,6 +580,9 @@ pub struct MemberWork {
     pub avoided: Option<Avoidance>,
     /// Since when it has not answered the leader, from a minute after that on.
     pub gone_since: Option<Wall>,
+    /// When its certificate expires.
+    #[doc(hidden)]
+    pub certificate: Option<CertificateEnd>,
 }
 
 /// Status of a member, in the terms of Serf.
@@ -674,6 +685,9 @@ pub struct Observed {
     pub stalled: Vec<NodeName>,
     /// Peer addresses of servers whose gossip arrives, but with which there is no session.
     pub blocked: Vec<SocketAddr>,
+    /// The nodes for which a rotation of the key waits.
+    #[doc(hidden)]
+    pub key_waits: BTreeMap<NodeName, KeyWait>,
 }
 
 impl Observed {

@@ -230,6 +230,7 @@ impl Bench {
             | Output::Datagram { .. }
             | Output::Resolve { .. }
             | Output::Tell(_)
+            | Output::Keys(_)
             | Output::Release(_) => {}
             Output::Rehome { .. } | Output::Reincarnate { .. } => self.moved = Some(output),
             Output::EndLeftover(execution) | Output::TakeOver(execution) => {

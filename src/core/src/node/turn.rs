@@ -38,6 +38,8 @@ impl Node {
         if self.lifecycle.is_over() {
             return;
         }
+        self.peers.run_keys(self.now, &self.replica);
+        self.settle();
         self.run_storage();
         let written = self.storage.take_written();
         self.replica.with(|engine| engine.count_others(written));
@@ -114,6 +116,7 @@ impl Node {
                 config.peer_addr.set_ip(ip);
                 self.peers.readdress(now, Arc::clone(&self.config));
             }
+            Input::Credentials(credentials) => self.peers.on_credentials(now, credentials),
             Input::Detach => self.lifecycle.detach(now, &mut self.agent),
             Input::Shutdown { drain } => self.lifecycle.stop(now, drain, &self.agent),
         }
@@ -299,6 +302,9 @@ impl Node {
 
     fn on_dispatch(&mut self, from: NodeId, message: Dispatch) {
         match message {
+            // The leader repeats the order, and this node is fetching the key.
+            Dispatch::Order(order)
+                if !order.spec.secrets.is_empty() && !self.peers.has_key_of(from) => {}
             Dispatch::Order(order) => self.agent.on_order(self.now.wall, order),
             Dispatch::Ack(execution) => self.agent.on_ack(execution),
             Dispatch::Report(report) => {

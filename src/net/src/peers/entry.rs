@@ -21,7 +21,7 @@ use super::session::{CLOSE_TIMEOUT, Greeted, greet};
 use super::{Shared, lock, socket, within};
 use crate::addresses::{cause, look_up};
 use crate::tls::Connection;
-use crate::trust::HANDSHAKE;
+use crate::trust::{Caller, HANDSHAKE};
 use crate::tunnel::{Channel, Tunnel, read_text, write_text};
 
 /// Time for a new tunnel to prove a certificate, or to ask for one.
@@ -63,7 +63,7 @@ impl Entry {
     pub async fn serve(&self, connection: Box<dyn Connection>, remote: SocketAddr) {
         let (tunnel, mut streams) = Tunnel::of_server(connection).await;
         let proved = tokio::select! {
-            proved = within(PROOF_TIMEOUT, self.prove(&tunnel, &mut streams)) => proved,
+            proved = within(PROOF_TIMEOUT, self.prove(&tunnel, &mut streams, remote)) => proved,
             _ = self.line_up() => Err("too many connections have shown no certificate".to_owned()),
         };
         match proved {
@@ -90,12 +90,15 @@ impl Entry {
         &self,
         tunnel: &Tunnel,
         streams: &mut mpsc::Receiver<Channel>,
+        remote: SocketAddr,
     ) -> Result<Option<Greeted>, String> {
         let first = streams.recv().await.ok_or("it closed the connection before its greeting")?;
-        let accepted = self.shared.trust.accept_tunneled(first).await;
-        if let Ok(Some((wire, identity))) = accepted {
-            return greet(wire, identity).await.map(Some);
-        }
+        let trust = &self.shared.trust;
+        let accepted = match trust.accept_tunneled(first).await {
+            Ok(Caller::Peer(wire, identity)) => return greet(wire, identity).await.map(Some),
+            Ok(Caller::Applicant(applicant)) => Box::pin(trust.enrol(applicant, remote)).await,
+            Err(reason) => Err(reason),
+        };
         // The answer, or the alert of TLS, is still on its way.
         let reason = accepted.err().map(|reason| tunnel.explain(reason));
         let _ = timeout(CLOSE_TIMEOUT, tunnel.ended()).await;

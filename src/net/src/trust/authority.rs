@@ -1,11 +1,13 @@
 //! The certificate authority (CA) of a cluster, which is derived from one secret: [`Authority`].
 
 use std::fmt;
-use std::time::Duration;
+use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use cronclave_core::id::NodeName;
+use cronclave_core::time::Wall;
+use cronclave_scheduler::state::key_ring::KeyId;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519, PublicKeyData,
@@ -16,8 +18,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
 use super::{Seal, TrustError, private, unusable};
 
-/// How long the certificate of an agent is valid. It is renewed long before that.
-pub(super) const VALID_FOR: Duration = Duration::from_secs(365 * 86_400);
+/// Certificates that nodes issue for themselves expire after this time, and no others do.
+pub(super) const NEVER: Wall = Wall::from_secs(2_000 * 365 * 86_400);
 
 /// Prefix of the 32 bytes of an Ed25519 key in PKCS #8.
 const PKCS8_PREFIX: [u8; 16] = [
@@ -89,8 +91,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let certificate = params.self_signed(&key).map_err(|error| fail(&error))?.der().clone();
-        let mut fingerprint = [0; 32];
-        fingerprint.copy_from_slice(digest(&SHA256, key.der_bytes()).as_ref());
+        let fingerprint = sha256(key.der_bytes());
         Ok(Self { secret, issuer: Issuer::new(params, key), certificate, fingerprint })
     }
 
@@ -106,6 +107,12 @@ impl Authority {
     /// Returns the SHA-256 hash of the public key, which identifies this CA.
     pub fn fingerprint(&self) -> [u8; 32] {
         self.fingerprint
+    }
+
+    /// Returns the id by which the cluster knows this key.
+    #[doc(hidden)]
+    pub fn id(&self) -> KeyId {
+        id_of(self.fingerprint)
     }
 
     /// Returns the encryption of the cluster's gossip.
@@ -146,16 +153,15 @@ impl Authority {
         name: &NodeName,
         role: Role,
         team: Option<&str>,
-        valid_for: Option<Duration>,
+        expires: Option<Wall>,
     ) -> Result<CertificateDer<'static>, TrustError> {
         let mut params = params(name.as_str(), role.as_str());
         if let Some(team) = team {
             params.distinguished_name.push(DnType::OrganizationName, team);
         }
-        if let Some(valid_for) = valid_for {
-            params.not_after = std::time::SystemTime::now()
-                .checked_add(valid_for)
-                .map_or(params.not_after, Into::into);
+        if let Some(expires) = expires {
+            params.not_after =
+                (UNIX_EPOCH + expires.min(NEVER).saturating_since(Wall::EPOCH)).into();
         }
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -173,6 +179,21 @@ impl Authority {
         let key = key.map_err(|error| unusable("new key")(&error))?;
         Ok((self.issue(&key, name, role, None, None)?, private(&key)))
     }
+}
+
+pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let hash = digest(&SHA256, bytes);
+    std::array::from_fn(|at| hash.as_ref()[at])
+}
+
+/// Returns the [fingerprint](Authority::fingerprint) of a CA certificate.
+pub(super) fn fingerprint_of(cert: &CertificateDer<'_>) -> Option<[u8; 32]> {
+    let (_, cert) = x509_parser::parse_x509_certificate(cert).ok()?;
+    Some(sha256(&cert.public_key().subject_public_key.data))
+}
+
+pub(super) fn id_of(fingerprint: [u8; 32]) -> KeyId {
+    KeyId(u64::from_be_bytes(std::array::from_fn(|at| fingerprint[at])))
 }
 
 fn params(name: &str, role: &str) -> CertificateParams {

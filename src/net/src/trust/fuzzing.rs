@@ -1,26 +1,27 @@
 //! Input from unauthenticated nodes, for the fuzz target `stranger`.
 
-use std::sync::LazyLock;
-
 use cronclave_core::codec;
+use futures_util::FutureExt;
 
-use super::authority::Authority;
-use super::join::{Ask, JoinToken, give};
-
-/// The CA of a cluster whose key the fuzzer does not know.
-static AUTHORITY: LazyLock<Authority> =
-    LazyLock::new(|| Authority::of_key(b"a key that is not in any corpus").expect("a key is fine"));
+use super::issuer::fuzzing::SERVER;
+use super::join_messages::Ask;
+use super::join_token::JoinToken;
 
 /// Uses `data` as a request for a certificate, as a join token, and as gossip. All of them have to
 /// be rejected or harmless.
 pub fn fuzz_stranger(data: &[u8]) {
     if let Ok(ask) = codec::decode::<Ask>("ask", data) {
-        assert!(give(&AUTHORITY, None, &|_, _| Ok(()), ask).is_err(), "a stranger was let in");
+        let answer = SERVER.answer(&ask, None, ([0; 4], 0).into()).now_or_never();
+        assert!(matches!(answer, Some(Err(_))), "a stranger was let in");
     }
     if let Ok(token) = String::from_utf8_lossy(data).parse::<JoinToken>() {
         assert_eq!(token.to_string().parse::<JoinToken>(), Ok(token), "a token changes");
     }
-    assert_eq!(AUTHORITY.seal().open(data), None, "a datagram was taken for one of ours");
+    assert_eq!(
+        SERVER.open_seal(data.to_vec().into()),
+        None,
+        "a datagram was taken for one of ours"
+    );
 }
 
 #[cfg(test)]
@@ -28,9 +29,10 @@ mod tests {
     use std::time::Duration;
 
     use proptest::prelude::*;
+    use rcgen::PublicKeyData;
 
     use super::*;
-    use crate::trust::{Role, ServerAddrs};
+    use crate::trust::{Authority, Role, ServerAddrs};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
@@ -42,7 +44,8 @@ mod tests {
             let other = Authority::of_key(b"another").unwrap();
             let addrs = ServerAddrs { peers: "a:1".to_owned(), gossip: "a:2".to_owned() };
             let token = JoinToken::issue(&other, addrs, Role::Server, Duration::from_secs(60));
-            let mut bytes = codec::encode(&Ask::of(&token, &name)).to_vec();
+            let key = rcgen::KeyPair::generate().unwrap().subject_public_key_info();
+            let mut bytes = codec::encode(&Ask::new(Some(&token), &name, key)).to_vec();
             fuzz_stranger(&bytes);
             fuzz_stranger(token.to_string().as_bytes());
             let at = at % bytes.len();

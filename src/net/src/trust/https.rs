@@ -73,7 +73,7 @@ impl ClusterCert {
     }
 
     fn secrets(&self) -> Secrets {
-        self.trust.authority.iter().take(1 + OLDER_MAX).map(|it| it.secret()).collect()
+        self.trust.authorities().iter().take(1 + OLDER_MAX).map(|it| it.secret()).collect()
     }
 
     fn chain(&self, secrets: Secrets, now: SystemTime) -> Result<Arc<CertifiedKey>, String> {

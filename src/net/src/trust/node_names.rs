@@ -40,6 +40,11 @@ impl NodeNames {
         }
     }
 
+    /// Records that the key which agents have held is retired.
+    pub(super) fn forget_key_holders(&self) {
+        lock(&self.key_holders).clear();
+    }
+
     pub(super) fn key_holders(&self) -> Vec<NodeName> {
         lock(&self.key_holders).iter().cloned().collect()
     }

@@ -6,12 +6,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use cronclave_core::node::io::Identity;
+use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsAcceptor, TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
+use super::issuer::Applicant;
 use super::peer_tls::{JOIN, Tls, connect};
-use super::{Stance, Trust, join};
+use super::{Stance, Trust};
 use crate::tls::Connection;
 use crate::tunnel::Channel;
 
@@ -23,6 +25,14 @@ pub(crate) enum Wire {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
     Tunneled(Box<TlsStream<Channel>>),
+}
+
+/// The other side of an accepted connection.
+pub(crate) enum Caller {
+    /// A peer, with the identity that it has proved.
+    Peer(Wire, Option<Identity>),
+    /// A node for [`Trust::enrol`].
+    Applicant(Applicant),
 }
 
 impl AsyncRead for Wire {
@@ -70,14 +80,10 @@ impl AsyncWrite for Wire {
 }
 
 impl Trust {
-    /// Turns an accepted connection into one to a peer, encrypted if both sides want it. Returns
-    /// `None` if it was a request for a certificate, which is answered by then.
-    pub(crate) async fn accept(
-        &self,
-        stream: TcpStream,
-    ) -> Result<Option<(Wire, Option<Identity>)>, String> {
+    /// Finds out who has opened a connection, which is encrypted if both sides want it.
+    pub(crate) async fn accept(&self, stream: TcpStream) -> Result<Caller, String> {
         stream.set_nodelay(true).map_err(|error| error.to_string())?;
-        let Some(tls) = self.tls() else { return Ok(Some((Wire::Plain(stream), None))) };
+        let Some(tls) = self.tls() else { return Ok(Caller::Peer(Wire::Plain(stream), None)) };
         let mut first = [0];
         let is_tls = match stream.peek(&mut first).await {
             Ok(1) => first[0] == HANDSHAKE,
@@ -89,20 +95,15 @@ impl Trust {
         if !is_tls {
             return match self.stance {
                 Stance::Require => Err("it does not use TLS, which this node requires".to_owned()),
-                Stance::Accept | Stance::Send => Ok(Some((Wire::Plain(stream), None))),
+                Stance::Accept | Stance::Send => Ok(Caller::Peer(Wire::Plain(stream), None)),
             };
         }
-        let accepted = self.accept_tls(&tls, stream).await?;
-        Ok(accepted.map(|(stream, identity)| (Wire::Tls(stream), identity)))
+        self.accept_tls(&tls, stream, Wire::Tls).await
     }
 
     /// Like [`accept`](Self::accept), for a stream of a tunnel, which always needs TLS.
-    pub(crate) async fn accept_tunneled(
-        &self,
-        stream: Channel,
-    ) -> Result<Option<(Wire, Option<Identity>)>, String> {
-        let accepted = self.accept_tls(&*self.tls_of_tunnels()?, stream).await?;
-        Ok(accepted.map(|(stream, identity)| (Wire::Tunneled(stream), identity)))
+    pub(crate) async fn accept_tunneled(&self, stream: Channel) -> Result<Caller, String> {
+        self.accept_tls(&*self.tls_of_tunnels()?, stream, Wire::Tunneled).await
     }
 
     /// Like [`dial`](Self::dial), for a stream of a tunnel, at whose end a server has to be.
@@ -144,31 +145,32 @@ impl Trust {
         )
     }
 
-    async fn accept_tls<S: Connection>(
+    async fn accept_tls<S: Connection + 'static>(
         &self,
         tls: &Tls,
         stream: S,
-    ) -> Result<Option<(Box<TlsStream<S>>, Option<Identity>)>, String> {
-        let stream = TlsAcceptor::from(Arc::clone(&tls.server)).accept(stream).await;
-        let stream = stream.map_err(|error| format!("TLS: {error}"))?;
+        wire: fn(Box<TlsStream<S>>) -> Wire,
+    ) -> Result<Caller, String> {
+        let failed = |error| format!("TLS: {error}");
+        let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(failed)?;
+        let hello = begun.client_hello();
+        if hello.alpn().is_some_and(|mut all| all.any(|it| it == JOIN)) {
+            let config = self.tls_for_applicant(hello.server_name())?.server;
+            let stream = begun.into_stream(config).await.map_err(failed)?;
+            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).cloned();
+            return Ok(Caller::Applicant(Applicant { stream: Box::new(stream), shown }));
+        }
+        let stream = begun.into_stream(Arc::clone(&tls.server)).await.map_err(failed)?;
         let (_, session) = stream.get_ref();
         let identity = tls.identity(session.peer_certificates())?;
-        if session.alpn_protocol() == Some(JOIN) {
-            let authority = self.authority.clone();
-            let authority = authority.ok_or("it asks to join, but this node is not a server")?;
-            let identity = identity.filter(|identity| self.believes(identity));
-            let check = |team: &str, name: &_| self.names.check_new(&self.teams(), team, name);
-            join::serve(&authority, identity, &check, stream).await?;
-            return Ok(None);
-        }
         if session.peer_certificates().is_none() {
             return Err("it has no certificate".to_owned());
         }
         if let Some(identity) = &identity {
-            self.names.check(&self.teams(), identity)?;
+            self.names.check(&self.access().teams, identity)?;
             self.names.note(identity);
         }
-        Ok(Some((Box::new(stream.into()), identity)))
+        Ok(Caller::Peer(wire(Box::new(stream.into())), identity))
     }
 
     /// Like [`accept`](Self::accept), for a connection that this side has opened.
@@ -179,7 +181,9 @@ impl Trust {
         let stream = connect(Arc::clone(&tls.client), stream).await;
         let stream = stream.map_err(|error| format!("TLS: {error}"))?;
         let identity = tls.identity(stream.get_ref().1.peer_certificates())?;
-        identity.iter().try_for_each(|identity| self.names.check(&self.teams(), identity))?;
+        identity
+            .iter()
+            .try_for_each(|identity| self.names.check(&self.access().teams, identity))?;
         Ok((Wire::Tls(Box::new(stream.into())), identity))
     }
 }

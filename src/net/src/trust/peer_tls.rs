@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cronclave_core::node::io::Identity;
 use cronclave_core::time::Wall;
+use cronclave_scheduler::state::key_ring::KeyId;
 use rustls::client::{Resumption, WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -124,6 +125,19 @@ pub(super) async fn connect<S: Connection>(
     config: Arc<ClientConfig>,
     stream: S,
 ) -> io::Result<TlsStream<S>> {
-    let host = ServerName::try_from(HOST).expect("it can be the name of a host");
+    connect_to(HOST.to_owned(), config, stream).await
+}
+
+/// Returns the host name by which a node asks a server to prove itself with this key.
+pub(super) fn host_of(key: KeyId) -> String {
+    format!("{key}.{HOST}")
+}
+
+pub(super) async fn connect_to<S: Connection>(
+    host: String,
+    config: Arc<ClientConfig>,
+    stream: S,
+) -> io::Result<TlsStream<S>> {
+    let host = ServerName::try_from(host).expect("it can be the name of a host");
     TlsConnector::from(config).connect(host, stream).await
 }

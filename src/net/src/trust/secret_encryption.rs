@@ -8,11 +8,12 @@
 //! Versions before 0.5.0 have only the second one. So secrets are stored with it until all servers
 //! know the first.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
 use cronclave_core::codec;
-use cronclave_core::jobs::secrets::SERVER_KEY_MARK;
+use cronclave_core::jobs::definitions::Definition;
+use cronclave_core::jobs::secrets::{SERVER_KEY_MARK, Secret};
 
 use super::Seal;
 use super::authority::{Authority, derive};
@@ -20,15 +21,15 @@ use super::authority::{Authority, derive};
 /// Encrypts and decrypts the secrets of jobs.
 #[derive(Clone, Debug)]
 pub struct Vault {
-    current: Arc<Keys>,
-    /// Keys that only decrypt, while the cluster changes its key.
-    others: Vec<Arc<Keys>>,
+    /// The keys in use, followed by those that only decrypt. Clones share them.
+    keys: Arc<RwLock<Arc<[Arc<Keys>]>>>,
     /// Whether all servers know the key for stored secrets.
     is_supported: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
 struct Keys {
+    id: [u8; 32],
     orders: Seal,
     stored: Option<Seal>,
 }
@@ -40,7 +41,7 @@ impl Keys {
     }
 
     fn for_orders(key: &[u8]) -> Self {
-        Self { orders: Seal::of(derive(key, "secrets")), stored: None }
+        Self { id: derive(key, "id"), orders: Seal::of(derive(key, "secrets")), stored: None }
     }
 
     fn open(&self, sealed: &[u8]) -> Option<bytes::Bytes> {
@@ -52,23 +53,35 @@ impl Keys {
 }
 
 impl Vault {
-    /// Returns the vault of an agent that has only the key of the gossip.
-    pub(super) fn of(key: &[u8]) -> Self {
-        Self::with(Keys::for_orders(key))
+    /// Returns the vault of an agent that has only keys of the gossip.
+    pub(super) fn of_agent(key: &[u8], others: &[[u8; 32]]) -> Self {
+        Self::with(Keys::for_orders(key), others.iter().map(|it| Keys::for_orders(it)))
     }
 
     /// Returns the vault of a node that has the secret of the cluster.
-    pub(super) fn of_authority(authority: &Authority) -> Self {
-        Self::with(Keys::of(authority))
+    pub(super) fn of_authorities<'a>(
+        key: &Authority,
+        others: impl IntoIterator<Item = &'a Arc<Authority>>,
+    ) -> Self {
+        Self::with(Keys::of(key), others.into_iter().map(|it| Keys::of(it)))
     }
 
-    fn with(keys: Keys) -> Self {
-        Self { current: Arc::new(keys), others: Vec::new(), is_supported: Arc::default() }
+    fn with(current: Keys, others: impl Iterator<Item = Keys>) -> Self {
+        let keys = [current].into_iter().chain(others).map(Arc::new).collect();
+        Self { keys: Arc::new(RwLock::new(keys)), is_supported: Arc::default() }
     }
 
-    /// Also decrypts secrets with the keys of `other` from now on.
-    pub(super) fn accept(&mut self, other: &Authority) {
-        self.others.push(Arc::new(Keys::of(other)));
+    /// Gives this vault and its clones the keys of `new`. The present ones still decrypt, for the
+    /// executions that wait to start.
+    pub(super) fn change_to(&self, new: &Self) {
+        let (new, old) = (new.keys(), self.keys());
+        let old = old.iter().filter(|old| new.iter().all(|it| it.id != old.id));
+        let all = new.iter().chain(old).cloned().collect();
+        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = all;
+    }
+
+    fn keys(&self) -> Arc<[Arc<Keys>]> {
+        Arc::clone(&self.keys.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Lets this vault and its clones encrypt with the key for stored secrets.
@@ -76,41 +89,50 @@ impl Vault {
         self.is_supported.store(true, Ordering::Relaxed);
     }
 
-    fn stored_key(&self) -> Option<&Seal> {
-        self.current.stored.as_ref().filter(|_| self.is_supported.load(Ordering::Relaxed))
+    fn stored_key<'a>(&self, current: &'a Keys) -> Option<&'a Seal> {
+        current.stored.as_ref().filter(|_| self.is_supported.load(Ordering::Relaxed))
     }
 
     /// Returns whether secrets with another key are decrypted too.
     pub fn has_second_key(&self) -> bool {
-        !self.others.is_empty()
+        self.keys().len() > 1
     }
 
     /// Returns whether a secret is encrypted with the key that [`Vault::close`] uses, or a better
     /// one.
     pub fn is_current(&self, sealed: &[u8]) -> bool {
-        (sealed.starts_with(SERVER_KEY_MARK) || self.stored_key().is_none())
-            && self.current.open(sealed).is_some()
+        let current = &self.keys()[0];
+        (sealed.starts_with(SERVER_KEY_MARK) || self.stored_key(current).is_none())
+            && current.open(sealed).is_some()
+    }
+
+    /// Returns a secret with the key in use. `None` if it has that key, or cannot be decrypted.
+    #[doc(hidden)]
+    pub fn rekeyed(&self, name: &str, old: &Secret) -> Option<Definition> {
+        let value = (!self.is_current(&old.sealed)).then(|| self.open(name, &old.sealed))??;
+        let secret = Secret { sealed: self.close(name, &value), ..old.clone() };
+        Some(Definition::Secret(name.to_owned(), Some(Arc::new(secret))))
     }
 
     /// Returns a vault with a random key, which no other process can open.
     pub fn draw() -> Self {
-        Self::of(&rand::random::<[u8; 32]>())
+        Self::of_agent(&rand::random::<[u8; 32]>(), &[])
     }
 
     /// Encrypts the secret `name`.
     pub fn close(&self, name: &str, secret: &str) -> Vec<u8> {
         let plain = codec::encode(&(name, secret));
-        match self.stored_key() {
+        let current = &self.keys()[0];
+        match self.stored_key(current) {
             Some(key) => [SERVER_KEY_MARK, &key.close(&plain)[..]].concat(),
-            None => self.current.orders.close(&plain).to_vec(),
+            None => current.orders.close(&plain).to_vec(),
         }
     }
 
     /// Decrypts the secret `name`. Returns `None` if it was encrypted with another key or for
     /// another name.
     pub fn open(&self, name: &str, sealed: &[u8]) -> Option<String> {
-        let mut keys = std::iter::once(&self.current).chain(&self.others);
-        let opened = keys.find_map(|key| key.open(sealed))?;
+        let opened = self.keys().iter().find_map(|key| key.open(sealed))?;
         let (own, secret) = codec::decode::<(String, String)>("secret", &opened).ok()?;
         (own == name).then_some(secret)
     }
@@ -124,7 +146,7 @@ impl Vault {
     /// Returns a stored secret with the key for orders. `None` if it has that key, or cannot be
     /// decrypted.
     pub fn for_order(&self, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
-        let orders = &self.current.orders;
+        let orders = &self.keys()[0].orders;
         let secret = orders.open(sealed).is_none().then(|| self.open(name, sealed))??;
         Some(orders.close(&codec::encode(&(name, secret))).to_vec())
     }
@@ -136,9 +158,9 @@ mod tests {
 
     #[test]
     fn a_secret_is_opened_with_its_key_and_under_its_name() {
-        let vault = Vault::of(b"key");
+        let vault = Vault::of_agent(b"key", &[]);
         let sealed = vault.close("db", "hunter2");
-        assert_eq!(Vault::of(b"key").open("db", &sealed).as_deref(), Some("hunter2"));
+        assert_eq!(Vault::of_agent(b"key", &[]).open("db", &sealed).as_deref(), Some("hunter2"));
         assert_eq!(vault.open("other", &sealed), None);
         assert_eq!(Vault::draw().open("db", &sealed), None);
         assert_eq!(vault.open("db", &sealed[1..]), None);

@@ -1,6 +1,7 @@
 //! Tests of nodes that prove their identity to each other, over real sockets.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,7 +46,7 @@ async fn meet(caller: &Trust, server: &Trust) -> (Met, Met) {
     };
     let accepts = async {
         let (stream, _) = listener.accept().await.unwrap();
-        let (mut wire, identity) = server.accept(stream).await?.ok_or("it was let in")?;
+        let Caller::Peer(mut wire, identity) = server.accept(stream).await? else { panic!() };
         let word = async {
             let word = wire.read_u8().await?;
             wire.write_all(&[word]).await?;
@@ -117,8 +118,14 @@ async fn doorman(trust: Trust) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let _ = trust.accept(stream).await;
+        while let Ok((stream, remote)) = listener.accept().await {
+            if trust.authority().is_err() {
+                // An agent that pretends to be a server.
+                let config = Arc::clone(&trust.tls().unwrap().server);
+                let _ = tokio_rustls::TlsAcceptor::from(config).accept(stream).await;
+            } else if let Ok(Caller::Applicant(it)) = trust.accept(stream).await {
+                let _ = trust.enrol(it, remote).await;
+            }
         }
     });
     addr

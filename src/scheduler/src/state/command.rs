@@ -38,6 +38,7 @@ use crate::state::level::Level;
 use crate::state::moved_runs::MovedRuns;
 use crate::state::parts::Part;
 use crate::state::run_command::RunCommand;
+use crate::state::trust::TrustChange;
 use crate::time::Wall;
 
 /// A command as it is stored in the log.
@@ -217,6 +218,9 @@ pub enum Command {
     Acknowledge(Box<Acknowledge>),
     /// Takes a change of a setting to the next jobs: see [`has_pass`](super::State::has_pass).
     Pass,
+    /// Changes join tokens, certificates or keys.
+    #[doc(hidden)]
+    Trust(Box<TrustChange>),
 }
 
 impl Command {

@@ -91,6 +91,7 @@ impl Command {
             Self::Nodes(_) | Self::Node(..) => Level::FLEET,
             Self::Acknowledge(_) => Level::ACKNOWLEDGEMENTS,
             Self::Pass => Level::PASSES,
+Self::Trust(_) => Level::TRUST,
             Self::Rule(ClusterRule::Notify { rule: Some(rule), .. }) => level_of_rule(rule),
             Self::Rule(ClusterRule::Secret { secret: Some(it), .. }) if it.users.is_some() => {
                 Level::TEAMS
@@ -214,6 +215,7 @@ impl Command {
             Self::Access(AccessChange::Used { .. }) => none,
             // Each edit has the properties of its own command.
             Self::Batch(_) | Self::Transaction(_) => none,
+            Self::Trust(change) => entry(Act::Access, None, change.to_string()),
             Self::Access(change) => entry(Act::Access, None, change.to_string()),
             Self::Found { .. }
             | Self::Admit { .. }
@@ -369,6 +371,7 @@ impl fmt::Display for Command {
             Self::Run(command) => command.fmt(f),
             Self::Nodes(news) => write!(f, "news of nodes: {} described", news.described.len()),
             Self::Node(name, change) => write!(f, "node {name}: {change}"),
+            Self::Trust(change) => write!(f, "{change}"),
             Self::Acknowledge(it) => write!(f, "acknowledge {it}"),
             Self::Pass => f.write_str("take changed settings to the next jobs"),
             Self::ZoneRules { update, .. } => {

@@ -8,6 +8,7 @@ use crate::id::{Boot, ClusterId, ExecutionId, LogIndex, Revision};
 use crate::jobs::access::Denial;
 use crate::jobs::execution::Execution;
 use crate::jobs::job::Job;
+use crate::state::trust::TrustRefusal;
 use crate::time::Wall;
 
 /// The most bytes that are kept of a reason.
@@ -229,4 +230,8 @@ pub enum Reject {
     /// The backfill belongs to a rerun.
     #[error("the backfill is a part of a rerun, which cannot pause: cancel it, and rerun later")]
     PartOfRerun,
+    /// A change of join tokens, certificates or keys is not possible.
+    #[doc(hidden)]
+    #[error("{0}")]
+    Trust(#[from] TrustRefusal),
 }

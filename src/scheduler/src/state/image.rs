@@ -35,6 +35,7 @@ use crate::state::collections::entries;
 use crate::state::flows::joins::Join;
 use crate::state::level::Level;
 use crate::state::security::Security;
+use crate::state::security::registry::Registry;
 use crate::state::writes::Writes;
 use crate::state::writes::request_ids::RequestIds;
 use crate::state::writes::staged_parts::Staged;
@@ -116,6 +117,8 @@ struct Image {
     accounts: Vec<(JobName, Arc<RecentAccounts>)>,
     #[serde(default, rename = "amended@2")]
     amended: Vec<(JobName, LogIndex)>,
+    #[serde(default, rename = "registry@2")]
+    registry: Arc<Registry>,
 }
 
 impl Image {
@@ -143,6 +146,7 @@ impl Image {
             tally: alerts.tally().clone().into(),
             access: Arc::clone(security.access()),
             secrets: entries(security.secrets()),
+            registry: Arc::clone(security.registry()),
             outlets: entries(alerts.outlets()),
             totals: *alerts.totals(),
             problems: entries(alerts.problems()),
@@ -183,7 +187,7 @@ impl Image {
             nodes: self.nodes.into(),
             catalog: Catalog::restore(self.calendars, zones, self.misfire, self.pass, shared),
             capacity: Capacity::new(limits, self.pauses, self.known_nodes, self.spent.into()),
-            security: Security::new(self.access, self.secrets.into()),
+            security: Security::new(self.access, self.secrets.into()).with_registry(self.registry),
             alerts: Alerts::new(
                 self.outlets.into(),
                 self.problems.into(),

@@ -197,6 +197,10 @@ impl Level {
     #[doc(hidden)]
     pub const SUCCESSION: Self = Self(10);
 
+    /// The first level with join tokens, certificates and keys in the state.
+    #[doc(hidden)]
+    pub const TRUST: Self = Self(10);
+
     /// The first level at which a scheduled run has one deadline, whatever it waits for.
     pub(crate) const ONE_DEADLINE: Self = Self(10);
 

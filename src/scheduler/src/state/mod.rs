@@ -9,7 +9,7 @@
 //! | `runs` | open and lost executions, and their groups |
 //! | `capacity` | [`limits`], quotas, [`pauses`], known nodes and their slots, queues |
 //! | `flows` | the graph of the jobs, joins, backfills |
-//! | `security` | tokens, roles, teams, secrets |
+//! | `security` | tokens, roles, teams, secrets, the [`Registry`] of the credentials of nodes |
 //! | `alerts` | queues of notifications, problems, counts |
 //! | `writes` | results of past writes, ids of requests, staged parts, owners |
 //!
@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`command`], [`claim`], [`run_command`], [`parts`] | the commands in the log |
 //! | [`command_result`], [`delivery`], [`moved_runs`] | their results, and what they report |
+//! | [`trust`], [`key_ring`] | join tokens, certificates and keys, and their commands |
 //! | `command_properties` | what each command changes, and the level that introduced it |
 //! | [`level`] | the format version that all servers of a cluster can read |
 //! | `apply` | the application of one log entry: all changes that combine parts |
@@ -46,6 +47,7 @@ pub mod delivery;
 mod flows;
 mod image;
 mod invariants;
+pub mod key_ring;
 pub mod level;
 pub mod moved_runs;
 mod node_turns;
@@ -58,6 +60,7 @@ pub mod saved_rules;
 mod security;
 #[cfg(test)]
 pub(crate) mod tests;
+pub mod trust;
 mod writes;
 
 pub use self::alerts::{outlet, run_counts, run_problems};
@@ -74,4 +77,5 @@ pub use self::queries::{
     acknowledgements, notifications, permissions, placement_order, quotas, secrets, transactions,
     workflows,
 };
+pub use self::security::registry::Registry;
 pub use self::writes::request_ids;

@@ -168,6 +168,7 @@ pub(super) fn hello(place: usize) -> Hello {
         disk_stalled: false,
         unreached: Vec::new(),
         restrictions: None,
+        credentials: None,
     }
 }
 
@@ -245,8 +246,11 @@ impl Bench {
             Output::Send { session, payload, .. } => self.on_sent(session, payload),
             Output::Close { session } => self.sessions.retain(|_, open| *open != session),
             Output::Datagram { payload, .. } => keep(&mut self.datagrams, payload),
-            Output::Resolve { .. } | Output::Kill { .. } | Output::Tell(_) | Output::Release(_) => {
-            }
+            Output::Resolve { .. }
+            | Output::Kill { .. }
+            | Output::Tell(_)
+            | Output::Release(_)
+            | Output::Keys(_) => {}
             Output::History { upto, changes } => self.on_history(upto, &changes),
             Output::ReadHistory { id, .. } => {
                 self.reads.push_back(id);

@@ -262,6 +262,7 @@ impl Lead {
                 Ok(Command::ToggleJob { name: name.clone(), revision, next })
             }
             Write::Access(change) => Ok(Command::Access(change.clone())),
+            Write::Trust(change) => Ok(Command::Trust(change.clone())),
             Write::Batch(edits) => with_timings(state, edits, stamp).map(Command::Batch),
             Write::Part(part) => {
                 let staged = state.staged_before(part).map(|(edit, _)| edit);

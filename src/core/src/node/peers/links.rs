@@ -117,7 +117,7 @@ pub(in crate::node) struct Peer {
     /// When its last frame arrived.
     pub(super) heard: Mono,
     /// When the certificate of its last session was issued, if it can be revoked.
-    issued: Option<Wall>,
+    pub(super) issued: Option<Wall>,
     /// The team that this certificate names.
     pub(in crate::node) team: Option<String>,
 }
@@ -209,6 +209,17 @@ impl Links {
         if before.expelled.ptr_eq(&self.access.expelled) {
             return Vec::new();
         }
+        self.close_expelled(now)
+    }
+
+    /// Lets expulsions apply to the agents that have connected with `encrypt`, which is retired.
+    pub(super) fn demote_key_holders(&mut self, now: Mono) -> Vec<LinkEvent> {
+        let identities = self.sessions.values_mut().filter_map(|it| it.remote.identity.as_mut());
+        identities.filter(|it| !it.is_server).for_each(|it| _ = it.issued.get_or_insert_default());
+        self.close_expelled(now)
+    }
+
+    fn close_expelled(&mut self, now: Mono) -> Vec<LinkEvent> {
         let sessions = self.sessions.iter();
         let is_refused =
             |entry: &Session| entry.remote.identity.as_ref().is_some_and(|it| self.expelled(it));

@@ -43,7 +43,7 @@ impl Peers {
         let is_unlisted = |node: &&Arc<KnownNode>| {
             let NodeProfile { name, id, .. } = &*node.profile;
             let is_expired = node.drain.is_none() && self.links.peer(*id).is_some();
-            let is_gone = is_expired || state.access().expelled.contains_key(name);
+            let is_gone = is_expired || state.is_expelled(name);
             *name != me.name && !newest.contains_key(name) && !is_gone
         };
         members.extend(state.known_nodes().filter(is_unlisted).map(|it| self.absent(&it.profile)));
@@ -56,6 +56,7 @@ impl Peers {
             .collect();
         members.extend(unmet);
         for member in &mut members {
+            member.work.certificate = self.certificate_end(member, state);
             member.work.slots_in_use = state.slots_in_use(member.id);
             if let Some(node) = state.known_node(&member.name) {
                 (member.work.drain, member.work.avoided) =

@@ -14,6 +14,7 @@ use crate::history::audit_entry::Author;
 use crate::id::{Boot, ClusterId, CommandId, Incarnation, LogIndex, NodeId, NodeName, Term};
 use crate::jobs::teams::{Audience, Teams};
 use crate::node::ailment::Ailment;
+use crate::node::credentials::Credentials;
 use crate::node::request::{RequestError, Write};
 use crate::state::command_result::Applied;
 use crate::state::level::Level;
@@ -354,6 +355,10 @@ pub struct Hello {
     #[doc(hidden)]
     #[serde(default)]
     pub restrictions: Option<Arc<Restrictions>>,
+    /// The keys and the certificate that it has stored. Older versions do not say.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub credentials: Option<Credentials>,
 }
 
 impl Hello {

@@ -9,6 +9,7 @@
 //! | [`health`] | which nodes are healthy, and which cannot be reached |
 //! | [`stalled_leader`] | a leader that sends heartbeats without a quorum |
 //! | [`dial_out`] | agents that listen on no port |
+//! | [`keys`] | renewal of the certificate, and rotation of the key |
 //! | [`pace`] | round trips between servers, and the factor for Raft's timeouts |
 //! | [`foreign_clusters`] | nodes of other clusters |
 //! | [`succession`], [`invitation`] | agents that follow a recovered or restored cluster |
@@ -23,6 +24,7 @@ mod foreign_clusters;
 mod founding;
 pub(super) mod health;
 mod invitation;
+mod keys;
 mod leadership;
 mod links;
 mod members;
@@ -48,6 +50,7 @@ use self::foreign_clusters::ForeignClusters;
 use self::founding::Founding;
 use self::health::MissingSessions;
 pub(super) use self::invitation::Invitation;
+use self::keys::KeyUpkeep;
 use self::leadership::Leadership;
 use self::links::{LinkEvent, Links};
 pub(super) use self::links::{Peer, Remote};
@@ -132,6 +135,7 @@ pub(super) struct Peers {
     /// Since when the leader says that this server does not answer it.
     unheard_since: Option<Mono>,
     dial_out: DialOut,
+    keys: KeyUpkeep,
     /// On an agent: the servers that a leader has named last.
     named_servers: Vec<(NodeId, String)>,
     foreign_clusters: ForeignClusters,
@@ -171,6 +175,7 @@ impl Peers {
             missing_sessions: MissingSessions::default(),
             unheard_since: None,
             dial_out: DialOut::default(),
+            keys: KeyUpkeep::default(),
             named_servers: Vec::new(),
             foreign_clusters: ForeignClusters::default(),
             waiting_agents: WaitingAgents::new(),
@@ -603,7 +608,12 @@ impl Peers {
 
     /// Returns when [`Peers::run`] has to be called for the sessions.
     pub(super) fn links_timeout(&self) -> Option<Mono> {
-        self.links.poll_timeout().into_iter().chain(self.dial_out.poll_timeout()).min()
+        self.links
+            .poll_timeout()
+            .into_iter()
+            .chain(self.dial_out.poll_timeout())
+            .chain(self.keys.next)
+            .min()
     }
 
     /// Returns when [`Peers::run`] has to be called for gossip.
@@ -675,6 +685,7 @@ fn hello(config: &NodeConfig, cluster: Option<ClusterId>, is_virgin: bool, nonce
         disk_stalled: false,
         unreached: Vec::new(),
         restrictions: None,
+        credentials: None,
     }
 }
 

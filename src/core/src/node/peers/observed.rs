@@ -48,6 +48,7 @@ impl Peers {
             ailments,
             stalled: names(&stalled),
             blocked: self.blocked_servers(),
+            key_waits: replica.read(|state| self.awaited_by_rotation(state)).unwrap_or_default(),
             silent: names(&silent),
             clocks: clocks.iter().map(|&(id, ahead)| (self.name_of(id), ahead)).collect(),
             holding: self.holding(replica),

@@ -10,6 +10,7 @@
 //!   a problem in itself.
 //! - No remedy gives up data unless this server knows that the data exists elsewhere.
 
+mod credentials;
 mod limits;
 mod overload;
 mod teams;
@@ -219,6 +220,7 @@ pub fn find(known: &Known<'_>) -> Vec<Problem> {
         found.in_zone_rules(state, known.right_time());
         found.in_limits(known, state);
         found.in_teams(known, state);
+        found.in_credentials(known, state);
     }
     found.in_members(known);
     found.in_upkeep(known);

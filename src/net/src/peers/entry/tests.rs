@@ -126,7 +126,11 @@ async fn expelled_agent_gets_no_relay() {
     let (authority, valid) = (Authority::of_key(&KEY).unwrap(), Duration::from_secs(600));
     let join_token = Some(JoinToken::issue(&authority, addrs, Role::Agent, valid));
     let server = &bench.entry.shared.trust;
-    let admits = async { server.accept(door.accept().await.unwrap().0).await.is_ok() };
+    let admits = async {
+        let (stream, remote) = door.accept().await.unwrap();
+        let Ok(Caller::Applicant(it)) = server.accept(stream).await else { return false };
+        server.enrol(it, remote).await.is_ok()
+    };
     let joins = trust(TrustConfig { join_token, ..TrustConfig::default() }, "a", Role::Agent);
     let (agent, _) = tokio::join!(joins, admits);
     let mut access = Access::default();

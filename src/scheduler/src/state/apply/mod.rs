@@ -160,6 +160,9 @@ impl State {
             Command::ForgetRuns { name } => self.forget_runs(turn, name),
             Command::Count { name, counts } => self.count_more(turn, name, *counts),
             Command::Access(change) => self.change_access(change),
+            Command::Trust(change) => {
+                self.security.change_trust(change, turn.stamp).map(|()| Applied::SettingsChanged)
+            }
             Command::Delivery(result) => {
                 self.alerts.record_delivery((turn.stamp, self.level), result)
             }
@@ -233,6 +236,9 @@ impl State {
             Some(_) | None => {}
         }
         self.nodes.insert(name.clone(), node);
+        if self.level >= Level::TRUST {
+            self.security.note_start(name);
+        }
         Ok(Applied::Admitted)
     }
 }

@@ -110,7 +110,7 @@ impl State {
     pub(crate) fn expects(&self, node: &KnownNode, spec: &JobSpec) -> bool {
         node.drain.is_none()
             && self.is_node_for(node, spec)
-            && !self.access().expelled.contains_key(&node.profile.name)
+            && !self.is_expelled(&node.profile.name)
     }
 
     /// Returns the nodes that a new run lacks if it gets `targets`.

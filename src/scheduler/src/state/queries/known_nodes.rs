@@ -10,6 +10,7 @@ use crate::jobs::access::Role;
 use crate::jobs::nodes::{KnownNode, NodeLimits};
 use crate::state::State;
 use crate::state::capacity::node_table::KnownNodes;
+use crate::state::security::registry::Registry;
 
 impl State {
     /// Returns the nodes that the cluster remembers, sorted by name. There are none below level 9.
@@ -25,6 +26,18 @@ impl State {
     #[doc(hidden)]
     pub fn all_known_nodes(&self) -> &KnownNodes {
         self.capacity.known_nodes()
+    }
+
+    /// Returns the join tokens, issued certificates and keys. There are none below level 10.
+    #[doc(hidden)]
+    pub fn registry(&self) -> &Registry {
+        self.security.registry()
+    }
+
+    /// Returns whether a node was expelled, and not let in again.
+    #[doc(hidden)]
+    pub fn is_expelled(&self, name: &NodeName) -> bool {
+        self.registry().is_expelled(self.access(), name)
     }
 
     /// Returns whether any node has `max-runs`.

@@ -85,6 +85,7 @@ impl Command {
             Self::Node(name, change) => Action::of_node(name, change),
             Self::Acknowledge(it) => Action::of_acknowledge(it),
             Self::Found { .. }
+            | Self::Trust(_)
             | Self::Admit { .. }
             | Self::Settings { .. }
             | Self::Started { .. }

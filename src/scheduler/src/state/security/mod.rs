@@ -1,12 +1,16 @@
-//! Tokens, roles, teams, expelled agents and secrets: [`Security`].
+//! Tokens, roles, teams, credentials of nodes, and secrets: [`Security`].
 
 mod check;
+pub(super) mod registry;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use crate::id::ClusterId;
+use self::registry::Registry;
+use crate::id::{ClusterId, NodeName};
 use crate::jobs::access::{Access, AccessChange, TOKENS_MAX};
 use crate::jobs::definitions::Definition;
 use crate::jobs::predecessors::Fork;
@@ -14,6 +18,8 @@ use crate::jobs::secrets::Secret;
 use crate::jobs::teams::{TEAMS_MAX, Team};
 use crate::state::collections::readers;
 use crate::state::command_result::Reject;
+use crate::state::trust::TrustChange;
+use crate::time::Wall;
 
 /// The most secrets in a cluster.
 pub const SECRETS_MAX: usize = 10_000;
@@ -23,16 +29,47 @@ pub const SECRETS_MAX: usize = 10_000;
 pub(crate) struct Security {
     access: Arc<Access>,
     secrets: OrdMap<String, Arc<Secret>>,
+    registry: Arc<Registry>,
 }
 
 impl Security {
     readers! {
         access: Arc<Access>,
         secrets: OrdMap<String, Arc<Secret>>,
+        registry: Arc<Registry>,
     }
 
     pub(crate) fn new(access: Arc<Access>, secrets: OrdMap<String, Arc<Secret>>) -> Self {
-        Self { access, secrets }
+        Self { access, secrets, registry: Arc::default() }
+    }
+
+    pub(crate) fn with_registry(self, registry: Arc<Registry>) -> Self {
+        Self { registry, ..self }
+    }
+
+    pub(crate) fn change_trust(&mut self, change: &TrustChange, now: Wall) -> Result<(), Reject> {
+        let (access, registry) = (&*self.access, Arc::make_mut(&mut self.registry));
+        match change {
+            TrustChange::CreateToken(hash, terms) => {
+                registry.create_token(access, (hash, terms), now)
+            }
+            TrustChange::RevokeToken { id, is_forced } => {
+                registry.revoke_token(*id, *is_forced, now)
+            }
+            TrustChange::Enrol(request) => Ok(registry.enrol(access, request, now)?),
+            TrustChange::Key(step) => Ok(registry.take_step(step, now)?),
+            TrustChange::Expel(node, at) => {
+                let at = registry.certificates().get(node).map_or(*at, |it| it.issued.max(*at));
+                self.change_access(&AccessChange::Expel { node: node.clone(), at })?;
+                Arc::make_mut(&mut self.registry).expel(node);
+                Ok(())
+            }
+        }
+    }
+
+    /// Records that a node has started as a member.
+    pub(crate) fn note_start(&mut self, node: &NodeName) {
+        Arc::make_mut(&mut self.registry).note_start(&self.access, node);
     }
 
     /// Closes the cluster to clients without a token.

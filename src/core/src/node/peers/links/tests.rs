@@ -36,6 +36,7 @@ fn hello(name: &str, boot: u64, nonce: u64) -> Hello {
         disk_stalled: false,
         unreached: Vec::new(),
         restrictions: None,
+        credentials: None,
     }
 }
 

@@ -33,7 +33,8 @@ impl Found {
         self.add(
             ("teams_share_key", Severity::Warning),
             format!("teams are not safe from each other's machines: {cause}"),
-            "keep the key on the servers, and let agents join with tokens: cronclave init --team",
+            "keep the key on the servers, and let agents join with tokens: cronclave join-token \
+             create --team",
         );
     }
 

@@ -1,19 +1,31 @@
 //! The exchange with a node that joins, for the fuzz target `join`.
 
+use std::net::SocketAddr;
 use std::sync::LazyLock;
+use std::time::Duration;
 
-use cronclave_core::codec;
 use cronclave_core::id::NodeName;
-use cronclave_core::node::io::Identity;
 use futures_util::FutureExt;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData};
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Ask, Given, Grant, hear, say, serve};
+use super::Applicant;
+use crate::trust::Trust;
 use crate::trust::authority::{Authority, Role};
+use crate::trust::join_messages::{Ask, Given, hear, say};
+use crate::trust::join_token::{JoinToken, ServerAddrs};
+use crate::trust::key_files::HeldKeys;
+use crate::trust::node_keys::NodeKeys;
 
-static AUTHORITY: LazyLock<Authority> =
-    LazyLock::new(|| Authority::of_key(b"the key of this cluster").expect("a key is fine"));
+/// A server whose key the fuzzer does not know.
+pub(in crate::trust) static SERVER: LazyLock<Trust> = LazyLock::new(|| {
+    let key = Authority::of_key(b"a key that is not in any corpus").expect("a key is fine");
+    let name = NodeName::new("n1").expect("n1 is a valid name");
+    let keys = NodeKeys::of_holder(HeldKeys::only(key), &[], (&name, Role::Server));
+    let trust = Trust::default();
+    trust.set_keys(keys.expect("it can issue its certificate"));
+    trust
+});
 
 static KEY: LazyLock<KeyPair> =
     LazyLock::new(|| KeyPair::generate_for(&PKCS_ED25519).expect("a key can be created"));
@@ -29,10 +41,16 @@ pub fn fuzz_join(bytes: &[u8]) {
     let [has_token, is_server, is_expired, has_certificate] =
         [1, 2, 4, 8].map(|bit| choice & bit != 0);
     let role = if is_server { Role::Server } else { Role::Agent };
-    let grant = Grant { role, expires: if is_expired { 1 } else { i64::MAX }, number: 7 };
-    let grant = has_token.then(|| (grant, AUTHORITY.sign(&codec::encode(&grant))));
+    let authority = SERVER.authority().expect("it is a server");
+    let addrs = ServerAddrs { peers: String::new(), gossip: String::new() };
+    let token = JoinToken::issue(
+        &authority,
+        addrs,
+        role,
+        Duration::from_secs(if is_expired { 0 } else { 3_600 }),
+    );
     let name = NodeName::new("n2").expect("n2 is a valid name");
-    let ask = Ask { grant, name: name.to_string(), key: KEY.subject_public_key_info(), team: None };
+    let ask = Ask::new(has_token.then_some(&token), "n2", KEY.subject_public_key_info());
     let mut request = Vec::new();
     assert_eq!(say(&mut request, &ask).now_or_never(), Some(Ok(())));
     for [at, bits] in changes.as_chunks::<2>().0 {
@@ -40,11 +58,12 @@ pub fn fuzz_join(bytes: &[u8]) {
         request[at] ^= bits;
     }
 
-    let identity =
-        has_certificate.then_some(Identity { name, is_server, issued: None, team: None });
+    let shown = has_certificate
+        .then(|| authority.issue(&*KEY, &name, role, None, None).expect("it can sign"));
     let mut answer = Vec::new();
     let stream = tokio::io::join(&request[..], &mut answer);
-    let served = RUNTIME.block_on(serve(&AUTHORITY, identity, &|_, _| Ok(()), stream));
+    let served =
+        RUNTIME.block_on(SERVER.enrol(Applicant { stream, shown }, SocketAddr::from(([0; 4], 0))));
     let read = |mut bytes: &[u8]| RUNTIME.block_on(hear::<Result<Given, String>>(&mut bytes));
     let given = served.and_then(|()| read(&answer).expect("the node can read the answer"));
     let (is_invited, may_renew) = (has_token && !is_expired, has_certificate && !is_server);
